@@ -235,10 +235,7 @@ fn run(command: Command) -> Result {
 
 fn run_hsm(config: &Path, last_try: hsm::LastTry) -> Result {
     service::process::begin(service::process::carry_on)?;
-    hsm::run_process(config, last_try).map_err(|error| {
-        let remedy = error.remedy();
-        Error::new(Exit::Hsm, error).with_remedy(remedy)
-    })
+    Ok(hsm::run_process(config, last_try)?)
 }
 
 #[cfg(test)]

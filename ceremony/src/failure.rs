@@ -1,64 +1,220 @@
-//! A failed ceremony: the cause, and what happened to the things it had created.
+//! A ceremony that fails removes what it created, and reports what it could not remove.
 
-use std::error::Error;
-use std::fmt;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+use audit::OpenError;
+use base::Error;
+use base::files::{self, FileError};
+use hsm::{HsmClient, TokenId};
+use quorum::ManifestChain;
+
+/// The files that a half-created state directory may contain. Cleanup removes them in reverse order: once `state.db` is
+/// gone, the rest is not a D-TA.
+const STATE_FILES: [&str; 7] = [
+    "state.lock",
+    "state.db.new-journal",
+    "state.db.new",
+    "state.db-journal",
+    "state.db-shm",
+    "state.db-wal",
+    "state.db",
+];
 
 /// Why a ceremony stopped, and what it left behind.
 #[derive(Debug)]
-pub struct Failure<E> {
-    error: Box<E>,
-    aftermath: Aftermath,
-}
-
-/// What happened to the things that the ceremony had created.
-#[derive(Debug, Default)]
-pub(crate) struct Aftermath {
-    /// One line for each item.
-    pub(crate) lines: Vec<String>,
-    /// Whether a file or directory is left.
-    pub(crate) leaves_files: bool,
-}
-
-impl<E> Failure<E> {
-    pub(crate) fn new(error: E, aftermath: Aftermath) -> Self {
-        Self {
-            error: Box::new(error),
-            aftermath,
-        }
-    }
-
-    #[must_use]
-    pub fn error(&self) -> &E {
-        &self.error
-    }
-
-    /// Returns only the cause.
-    #[must_use]
-    pub fn into_error(self) -> E {
-        *self.error
-    }
-
+pub struct Failure {
+    pub error: Error,
     /// What was removed and what is left, one line each: `removed: ...`, `left: ...`.
-    #[must_use]
-    pub fn aftermath(&self) -> &[String] {
-        &self.aftermath.lines
-    }
-
+    pub aftermath: Vec<String>,
     /// Whether files remain that a second run would refuse to overwrite.
-    #[must_use]
-    pub fn leaves_files(&self) -> bool {
-        self.aftermath.leaves_files
-    }
+    pub leaves_files: bool,
 }
 
-impl<E: fmt::Display> fmt::Display for Failure<E> {
+impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.error.fmt(f)
     }
 }
 
-impl<E: Error> Error for Failure<E> {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.error.source()
+/// A file is in the way, so the ceremony can go on only in other directories.
+#[derive(Debug, thiserror::Error)]
+#[error("{} already exists, and a ceremony never overwrites anything", .0.display())]
+pub(crate) struct InTheWay(pub(crate) PathBuf);
+
+/// Everything created so far, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Leftovers {
+    made: Vec<Made>,
+    token: Option<TokenId>,
+}
+
+#[derive(Debug)]
+enum Made {
+    Key(String),
+    Anchor { label: String, names: String },
+    File(PathBuf),
+    Directory(PathBuf),
+    Tree(PathBuf),
+}
+
+impl Leftovers {
+    /// Records which token holds the keys and data objects.
+    pub(crate) fn on(&mut self, token: TokenId) {
+        self.token = Some(token);
+    }
+
+    /// Records a seal key or node key on the token.
+    pub(crate) fn key(&mut self, label: &str) {
+        self.made.push(Made::Key(label.to_owned()));
+    }
+
+    /// Forgets a key that has since been destroyed.
+    pub(crate) fn forget_key(&mut self, label: &str) {
+        self.made
+            .retain(|made| !matches!(made, Made::Key(key) if key == label));
+    }
+
+    /// Keeps everything, because a D-TA now depends on it.
+    pub(crate) fn keep_all(&mut self) {
+        self.made.clear();
+    }
+
+    /// Records the anchor: the data object on the token that names this chain's last manifest.
+    pub(crate) fn anchor(&mut self, label: &str, chain: &ManifestChain) {
+        let names = match chain.manifests() {
+            [_] => "a D-TA that does not exist".to_owned(),
+            _ => format!(
+                "epoch {} of the D-TA, which does not exist; a recovery overwrites it",
+                chain.current().unlock.epoch()
+            ),
+        };
+        self.made.push(Made::Anchor {
+            label: label.to_owned(),
+            names,
+        });
+    }
+
+    pub(crate) fn file(&mut self, path: &Path) {
+        self.made.push(Made::File(path.to_owned()));
+    }
+
+    /// Removes the share copies of a holder who is starting again.
+    pub(crate) fn remove_files(&mut self, paths: &[PathBuf]) -> Result<(), FileError> {
+        for path in paths {
+            fs::remove_file(path).or_else(|source| match source.kind() {
+                std::io::ErrorKind::NotFound => Ok(()),
+                _ => Err(FileError::Io {
+                    verb: "remove",
+                    path: path.clone(),
+                    source,
+                }),
+            })?;
+        }
+        self.made
+            .retain(|made| !matches!(made, Made::File(path) if paths.contains(path)));
+        Ok(())
+    }
+
+    /// Records the directory of an audit log after an attempt to create it, unless somebody else's log is there.
+    pub(crate) fn log<T>(&mut self, path: &Path, attempt: &Result<T, OpenError>) {
+        if !matches!(attempt, Err(OpenError::Exists { .. })) {
+            self.made.push(Made::Tree(path.to_owned()));
+        }
+    }
+
+    /// Records what a failed attempt to create `state.db` may have left.
+    pub(crate) fn state(&mut self, directory: &Path) {
+        for name in STATE_FILES {
+            self.file(&directory.join(name));
+        }
+    }
+
+    /// Durably creates a directory that only its owner can access, unless it exists.
+    pub(crate) fn make_directory(&mut self, path: &Path) -> Result<(), FileError> {
+        match fs::DirBuilder::new().mode(0o700).create(path) {
+            Ok(()) => {
+                self.made.push(Made::Directory(path.to_owned()));
+                // Otherwise a power cut could lose the directory, and the shares in it.
+                files::sync_directory(path)?;
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists && path.is_dir() => {}
+            Err(source) => {
+                return Err(FileError::Io {
+                    verb: "make",
+                    path: path.to_owned(),
+                    source,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes everything after `error`, newest first.
+    pub(crate) fn remove(self, hsm: &HsmClient, error: Error) -> Failure {
+        let token = match &self.token {
+            Some(token) => format!("token {token}"),
+            None => "the token".to_owned(),
+        };
+        let (mut aftermath, mut leaves_files) = (Vec::new(), false);
+        for made in self.made.iter().rev() {
+            let line = match made.remove(hsm) {
+                Ok(()) => format!("removed: {}", made.what(&token)),
+                Err(why) => {
+                    leaves_files |= made.is_file();
+                    format!("left: {}{why}", made.what(&token))
+                }
+            };
+            aftermath.push(line);
+        }
+        Failure {
+            error,
+            aftermath,
+            leaves_files,
+        }
+    }
+}
+
+impl Made {
+    fn what(&self, token: &str) -> String {
+        match self {
+            Self::Key(label) => format!("key {label} on {token}"),
+            Self::Anchor { label, .. } => format!("data object {label} on {token}"),
+            Self::File(path) | Self::Directory(path) | Self::Tree(path) => {
+                path.display().to_string()
+            }
+        }
+    }
+
+    fn is_file(&self) -> bool {
+        match self {
+            Self::Key(_) | Self::Anchor { .. } => false,
+            Self::File(_) | Self::Directory(_) | Self::Tree(_) => true,
+        }
+    }
+
+    /// Removes the item. The error explains why it remains and what that means.
+    fn remove(&self, hsm: &HsmClient) -> Result<(), String> {
+        let by_hand = |why| format!(" ({why}); it opens nothing, so remove it by hand");
+        match self {
+            Self::Key(label) => hsm.destroy_key(label).map_err(|why| {
+                format!(
+                    " ({why}); it opens nothing and blocks nothing, so remove it with the vendor's tool"
+                )
+            }),
+            Self::Anchor { names, .. } => Err(format!("; it opens nothing and refers to {names}")),
+            Self::File(path) => gone(fs::remove_file(path)).map_err(by_hand),
+            Self::Directory(path) => gone(fs::remove_dir(path)).map_err(by_hand),
+            Self::Tree(path) => gone(fs::remove_dir_all(path)).map_err(by_hand),
+        }
+    }
+}
+
+/// Treats a file that is already gone as removed.
+fn gone(outcome: std::io::Result<()>) -> Result<(), String> {
+    match outcome {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),
+        _ => Ok(()),
     }
 }

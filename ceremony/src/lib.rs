@@ -34,7 +34,6 @@ pub mod change;
 pub mod cli;
 pub mod command;
 pub mod drill;
-pub mod exits;
 pub mod failure;
 pub mod found;
 mod holder;

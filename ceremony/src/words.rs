@@ -33,6 +33,8 @@ pub enum BadWords {
     Checksum,
 }
 
+base::into_error!(BadWords => |_| base::Exit::Refused);
+
 impl BadWords {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {

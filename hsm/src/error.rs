@@ -205,6 +205,8 @@ pub enum HsmError {
     CannotStart { program: PathBuf, problem: String },
 }
 
+base::into_error!(HsmError => |_| base::Exit::Hsm);
+
 impl HsmError {
     /// What the operator can do about it; printed after `try:`.
     pub fn remedy(&self) -> Option<&'static str> {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use authority;
 use base::Result;
 use ceremony::cli::socket::SocketArgs;
-use ceremony::exits::hsm_error;
 use ceremony::terminal::print_json;
 use login_server::{portal, verifier};
 use proxy;
@@ -44,9 +43,7 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
     });
     match role.as_str() {
         "hsm" => drop(
-            hsm::Config::read(&path)
-                .and_then(|config| hsm::HsmClient::connect(&config.socket))
-                .map_err(hsm_error)?,
+            hsm::Config::read(&path).and_then(|config| hsm::HsmClient::connect(&config.socket))?,
         ),
         "authority" => drop(
             SocketArgs {

@@ -4,7 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use base::{Result, files};
-use ceremony::exits::hsm_error;
 use ceremony::terminal::{Needed, console};
 use login::settings::Origin;
 use service::config::PublicAuthority;
@@ -117,7 +116,7 @@ impl SetupArgs {
             ),
             None => {
                 let module = hsm::harness::softhsm_module().map_err(|error| {
-                    hsm_error(error).with_remedy(Some("apt-get install softhsm2"))
+                    base::Error::from(error).with_remedy(Some("apt-get install softhsm2"))
                 })?;
                 (module, format!("dta-{}", self.name), None)
             }

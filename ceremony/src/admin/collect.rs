@@ -1,12 +1,12 @@
 //! Collects M shares of an admin set, checks each as it arrives, and combines them.
 
 use audit::Participant;
+use base::error::{failed, refused};
+use base::{Error, Result};
 use control::logbook::participant;
-use control::transcript::StepRecord;
+use control::steps::{Step, Steps};
 use quorum::{AdminChain, QuorumSecret};
 
-use super::error::AdminError;
-use super::steps::AdminStep;
 use crate::keys::HolderSecrets;
 use crate::terminal::{self, Prompter};
 
@@ -18,11 +18,11 @@ pub(super) struct Quorum {
     pub(super) holders: Vec<Participant>,
 }
 
-/// The prompter, with a count of completed steps.
+/// The prompter, with the steps completed so far.
 pub(super) struct Stage<'a> {
     pub(super) prompter: &'a mut dyn Prompter,
     pub(super) total: usize,
-    number: u32,
+    steps: Steps,
 }
 
 impl<'a> Stage<'a> {
@@ -30,25 +30,14 @@ impl<'a> Stage<'a> {
         Self {
             prompter,
             total,
-            number: 0,
+            steps: Steps::default(),
         }
     }
 
-    /// Reports a completed step of [`super::perform`].
-    pub(super) fn note(&mut self, step: &AdminStep<'_>) {
-        self.done(step.name(), step.line());
-    }
-
-    pub(super) fn done(&mut self, step: &str, detail: String) {
-        self.number += 1;
-        let record = StepRecord {
-            number: self.number,
-            step: step.to_owned(),
-            detail,
-            time: self.prompter.now(),
-        };
+    pub(super) fn done(&mut self, step: Step) {
+        let record = self.steps.note(step, self.prompter.now());
         let total = u32::try_from(self.total).unwrap_or(u32::MAX);
-        self.prompter.report(&record, total.max(self.number));
+        self.prompter.report(record, total.max(record.number));
     }
 
     /// Collects M shares of the set with this number. A wrong share is reported and discarded; the others are kept.
@@ -56,25 +45,53 @@ impl<'a> Stage<'a> {
         &mut self,
         chain: &AdminChain,
         number: u32,
-    ) -> Result<Quorum, AdminError> {
-        let mut collector = chain
-            .collector(number)
-            .ok_or(AdminError::NoSuchSet { number })?;
+        wanted: Wanted,
+    ) -> Result<Quorum> {
+        let mut collector = chain.collector(number).ok_or_else(|| no_such_set(number))?;
         let keys = terminal::collect(self.prompter, &mut collector)?;
         if !collector.is_complete() {
-            return Err(AdminError::TooFewShares {
-                number,
-                have: collector.have(),
-                need: collector.set().threshold().m(),
-            });
+            let need = collector.set().threshold().m();
+            return Err(wanted.too_few(number, collector.have(), need));
         }
         let holders = collector.accepted().map(participant).collect();
         Ok(Quorum {
-            secret: collector.combine()?,
+            secret: collector.combine().map_err(failed)?,
             keys,
             holders,
         })
     }
+}
+
+/// Which set's shares are collected.
+#[derive(Clone, Copy)]
+pub(super) enum Wanted {
+    Newest,
+    /// An earlier set, whose PIN an HSM still has. By now that HSM may have refused the newest PIN.
+    Earlier,
+}
+
+impl Wanted {
+    fn too_few(self, number: u32, have: u8, need: u8) -> Error {
+        let (so, remedy) = match self {
+            Self::Newest => (
+                "; no PIN was sent to any HSM",
+                "run this command again when M admin holders are present with their shares and keys",
+            ),
+            Self::Earlier => (
+                ", so its SO PIN cannot be replaced; nothing was changed",
+                "run this command again once you also have M shares of that set; each run tries the newest PIN once \
+                 if the HSM may already have it",
+            ),
+        };
+        let message = format!(
+            "only {have} of the {need} shares needed for admin set {number} were entered{so}"
+        );
+        refused(message).remedy_is(remedy)
+    }
+}
+
+pub(super) fn no_such_set(number: u32) -> Error {
+    failed(format!("there is no admin set number {number}"))
 }
 
 /// "alice, bob"

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use base::Result;
+use base::error::failed;
 use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
 use control::approval::Approved;
 use control::plan::Plan;
 use hsm::{Pin, PinSource, PinState};
@@ -15,14 +16,12 @@ use zeroize::Zeroizing;
 use super::machine::{Machine, open_hsms, open_log, open_state, sign_log};
 use super::people::{People, prompter};
 use super::{
-    AdminError, AdminReport, AdminUse, Finish, Order, PlannedSet, Standing, finish, perform,
+    AdminReport, AdminUse, Finish, Interrupted, Order, PlannedSet, Standing, finish, perform,
     random_user_pin, standing,
 };
 use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
-use crate::cli::plan_file::PlanFile;
+use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::{STATE_ENTRIES, last_try};
-use crate::command::plan::read_approvals;
-use crate::exits::hsm_error;
 use crate::terminal::{Prompter, console, print_json, screens};
 
 /// `dta ceremony admin ...`
@@ -181,7 +180,7 @@ fn run_status(args: &StatusArgs) -> Result {
     let mut lines = Vec::new();
     let mut values = Vec::new();
     for (hsm, standing) in hsms.iter_mut().zip(&standings) {
-        let info = hsm.look().map_err(hsm_error)?;
+        let info = hsm.look()?;
         let agrees = if standing.is_settled() {
             "follows it"
         } else {
@@ -234,7 +233,7 @@ fn run_reset(args: &ResetPinArgs) -> Result {
     };
     let pin = match (&made, &args.user_pin_file) {
         (Some((_, text)), _) => Pin::from(text.clone()),
-        (None, Some(file)) => PinSource::File(file.clone()).read().map_err(hsm_error)?,
+        (None, Some(file)) => PinSource::File(file.clone()).read()?,
         (None, None) => unreachable!("clap asks for one of the two"),
     };
     let action = AdminUse::ResetPin(pin);
@@ -246,7 +245,8 @@ fn run_reset(args: &ResetPinArgs) -> Result {
     );
     let report = match used {
         Ok(report) => report,
-        Err(Stopped { error, begun }) => {
+        Err(error) => {
+            let begun = error.downcast_ref::<Interrupted>().is_some();
             match (made, begun) {
                 (Some((path, _)), false) => {
                     // No HSM has received the new PIN.
@@ -277,14 +277,13 @@ fn run_renew(args: &RenewArgs) -> Result {
     let planned = Planned::read(&args.next, args.people.json)?;
     let mut prompter = prompter(&args.people, args.next.for_copies())?;
     let order = (&args.machine, &args.next, &args.people);
-    let report = use_pin(order, AdminUse::Renew, planned.as_ref(), prompter.as_mut())
-        .map_err(|stopped| stopped.error)?;
+    let report = use_pin(order, AdminUse::Renew, planned.as_ref(), prompter.as_mut())?;
     announce(&report, &args.people, json!({}))
 }
 
 fn run_finish(args: &FinishArgs) -> Result {
     let first_pin = match &args.so_pin_file {
-        Some(file) => Some(PinSource::File(file.clone()).read().map_err(hsm_error)?),
+        Some(file) => Some(PinSource::File(file.clone()).read()?),
         None => None,
     };
     let mut prompter = match prompter(&args.people, ForCopies::default()) {
@@ -352,27 +351,12 @@ impl Planned {
     }
 }
 
-/// Why a use of the SO PIN stopped, and whether an HSM may have changed.
-struct Stopped {
-    error: Error,
-    begun: bool,
-}
-
-impl<E: Into<Error>> From<E> for Stopped {
-    fn from(error: E) -> Self {
-        Self {
-            error: error.into(),
-            begun: false,
-        }
-    }
-}
-
 fn use_pin(
     (machine, next, people): (&Machine, &Next, &People),
     action: AdminUse,
     planned: Option<&Planned>,
     prompter: &mut dyn Prompter,
-) -> Result<AdminReport, Stopped> {
+) -> Result<AdminReport> {
     let mut state = open_state(machine)?;
     let mut hsms = open_hsms(machine, state.chain())?;
     let opened = open_log(machine, state.chain())?;
@@ -389,10 +373,7 @@ fn use_pin(
         out_dir: &next.out,
         last_try: last_try(people.spend_last_try),
     };
-    let report = perform(order, prompter).map_err(|error| Stopped {
-        begun: matches!(error, AdminError::Interrupted { .. }),
-        error: error.into(),
-    })?;
+    let report = perform(order, prompter)?;
     if !changes_user_pin {
         sign_log(machine, (&opened, state.chain()), &mut hsms);
     }
@@ -401,7 +382,7 @@ fn use_pin(
 
 /// Generates a random user PIN, and writes it to disk before any HSM receives it.
 fn new_pin(path: &Path) -> Result<Zeroizing<String>> {
-    let pin = random_user_pin().map_err(|error| Error::new(Exit::Failed, error.to_string()))?;
+    let pin = random_user_pin().map_err(|error| failed(error.to_string()))?;
     let mut line = Zeroizing::new(String::with_capacity(pin.len() + 1));
     line.push_str(&pin);
     line.push('\n');

@@ -7,16 +7,17 @@
 //! Anybody with access to the HSM can change the notes on it. So they alone never rule out the newest PIN.
 
 use audit::{Event, Log};
+use base::Result;
+use base::error::usage;
 use control::logbook::audit_set;
 use hsm::{HsmError, LastTry, Pin};
 use quorum::AdminChain;
 use state::StateDir;
 
-use super::collect::{Quorum, Stage, names};
-use super::error::AdminError;
-use super::run::renewed;
+use super::collect::{Quorum, Stage, Wanted, names, no_such_set};
+use super::run::{append, renewed};
 use super::standing::{Standing, standing};
-use super::steps::AdminStep;
+use super::steps;
 use super::token::{AdminHsm, Change, so_pin};
 use crate::terminal::Prompter;
 
@@ -38,8 +39,8 @@ pub struct Finish<'a> {
 /// Moves every HSM to the newest set's PIN. Returns the serial numbers of those that were not known to use it.
 ///
 /// # Errors
-/// [`AdminError`]. The PIN in force is then unchanged, and the caller can retry.
-pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<Vec<String>, AdminError> {
+/// The PIN in force is then unchanged, and the caller can retry.
+pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<Vec<String>> {
     let (chain, standings) = standing(order.state, order.hsms)?;
     // Store records that only an HSM has, as happens after an older disk is restored.
     order.state.keep_admin_records(&chain)?;
@@ -74,9 +75,11 @@ struct Running<'a> {
 }
 
 impl Running<'_> {
-    fn settle(&mut self, at: usize, standing: &Standing) -> Result<String, AdminError> {
+    fn settle(&mut self, at: usize, standing: &Standing) -> Result<String> {
         if self.newest.is_none() {
-            let quorum = self.stage.collect(self.chain, self.chain.number())?;
+            let quorum = self
+                .stage
+                .collect(self.chain, self.chain.number(), Wanted::Newest)?;
             self.announce(self.chain.number(), &quorum)?;
             self.newest = Some(quorum);
         }
@@ -94,19 +97,14 @@ impl Running<'_> {
                 user_pin: None,
                 last_try: self.order.last_try,
             };
-            self.order.hsms[at].change(&change, || Ok::<(), HsmError>(()))?;
+            self.order.hsms[at].change(&change, || Ok(()))?;
         }
         let record = self.chain.records().last();
         let entry = renewed(record, self.chain.current(), &serial);
-        self.order.log.append_blocking(entry)?;
+        append(self.order.log, entry)?;
         let number = self.chain.number();
         self.order.state.note_admin_number(&serial, number)?;
-        let how = match in_force {
-            true => "was already active",
-            false => "is now active",
-        };
-        let detail = format!("HSM {serial}: the SO PIN of set {number} {how}");
-        self.stage.done("settled", detail);
+        self.stage.done(steps::settled(&serial, number, in_force));
         Ok(serial)
     }
 
@@ -117,7 +115,7 @@ impl Running<'_> {
     }
 
     /// Tries the newest set's PIN once. If it is correct, notes that on the HSM.
-    fn is_in_force(&mut self, at: usize, pin: &Pin) -> Result<bool, AdminError> {
+    fn is_in_force(&mut self, at: usize, pin: &Pin) -> Result<bool> {
         let of = (self.chain.authority(), self.chain.number());
         match self.order.hsms[at].affirm(pin, of, self.order.last_try) {
             Ok(()) => Ok(true),
@@ -134,24 +132,26 @@ impl Running<'_> {
 
     /// The previous set's PIN. The original PIN, from before any set, comes from a file. If no file is given, disk and
     /// HSM may both have lost their records.
-    fn pin_before(&mut self, known: u32, serial: &str) -> Result<Pin, AdminError> {
+    fn pin_before(&mut self, known: u32, serial: &str) -> Result<Pin> {
         let number = match (known, &self.order.first_pin) {
             (0, None) => self.chain.number() - 1,
             (known, _) => known,
         };
         if number == 0 {
-            return self.order.first_pin.take().ok_or(AdminError::NoFirstPin);
+            return self.order.first_pin.take().ok_or_else(|| {
+                usage(
+                    "the first admin set never took effect, and the original SO PIN was not given",
+                )
+                .remedy_is("pass the HSM's original SO PIN with --so-pin-file")
+            });
         }
-        let set = self
-            .chain
-            .set(number)
-            .ok_or(AdminError::NoSuchSet { number })?;
+        let set = self.chain.set(number).ok_or_else(|| no_such_set(number))?;
         let known = self.before.iter().position(|(of, _)| *of == number);
         let at = match known {
             Some(at) => at,
             None => {
                 self.stage.total += 1;
-                let quorum = self.stage.collect(self.chain, number).map_err(before)?;
+                let quorum = self.stage.collect(self.chain, number, Wanted::Earlier)?;
                 self.announce(number, &quorum)?;
                 self.before.push((number, quorum));
                 self.before.len() - 1
@@ -160,38 +160,26 @@ impl Running<'_> {
         Ok(so_pin(&self.before[at].1.secret, set, serial))
     }
 
-    fn announce(&mut self, number: u32, quorum: &Quorum) -> Result<(), AdminError> {
-        let set = self
-            .chain
-            .set(number)
-            .ok_or(AdminError::NoSuchSet { number })?;
-        self.order.log.append_blocking(Event::AdminPinUsed {
-            purpose: "finish".to_owned(),
-            set: audit_set(set),
-            hsms: self
-                .order
-                .hsms
-                .iter()
-                .map(|hsm| hsm.serial().to_owned())
-                .collect(),
-            plan: None,
-            approved_by: Vec::new(),
-            holders: quorum.holders.clone(),
-        })?;
-        self.stage.note(&AdminStep::Shares {
-            names: &names(&quorum.holders),
-            number: &number,
-        });
+    fn announce(&mut self, number: u32, quorum: &Quorum) -> Result {
+        let set = self.chain.set(number).ok_or_else(|| no_such_set(number))?;
+        append(
+            self.order.log,
+            Event::AdminPinUsed {
+                purpose: "finish".to_owned(),
+                set: audit_set(set),
+                hsms: self
+                    .order
+                    .hsms
+                    .iter()
+                    .map(|hsm| hsm.serial().to_owned())
+                    .collect(),
+                plan: None,
+                approved_by: Vec::new(),
+                holders: quorum.holders.clone(),
+            },
+        )?;
+        self.stage
+            .done(steps::shares(&names(&quorum.holders), number));
         Ok(())
-    }
-}
-
-/// Replaces the error that claims no HSM has seen a PIN: by now one may have refused the newest PIN.
-fn before(error: AdminError) -> AdminError {
-    match error {
-        AdminError::TooFewShares { number, have, need } => {
-            AdminError::TooFewBefore { number, have, need }
-        }
-        other => other,
     }
 }

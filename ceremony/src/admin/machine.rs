@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Event, Log, Options};
-use base::{Error, Exit, Result};
+use base::error::{Context, conflict, usage};
+use base::{Exit, Result};
 use control::logbook::{AUDIT_DIR, verifier_of_all};
 use hsm::{Config, HsmError, PinState, TokenId};
 use quorum::{ManifestChain, NodeKey};
-use state::StateDir;
+use state::{StateDir, StateError};
 
 use super::AdminHsm;
 use crate::cli::spawn::{spawn_hsm, spawn_officer};
-use crate::exits::hsm_error;
 use crate::terminal::console;
 
 /// The purpose that the log records when the SO PIN is used to reset the user PIN.
@@ -35,21 +35,12 @@ pub(super) struct Machine {
 }
 
 pub(super) fn open_state(machine: &Machine) -> Result<StateDir> {
-    StateDir::open(&machine.state_dir).map_err(|error| {
-        let in_use = matches!(error, state::StateError::InUse { .. });
-        let remedy = match in_use {
-            true => Some(
-                "stop the authority first (systemctl stop dta-authority@NAME): nothing else may run while the admin \
-                 set is in use",
-            ),
-            false => error.remedy(),
-        };
-        let exit = match error.exit_code() {
-            6 => Exit::Conflict,
-            4 => Exit::Refused,
-            _ => Exit::Failed,
-        };
-        Error::new(exit, error).with_remedy(remedy)
+    StateDir::open(&machine.state_dir).map_err(|error| match error {
+        StateError::InUse { .. } => conflict(error).remedy_is(
+            "stop the authority first (systemctl stop dta-authority@NAME): nothing else may run while the admin set \
+             is in use",
+        ),
+        _ => error.into(),
     })
 }
 
@@ -78,14 +69,8 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> Result<OpenL
             pin_in_doubt |= purpose == RESET_PIN;
         }
     });
-    let (log, _) = opened.map_err(|error| {
-        let remedy = error.remedy();
-        Error::new(Exit::Conflict, error).with_remedy(remedy)
-    })?;
-    log.name_unsigned().map_err(|error| {
-        let remedy = error.remedy();
-        Error::new(Exit::AuditBlocked, error).with_remedy(remedy)
-    })?;
+    let (log, _) = opened.with_exit(Exit::Conflict)?;
+    log.name_unsigned()?;
     Ok(OpenLog { log, pin_in_doubt })
 }
 
@@ -97,9 +82,9 @@ pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> Result<Vec<
         let token = token_of(path, chain)?;
         if hsms.iter().any(|hsm| hsm.serial() == token.serial) {
             let message = format!("HSM {} is named twice", token.serial);
-            return Err(Error::new(Exit::Usage, message));
+            return Err(usage(message));
         }
-        let officer = spawn_officer(path, &token, Vec::new()).map_err(hsm_error)?;
+        let officer = spawn_officer(path, &token, Vec::new())?;
         hsms.push(AdminHsm::new(officer));
     }
     Ok(hsms)
@@ -107,7 +92,7 @@ pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> Result<Vec<
 
 /// Finds the manifest's HSM that a configuration refers to, by label and, if present, by serial number.
 fn token_of(path: &Path, chain: &ManifestChain) -> Result<TokenId> {
-    let config = Config::read(path).map_err(hsm_error)?;
+    let config = Config::read(path)?;
     let keys = &chain.current().hsm_keys;
     let mut fitting = keys.iter().filter(|key| {
         key.token_label.as_str() == config.token_label
@@ -129,16 +114,14 @@ fn token_of(path: &Path, chain: &ManifestChain) -> Result<TokenId> {
                 config.token_label,
                 known.join(", ")
             );
-            Err(Error::new(Exit::Conflict, message)
-                .with_remedy(Some("pass the hsm.toml of one of this D-TA's HSMs")))
+            Err(conflict(message).remedy_is("pass the hsm.toml of one of this D-TA's HSMs"))
         }
         (Some(_), Some(_)) => {
             let message = format!(
                 "two HSMs of this D-TA have a token labelled {:?}",
                 config.token_label
             );
-            Err(Error::new(Exit::Conflict, message)
-                .with_remedy(Some("set token_serial in hsm.toml")))
+            Err(conflict(message).remedy_is("set token_serial in hsm.toml"))
         }
     }
 }

@@ -16,23 +16,19 @@
 mod collect;
 pub(crate) mod command;
 mod deal;
-mod error;
 pub mod finish;
 mod machine;
 mod people;
-mod planned;
 mod run;
 mod script;
 pub mod standing;
-mod steps;
+pub(crate) mod steps;
 mod token;
 
-pub use error::AdminError;
+pub use deal::PlannedSet;
 pub use finish::{Finish, finish};
-pub use planned::PlannedSet;
-pub use run::{AdminReport, AdminUse, Order, perform};
+pub use run::{AdminReport, AdminUse, Interrupted, Order, perform};
 pub(crate) use run::{First, put_first_in_force};
 pub use script::OfficerUse;
 pub use standing::{Standing, standing};
-pub use steps::{AdminStep, SetInForce, UserPin};
 pub use token::{AdminHsm, random_user_pin};

@@ -4,23 +4,22 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use audit::{Event, Log};
-use base::Hash;
+use base::error::{Context, conflict, failed, refused};
+use base::{Error, Hash, Result};
 use control::apart::{keep_from_others, same_again};
 use control::logbook::{audit_set, participant};
 use control::plan::{PlannedHolder, SetPlan};
 use hsm::{LastTry, Pin};
 use quorum::{
-    AdminChain, AuthorityId, Holder, Name, QuorumSecret, SetDescription, SetId, SignedAdminRecord,
-    SoPin,
+    AdminChain, AuthorityId, Holder, Name, NameError, QuorumSecret, SetDescription, SetId,
+    SignedAdminRecord, SoPin,
 };
-use state::StateDir;
+use state::{StateDir, StateError};
 
-use super::collect::{Quorum, Stage, names};
-use super::deal::{Deal, Fresh, check_hardware_keys, refuse_stray_copies};
-use super::error::AdminError;
-use super::planned::PlannedSet;
+use super::collect::{Quorum, Stage, Wanted, names};
+use super::deal::{Deal, Fresh, PlannedSet, check_hardware_keys, refuse_stray_copies};
 use super::standing::standing;
-use super::steps::{AdminStep, SetInForce, UserPin};
+use super::steps::{self, UserPin};
 use super::token::{AdminHsm, Change, so_pin};
 use crate::terminal::Prompter;
 
@@ -84,30 +83,29 @@ pub struct AdminReport {
     pub left_behind: Vec<String>,
 }
 
+/// The error after which an HSM may have changed. Continue with [`super::finish()`].
+#[derive(Debug, thiserror::Error)]
+#[error("the new admin set was dealt and its record stored, but the SO PIN change was interrupted")]
+pub struct Interrupted;
+
+const FINISH: &str =
+    "keep the shares of both the new and the previous set, and run dta ceremony admin finish";
+
 /// Uses the SO PIN once and renews the set.
 ///
 /// # Errors
-/// [`AdminError`]. What remains depends on when it fails:
+/// What remains depends on when it fails:
 ///
-/// - Before the record is stored: nothing has changed, and the new share files are removed. The error is
-///   [`AdminError::NotRenewed`] if the PIN was already reconstructed.
-/// - While storing it: [`AdminError::RecordUnsure`]. The record may have been stored, so the share files stay. Nobody
-///   could finish without them.
-/// - Afterwards: [`AdminError::Interrupted`]. Continue with [`super::finish()`].
-pub fn perform(order: Order<'_>, prompter: &mut dyn Prompter) -> Result<AdminReport, AdminError> {
-    let mut written = Vec::new();
-    let done = Run {
-        stage: Stage::new(prompter, 0),
-        order,
-    }
-    .perform(&mut written);
-    if let Err(error) = &done
-        && !error.leaves_new_shares()
-    {
-        for path in &written {
-            // These shares open nothing, so a failed removal is harmless.
-            let _ = fs::remove_file(path);
-        }
+/// - Before the record is stored: nothing has changed, and the new share files are removed.
+/// - While storing it: the record may have been stored, so the share files stay. Nobody could finish without them.
+/// - Afterwards: [`Interrupted`].
+pub fn perform(order: Order<'_>, prompter: &mut dyn Prompter) -> Result<AdminReport> {
+    let stage = Stage::new(prompter, 0);
+    let mut unneeded = Vec::new();
+    let done = Run { stage, order }.perform(&mut unneeded);
+    for path in unneeded {
+        // These shares open nothing, so a failed removal is harmless.
+        let _ = fs::remove_file(path);
     }
     done
 }
@@ -118,14 +116,18 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn perform(mut self, written: &mut Vec<PathBuf>) -> Result<AdminReport, AdminError> {
+    /// `written` has the new share files for as long as nothing depends on them.
+    fn perform(mut self, written: &mut Vec<PathBuf>) -> Result<AdminReport> {
         self.check_coverage()?;
         let (mut chain, standings) = standing(self.order.state, self.order.hsms)?;
         for (standing, hsm) in standings.iter().zip(self.order.hsms.iter()) {
             if !standing.is_settled() {
-                return Err(AdminError::Unsettled {
-                    hsm: hsm.serial().to_owned(),
-                });
+                let message = format!(
+                    "the SO PIN of HSM {} is not settled: a change of the admin set was interrupted, or state.db is an \
+                     older copy",
+                    hsm.serial()
+                );
+                return Err(conflict(message).remedy_is(FINISH));
             }
         }
         let plan = match self.order.planned {
@@ -137,7 +139,7 @@ impl Run<'_> {
         keep_from_others(&plan, paper, self.order.state)?;
         refuse_stray_copies(self.stage.prompter, &plan)?;
         check_hardware_keys(self.stage.prompter, &plan)?;
-        self.stage.total = AdminStep::count(self.order.hsms.len(), &plan, approval);
+        self.stage.total = steps::count(self.order.hsms.len(), &plan, approval);
         for hsm in &mut *self.order.hsms {
             let info = hsm.look()?;
             info.check_length(SoPin::LENGTH, "security officer's")?;
@@ -146,78 +148,79 @@ impl Run<'_> {
             }
         }
         // Show who gets the next set before anybody gives a share.
-        self.stage.note(&AdminStep::Standing {
-            set: SetInForce::of(&chain),
-            next: &to_be(&plan, chain.current()),
-            threshold: plan.threshold,
-        });
-        if let (Some(approval), Some(planned)) = (approval, self.order.planned)
-            && let Some(names) = planned.approved_by()?
-        {
-            self.stage.note(&AdminStep::Approvals {
-                names: &names,
-                needed: approval.m,
-            });
+        let (set, next) = (steps::in_force(&chain), to_be(&plan, chain.current()));
+        self.stage
+            .done(steps::standing(&set, &next, plan.threshold));
+        if let (Some(approval), Some(planned)) = (approval, self.order.planned) {
+            let names = planned.approved.names_for(planned.plan)?;
+            self.stage.done(steps::approvals(&names, approval.m));
         }
 
-        let old = self.stage.collect(&chain, chain.number())?;
+        let old = self.stage.collect(&chain, chain.number(), Wanted::Newest)?;
         self.announce(&chain, &old)?;
         self.check_pin(&chain, &old)?;
         let before = chain.current().clone();
         let dealt = self.deal((&chain, &plan), &old, written);
         let fresh = dealt
             .and_then(|fresh| {
-                chain.append(fresh.record.clone())?;
+                chain.append(fresh.record.clone()).map_err(refused)?;
                 Ok(fresh)
             })
-            .map_err(|source| AdminError::NotRenewed {
-                number: before.epoch().number(),
-                hsms: self.serials().join(", "),
-                source: Box::new(source),
-            })?;
+            .map_err(|error| self.not_renewed(&before, error))?;
+        // Once the record may be on disk, nobody could finish without the new shares.
+        let shares = std::mem::take(written);
         self.order
             .state
             .keep_admin_records(&chain)
-            .map_err(|source| AdminError::RecordUnsure {
-                source: Box::new(source),
-            })?;
-        self.stage.note(&AdminStep::Record {
-            number: &chain.number(),
-            names: &names(&old.holders),
-        });
+            .map_err(record_unsure)?;
+        self.stage
+            .done(steps::record(chain.number(), &names(&old.holders)));
         self.change((&before, &chain), &old, &fresh)
-            .map_err(|source| AdminError::Interrupted {
-                source: Box::new(source),
-            })?;
+            .map_err(|error| error.context(Interrupted).remedy_is(FINISH))?;
         let waived = waived(&fresh.record);
         let unconfirmed: Vec<&str> = waived.iter().map(Name::as_str).collect();
-        self.stage.note(&AdminStep::Done {
-            set: SetInForce::of(&chain),
-            waived: &unconfirmed.join(", "),
-        });
+        let set = steps::in_force(&chain);
+        self.stage.done(steps::done(&set, &unconfirmed.join(", ")));
         Ok(AdminReport {
             set_id: chain.current().set_id(),
             number: chain.number(),
             waived,
-            shares: std::mem::take(written),
+            shares,
             left_behind: self.order.left_behind.to_vec(),
         })
     }
 
     /// Checks that no HSM is forgotten. It would keep the old set's PIN while people throw those shares away.
-    fn check_coverage(&self) -> Result<(), AdminError> {
+    fn check_coverage(&self) -> Result {
         let named = |serial: &str| {
             let mut hsms = self.order.hsms.iter();
             hsms.any(|hsm| hsm.serial() == serial)
                 || self.order.left_behind.iter().any(|left| left == serial)
         };
         let keys = &self.order.state.chain().current().hsm_keys;
-        match keys.iter().find(|key| !named(key.hsm.as_str())) {
-            Some(key) => Err(AdminError::Forgotten {
-                hsm: key.hsm.clone(),
-            }),
-            None => Ok(()),
-        }
+        let Some(key) = keys.iter().find(|key| !named(key.hsm.as_str())) else {
+            return Ok(());
+        };
+        let message = format!(
+            "HSM {} belongs to this D-TA but was not passed; it would keep the old admin set's SO PIN",
+            key.hsm
+        );
+        Err(conflict(message).remedy_is(
+            "pass its hsm.toml with --also-hsm-config, or pass --leave-behind SERIAL and finish that HSM later",
+        ))
+    }
+
+    /// For a failure after the SO PIN of `set` was reconstructed, but before the record was stored.
+    fn not_renewed(&self, set: &SetDescription, error: Error) -> Error {
+        let (number, hsms) = (set.epoch().number(), self.serials().join(", "));
+        let message = format!(
+            "the SO PIN of admin set {number} was reconstructed, but no new set was dealt: HSM {hsms} is unchanged \
+             and still has that SO PIN"
+        );
+        error.context(message).remedy_is(
+            "fix the cause, then run dta ceremony admin renew with M shares of that set before anything else: an SO \
+             PIN must be replaced once it has been reconstructed (running reset-pin again also renews it)",
+        )
     }
 
     /// The serial numbers of the HSMs being changed.
@@ -227,10 +230,10 @@ impl Run<'_> {
     }
 
     /// Logs the operation before any HSM sees a PIN.
-    fn announce(&mut self, chain: &AdminChain, old: &Quorum) -> Result<(), AdminError> {
+    fn announce(&mut self, chain: &AdminChain, old: &Quorum) -> Result {
         let planned = self.order.planned;
         let approvals = planned.into_iter().flat_map(|it| it.approved.approvals());
-        self.order.log.append_blocking(Event::AdminPinUsed {
+        let entry = Event::AdminPinUsed {
             purpose: self.order.action.as_str().to_owned(),
             set: audit_set(chain.current()),
             hsms: self.serials(),
@@ -239,21 +242,17 @@ impl Run<'_> {
             approved_by: approvals
                 .map(|signed| signed.approval.name.to_string())
                 .collect(),
-        })?;
-        self.stage.note(&AdminStep::Shares {
-            names: &names(&old.holders),
-            number: &chain.number(),
-        });
+        };
+        append(self.order.log, entry)?;
+        self.stage
+            .done(steps::shares(&names(&old.holders), chain.number()));
         Ok(())
     }
 
-    fn check_pin(&mut self, chain: &AdminChain, old: &Quorum) -> Result<(), AdminError> {
+    fn check_pin(&mut self, chain: &AdminChain, old: &Quorum) -> Result {
         for hsm in &mut *self.order.hsms {
             hsm.check_set((&old.secret, chain.current()), self.order.last_try)?;
-            self.stage.note(&AdminStep::Check {
-                hsm: &hsm.serial(),
-                number: &chain.number(),
-            });
+            self.stage.done(steps::check(hsm.serial(), chain.number()));
         }
         Ok(())
     }
@@ -263,10 +262,11 @@ impl Run<'_> {
         (chain, plan): (&AdminChain, &SetPlan),
         old: &Quorum,
         written: &mut Vec<PathBuf>,
-    ) -> Result<Fresh, AdminError> {
+    ) -> Result<Fresh> {
         let serial = |hsm: &AdminHsm| {
-            let serial = hsm.serial().parse();
-            serial.map_err(|source| AdminError::Serial { source })
+            hsm.serial().parse().map_err(|error: NameError| {
+                failed("the HSM's serial number is not valid in an admin record").because(error)
+            })
         };
         let deal = Deal {
             authority: &self.order.state.chain().current().authority,
@@ -289,7 +289,7 @@ impl Run<'_> {
         (before, chain): (&SetDescription, &AdminChain),
         old: &Quorum,
         fresh: &Fresh,
-    ) -> Result<(), AdminError> {
+    ) -> Result {
         let Order {
             state,
             log,
@@ -314,13 +314,11 @@ impl Run<'_> {
                 user_pin,
                 last_try: *last_try,
             };
-            hsm.change(&change, || -> Result<(), AdminError> {
-                log.append_blocking(Event::UserPinReset {
-                    hsm: serial.clone(),
-                })?;
-                Ok(())
-            })?;
-            log.append_blocking(renewed(Some(record), set, &serial))?;
+            let reset = Event::UserPinReset {
+                hsm: serial.clone(),
+            };
+            hsm.change(&change, || append(log, reset))?;
+            append(log, renewed(Some(record), set, &serial))?;
             state.note_admin_number(&serial, number)?;
             let user_pin = match user_pin.take() {
                 Some(pin) => {
@@ -329,13 +327,26 @@ impl Run<'_> {
                 }
                 None => UserPin::AsBefore,
             };
-            self.stage.note(&AdminStep::Change {
-                hsm: &serial,
-                user_pin,
-            });
+            self.stage.done(steps::change(&serial, user_pin));
         }
         Ok(())
     }
+}
+
+fn record_unsure(error: StateError) -> Error {
+    let message =
+        "the new admin set was dealt, but its record may not have been stored; no HSM was changed";
+    failed(message).because(error).remedy_is(
+        "keep the shares of both the new and the previous set, fix the disk, then run dta ceremony admin status; if \
+         it shows \"not settled\", the record was stored, so run dta ceremony admin finish; otherwise destroy the new \
+         shares and run this command again",
+    )
+}
+
+pub(super) fn append(log: &Log, event: Event) -> Result {
+    log.append_blocking(event)
+        .map(drop)
+        .context("cannot write to the audit log")
 }
 
 /// The genesis admin set, about to take effect.
@@ -353,7 +364,7 @@ pub(crate) fn put_first_in_force(
     first: &First<'_>,
     hsm: &mut AdminHsm,
     (state, log): (&mut StateDir, &Log),
-) -> Result<(), AdminError> {
+) -> Result {
     let serial = hsm.serial().to_owned();
     let number = first.set.epoch().number();
     let change = Change {
@@ -365,8 +376,8 @@ pub(crate) fn put_first_in_force(
         user_pin: None,
         last_try: first.last_try,
     };
-    hsm.change(&change, || Ok::<(), AdminError>(()))?;
-    log.append_blocking(renewed(None, first.set, &serial))?;
+    hsm.change(&change, || Ok(()))?;
+    append(log, renewed(None, first.set, &serial))?;
     Ok(state.note_admin_number(&serial, number)?)
 }
 

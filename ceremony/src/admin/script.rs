@@ -1,10 +1,10 @@
-//! The script for `dta ceremony admin reset-pin` and `renew`, which use the SO PIN. Its lines come from [`AdminStep`],
-//! as the commands' output does.
+//! The script for `dta ceremony admin reset-pin` and `renew`, which use the SO PIN. Its lines come from its
+//! steps, as the commands' output does.
 
 use control::plan::{ApprovalPlan, Plan, SetPlan};
 use quorum::{Manifest, SetKind};
 
-use super::{AdminStep, UserPin};
+use super::steps::{self, UserPin};
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{self, approval_flags, approvers, numbered, people, taken};
 use crate::script::{NoScript, Script};
@@ -164,20 +164,21 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
     let mut entries = vec![to_do(format!(
         "command: dta ceremony admin {command} --out DIR{others}{approvals}"
     ))];
-    let sequence = AdminStep::sequence((next, approval), in_force, user_pin);
-    entries.extend(numbered(sequence.iter().map(|step| {
-        let keyboard = match step {
-            AdminStep::Shares { .. } => Some(to_do(
+    let mut holders = next.holders.iter().map(|holder| &holder.name);
+    let sequence = steps::sequence((next, approval), in_force, user_pin);
+    entries.extend(numbered(sequence.into_iter().map(|step| {
+        let keyboard = match step.name {
+            steps::SHARES => Some(to_do(
                 "current holders come to the keyboard one at a time, and each enters their share file, key file and \
                  passphrase, until the screen moves on; names ....................",
             )),
-            AdminStep::Share { name, .. } => Some(to_do(format!(
+            steps::SHARE => holders.next().map(|name| to_do(format!(
                 "{name} chooses a PIN for the new share, or none; a holder who presented no old share enters their \
                  key file and passphrase; if the holder is absent, press Enter"
             ))),
             _ => None,
         };
-        (keyboard, step.line())
+        (keyboard, step.line)
     })));
     Section {
         title: "Using the SO PIN: each line as the screen shows it",

@@ -1,9 +1,10 @@
 //! Which set holds an HSM's SO PIN, according to the disk and to the HSM.
 
+use base::Result;
+use base::error::conflict;
 use quorum::AdminChain;
 use state::StateDir;
 
-use super::error::AdminError;
 use super::token::AdminHsm;
 
 /// The state of an HSM relative to the newest admin set.
@@ -53,11 +54,12 @@ impl Standing {
 ///
 /// # Errors
 /// When there is no admin set, or the disk or an HSM cannot be read.
-pub fn standing(
-    state: &StateDir,
-    hsms: &mut [AdminHsm],
-) -> Result<(AdminChain, Vec<Standing>), AdminError> {
-    let mut chain = state.admin_chain()?.ok_or(AdminError::NoAdminSet)?;
+pub fn standing(state: &StateDir, hsms: &mut [AdminHsm]) -> Result<(AdminChain, Vec<Standing>)> {
+    let mut chain = state.admin_chain()?.ok_or_else(|| {
+        conflict("this D-TA has no admin set: its HSM's SO PIN was never split").remedy_is(
+            "use the HSM's existing SO PIN; only a ceremony with [admin] in its plan splits it",
+        )
+    })?;
     for hsm in &mut *hsms {
         hsm.extend(&mut chain)?;
     }

@@ -1,227 +1,130 @@
-//! The on-screen steps for using the SO PIN. The command and the printed script share this definition.
+//! The steps of using the SO PIN.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use control::approval::approved;
 use control::plan::{ApprovalPlan, SetPlan};
+use control::steps::Step;
 use quorum::{AdminChain, Manifest, ShareIndex, Threshold};
 
 use crate::words::BLANK;
 
-/// A completed step, with the facts that it established.
-#[derive(Clone)]
-pub enum AdminStep<'a> {
-    /// Which set holds the SO PIN, and who gets the next set.
-    Standing {
-        set: SetInForce,
-        /// The names of the next set's holders, for display.
-        next: &'a dyn Display,
-        /// M of N of the next set.
-        threshold: Threshold,
-    },
-    /// The approvers' signatures on the plan of the next set were checked.
-    Approvals { names: &'a dyn Display, needed: u8 },
-    /// M holders entered their shares, and this was logged.
-    Shares {
-        names: &'a dyn Display,
-        /// The number of the set.
-        number: &'a dyn Display,
-    },
-    /// An HSM accepted the set's SO PIN.
-    Check {
-        /// The HSM's serial number.
-        hsm: &'a dyn Display,
-        /// The number of the set.
-        number: &'a dyn Display,
-    },
-    /// The next set is dealt.
-    Deal {
-        /// M of N.
-        threshold: Threshold,
-        id: &'a dyn Display,
-        number: &'a dyn Display,
-    },
-    /// A holder has confirmed the new share.
-    Share {
-        index: ShareIndex,
-        n: u8,
-        name: &'a dyn Display,
-    },
-    /// A share was written for an absent holder.
-    Waived {
-        index: ShareIndex,
-        n: u8,
-        name: &'a dyn Display,
-    },
-    /// The next set's record was stored.
-    Record {
-        number: &'a dyn Display,
-        /// Who signed.
-        names: &'a dyn Display,
-    },
-    /// An HSM now has the next set's SO PIN.
-    Change {
-        /// The HSM's serial number.
-        hsm: &'a dyn Display,
-        /// Whether the user PIN changed too.
-        user_pin: UserPin,
-    },
-    /// The next set is now current.
-    Done {
-        set: SetInForce,
-        /// The holders who have not yet confirmed their shares, joined by commas. May be empty.
-        waived: &'a str,
-    },
-}
-
-/// Describes an admin set: "admin set 5e.., number 2, 2 of 3, holds the SO PIN".
-#[derive(Clone, Debug)]
-pub struct SetInForce(String);
+/// The name of the step that the current holders come to the keyboard for.
+pub(super) const SHARES: &str = "shares";
+/// The name of the step that a new holder comes to the keyboard for.
+pub(super) const SHARE: &str = "share";
 
 /// What happened to an HSM's user PIN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UserPin {
+pub(crate) enum UserPin {
     /// It was replaced, and the new PIN logs in.
     SetAnew,
-    /// It is unchanged.
     AsBefore,
 }
 
-impl AdminStep<'_> {
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Standing { .. } => "standing",
-            Self::Approvals { .. } => "approvals",
-            Self::Shares { .. } => "shares",
-            Self::Check { .. } => "check",
-            Self::Deal { .. } => "deal",
-            Self::Share { .. } | Self::Waived { .. } => "share",
-            Self::Record { .. } => "record",
-            Self::Change { .. } => "change",
-            Self::Done { .. } => "done",
+/// The number of steps, on this many HSMs.
+pub(crate) fn count(hsms: usize, next: &SetPlan, approval: Option<&ApprovalPlan>) -> usize {
+    5 + 2 * hsms + usize::from(next.threshold.n()) + usize::from(approval.is_some())
+}
+
+/// Every step in order, assuming that all holders attend. Facts known only during the ceremony are blank.
+pub(crate) fn sequence(
+    (next, approval): (&SetPlan, Option<&ApprovalPlan>),
+    manifest: &Manifest,
+    user_pin: UserPin,
+) -> Vec<Step> {
+    let threshold = next.threshold;
+    let hsms = || manifest.hsm_keys.iter().map(|key| &key.hsm);
+    let mut steps = vec![standing(&holds(BLANK, BLANK, BLANK), BLANK, threshold)];
+    steps.extend(approval.map(|approval| approvals(BLANK, approval.m)));
+    steps.push(shares(BLANK, BLANK));
+    steps.extend(hsms().map(|hsm| check(hsm, BLANK)));
+    steps.push(deal(threshold, BLANK, BLANK));
+    let holders = threshold.indexes().zip(&next.holders);
+    steps.extend(holders.map(|(index, holder)| share(index, threshold.n(), &holder.name)));
+    steps.push(record(BLANK, BLANK));
+    // Only the first HSM gets the user PIN.
+    let pins = std::iter::once(user_pin).chain(std::iter::repeat(UserPin::AsBefore));
+    steps.extend(hsms().zip(pins).map(|(hsm, pin)| change(hsm, pin)));
+    steps.push(done(&holds(BLANK, BLANK, threshold), ""));
+    steps
+}
+
+/// Which set holds the SO PIN, and who gets the next set.
+pub(super) fn standing(set: &str, next: &str, threshold: Threshold) -> Step {
+    let line = format!("{set}; the next one is for {next}, {threshold}");
+    Step::new("standing", line)
+}
+
+pub(super) fn approvals(names: &str, needed: u8) -> Step {
+    Step::new("approvals", approved(&names, needed))
+}
+
+pub(super) fn shares(names: &str, number: impl Display) -> Step {
+    let line =
+        format!("{names} entered shares that match the commitment of set {number}; this is logged");
+    Step::new(SHARES, line)
+}
+
+pub(super) fn check(hsm: impl Display, number: impl Display) -> Step {
+    let line = format!("HSM {hsm} accepts the SO PIN of set {number}");
+    Step::new("check", line)
+}
+
+pub(super) fn deal(threshold: Threshold, id: impl Display, number: impl Display) -> Step {
+    let line = format!("dealt a new SO PIN {threshold}: admin set {id}, number {number}");
+    Step::new("deal", line)
+}
+
+pub(super) fn share(index: ShareIndex, n: u8, name: impl Display) -> Step {
+    let line = format!("share {index} of {n} written, read back and confirmed by {name}");
+    Step::new(SHARE, line)
+}
+
+pub(super) fn waived(index: ShareIndex, n: u8, name: impl Display) -> Step {
+    let line = format!("share {index} of {n} written; absent, not confirmed: {name}");
+    Step::new(SHARE, line)
+}
+
+pub(super) fn record(number: impl Display, names: &str) -> Step {
+    let line = format!("stored the record of set {number}, signed by {names}");
+    Step::new("record", line)
+}
+
+pub(super) fn change(hsm: impl Display, user_pin: UserPin) -> Step {
+    let line = match user_pin {
+        UserPin::SetAnew => {
+            format!("HSM {hsm}: changed the user PIN and the SO PIN; the new user PIN logs in")
         }
-    }
-
-    /// The line shown when the step is done.
-    #[must_use]
-    pub fn line(&self) -> String {
-        match self {
-            Self::Standing {
-                set,
-                next,
-                threshold,
-            } => format!("{set}; the next one is for {next}, {threshold}"),
-            Self::Approvals { names, needed } => approved(names, *needed),
-            Self::Shares { names, number } => format!(
-                "{names} entered shares that match the commitment of set {number}; this is logged"
-            ),
-            Self::Check { hsm, number } => format!("HSM {hsm} accepts the SO PIN of set {number}"),
-            Self::Deal {
-                threshold,
-                id,
-                number,
-            } => format!("dealt a new SO PIN {threshold}: admin set {id}, number {number}"),
-            Self::Share { index, n, name } => {
-                format!("share {index} of {n} written, read back and confirmed by {name}")
-            }
-            Self::Waived { index, n, name } => {
-                format!("share {index} of {n} written; absent, not confirmed: {name}")
-            }
-            Self::Record { number, names } => {
-                format!("stored the record of set {number}, signed by {names}")
-            }
-            Self::Change { hsm, user_pin } => match user_pin {
-                UserPin::SetAnew => format!(
-                    "HSM {hsm}: changed the user PIN and the SO PIN; the new user PIN logs in"
-                ),
-                UserPin::AsBefore => format!("HSM {hsm}: changed the SO PIN"),
-            },
-            Self::Done { set, waived: "" } => format!("{set} from now on"),
-            Self::Done { set, waived } => format!("{set} from now on; not confirmed by {waived}"),
-        }
-    }
+        UserPin::AsBefore => format!("HSM {hsm}: changed the SO PIN"),
+    };
+    Step::new("change", line)
 }
 
-impl SetInForce {
-    /// The newest set of a chain.
-    pub(super) fn of(chain: &AdminChain) -> Self {
-        let set = chain.current();
-        Self::named(&set.set_id(), &chain.number(), &set.threshold())
-    }
-
-    fn named(id: &dyn Display, number: &dyn Display, threshold: &dyn Display) -> Self {
-        Self(format!(
-            "admin set {id}, number {number}, {threshold}, holds the SO PIN"
-        ))
-    }
+pub(super) fn done(set: &str, waived: &str) -> Step {
+    let line = match waived {
+        "" => format!("{set} from now on"),
+        _ => format!("{set} from now on; not confirmed by {waived}"),
+    };
+    Step::new("done", line)
 }
 
-impl fmt::Display for SetInForce {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
+/// `finish` has brought an HSM to the newest set.
+pub(super) fn settled(serial: &str, number: u32, already: bool) -> Step {
+    let how = match already {
+        true => "was already active",
+        false => "is now active",
+    };
+    let line = format!("HSM {serial}: the SO PIN of set {number} {how}");
+    Step::new("settled", line)
 }
 
-impl<'a> AdminStep<'a> {
-    /// The number of steps. It depends on the number of HSMs and new holders, and on whether the plan has approvers.
-    #[must_use]
-    pub fn count(hsms: usize, next: &SetPlan, approval: Option<&ApprovalPlan>) -> usize {
-        5 + 2 * hsms + usize::from(next.threshold.n()) + usize::from(approval.is_some())
-    }
+/// Describes the newest set of a chain.
+pub(super) fn in_force(chain: &AdminChain) -> String {
+    let set = chain.current();
+    holds(set.set_id(), chain.number(), set.threshold())
+}
 
-    /// Every step in order, assuming that all holders attend. Facts known only during the ceremony are blank.
-    #[must_use]
-    pub fn sequence(
-        (next, approval): (&'a SetPlan, Option<&ApprovalPlan>),
-        manifest: &'a Manifest,
-        user_pin: UserPin,
-    ) -> Vec<Self> {
-        let threshold = next.threshold;
-        let hsms = || manifest.hsm_keys.iter().map(|key| &key.hsm);
-        let mut steps = vec![Self::Standing {
-            set: SetInForce::named(&BLANK, &BLANK, &BLANK),
-            next: &BLANK,
-            threshold,
-        }];
-        steps.extend(approval.map(|approval| Self::Approvals {
-            names: &BLANK,
-            needed: approval.m,
-        }));
-        steps.push(Self::Shares {
-            names: &BLANK,
-            number: &BLANK,
-        });
-        steps.extend(hsms().map(|hsm| Self::Check {
-            hsm,
-            number: &BLANK,
-        }));
-        steps.push(Self::Deal {
-            threshold,
-            id: &BLANK,
-            number: &BLANK,
-        });
-        let holders = threshold.indexes().zip(&next.holders);
-        steps.extend(holders.map(|(index, holder)| Self::Share {
-            index,
-            n: threshold.n(),
-            name: &holder.name,
-        }));
-        steps.push(Self::Record {
-            number: &BLANK,
-            names: &BLANK,
-        });
-        // Only the first HSM gets the user PIN.
-        let pins = std::iter::once(user_pin).chain(std::iter::repeat(UserPin::AsBefore));
-        steps.extend(
-            hsms()
-                .zip(pins)
-                .map(|(hsm, user_pin)| Self::Change { hsm, user_pin }),
-        );
-        steps.push(Self::Done {
-            set: SetInForce::named(&BLANK, &BLANK, &threshold),
-            waived: "",
-        });
-        steps
-    }
+fn holds(id: impl Display, number: impl Display, threshold: impl Display) -> String {
+    format!("admin set {id}, number {number}, {threshold}, holds the SO PIN")
 }

@@ -1,6 +1,7 @@
 //! Admin access to one HSM: the security officer's process, the notes on the token, and the session that changes the SO
 //! PIN.
 
+use base::Result;
 use hsm::{HsmError, LastTry, Officer, OfficerInfo, Pin};
 use quorum::{AdminChain, AuthorityId, QuorumSecret, SetDescription, SignedAdminRecord};
 use state::{AdminNote, admin_record_label};
@@ -105,11 +106,11 @@ impl AdminHsm {
 
     /// Logs in with the current PIN, notes the intended change, makes it, and notes that it is done. Calls
     /// `user_pin_set` once the user PIN is set.
-    pub(super) fn change<E: From<HsmError>>(
+    pub(super) fn change(
         &mut self,
         change: &Change<'_>,
-        user_pin_set: impl FnOnce() -> Result<(), E>,
-    ) -> Result<(), E> {
+        user_pin_set: impl FnOnce() -> Result,
+    ) -> Result {
         let Change {
             authority, number, ..
         } = *change;

@@ -1,7 +1,7 @@
 //! The parts of a change's screens that both kinds share.
 
+use control::change::reshare::ChangeRequest;
 use control::operator::AcceptedShare;
-use control::reshare::ChangeRequest;
 use control::steps::{Step, Steps};
 use quorum::{Holder, SetDescription};
 

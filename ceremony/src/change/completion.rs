@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
 use control::change::ChangePlan;
+use control::change::reshare::ChangeRequest;
 use control::operator::ChangeDone;
-use control::reshare::ChangeRequest;
 use quorum::ManifestChain;
 
 use super::driver::Change;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
 use control::armour::Armoured;
+use control::change::reshare::ChangeRequest;
 use control::change::{Candidate, ChangePlan};
 use control::operator::{ChangeReply, Op, Papers, StatusReport};
-use control::reshare::ChangeRequest;
 use control::transcript::{Account, Signed};
 use quorum::ManifestChain;
 use serde::Serialize;
@@ -16,8 +16,8 @@ use serde_json::json;
 use wire::ProblemType;
 
 use super::outputs::{self, PaperKind, make_directory};
+use crate::cli::plan_file::print_notices;
 use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
-use crate::command::plan::print_notices;
 use crate::terminal::{print_json, screens};
 use crate::unlock::asking::{read_text, write_request_file};
 

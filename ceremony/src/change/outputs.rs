@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use base::files::{self, FileError, Privacy};
+use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use control::operator::Papers;
 use control::transcript::Account;
@@ -14,14 +14,6 @@ use quorum::{Holder, ManifestChain, Name, SetDescription, SetKind};
 
 use crate::keys::sharefile::{ShareFileName, ShareLabel};
 use crate::unlock::SeenFile;
-
-/// The next step after any change that invalidates earlier backups.
-pub(crate) const BACKUP_NEXT: &str =
-    "run `dta backup --out FILE` now; earlier backups can no longer be restored.";
-
-/// The next step after a ceremony that made a domain set.
-pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first backup in a drill (`dta ceremony drill \
- --domain`). Only a drill proves to its holders that the escrow key is theirs.";
 
 #[derive(Clone, Copy)]
 pub(crate) enum PaperKind {
@@ -47,7 +39,8 @@ impl PaperKind {
 
     /// Refuses a directory that already has the next change's papers, before any prompt.
     pub(crate) fn refuse_existing(self, out: &Path, chain: &ManifestChain) -> Result {
-        refuse_existing(self.paths(out, chain.manifests().len() + 1))
+        let mut paths = self.paths(out, chain.manifests().len() + 1);
+        Ok(paths.try_for_each(|path| files::refuse_existing(&path))?)
     }
 
     fn paths(self, out: &Path, number: usize) -> impl Iterator<Item = PathBuf> {
@@ -76,7 +69,9 @@ pub(super) fn write(
         Some(keys) => (PaperKind::Hsms, keys.as_bytes().to_vec()),
     };
     let paths: Vec<_> = kind.paths(out, at + 1).collect();
-    refuse_existing(paths.iter().cloned())?;
+    paths
+        .iter()
+        .try_for_each(|path| files::refuse_existing(path))?;
     for (path, bytes) in paths
         .iter()
         .zip([manifest, papers.transcript.to_bytes(), keys])
@@ -84,16 +79,6 @@ pub(super) fn write(
         files::create(path, &bytes, Privacy::Public)?;
     }
     Ok(paths)
-}
-
-/// Refuses to overwrite anything, and names the first file that exists.
-pub(crate) fn refuse_existing(paths: impl IntoIterator<Item = PathBuf>) -> Result {
-    for path in paths {
-        if path.symlink_metadata().is_ok() {
-            return Err(FileError::Exists(path).into());
-        }
-    }
-    Ok(())
 }
 
 /// Creates the directory with access for its owner only, unless it exists.

@@ -3,31 +3,33 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
+use base::Error;
+
+use crate::failure::{Failure, InTheWay};
 use crate::terminal::console;
 
 /// Leaves room for ` \` within 80 columns.
 const COLUMNS: usize = 77;
 
-/// Reports what was removed, what is left and how to continue. Prints nothing if nothing was started. `refused` means
-/// that something was in the way of the two output directories.
-pub(crate) fn say_aftermath<E>(failure: &Failure<E>, refused: bool, directories: [&Path; 2]) {
-    for line in failure.aftermath() {
+/// Reports what was removed, what is left and how to continue, and returns the error. Prints nothing if nothing was
+/// started.
+pub(crate) fn say_aftermath(failure: Failure, directories: [&Path; 2]) -> Error {
+    for line in &failure.aftermath {
         console::print_complaint("", line);
     }
-    let (text, in_the_way): (_, &[&Path]) = if refused {
+    let (text, in_the_way): (_, &[&Path]) = if failure.error.downcast_ref::<InTheWay>().is_some() {
         let text = "Continue in other directories, as shown below. Files left by a killed ceremony open nothing, and \
          you can remove them by hand. First make sure that they really are such leftovers.";
         (text.to_owned(), &directories)
-    } else if failure.leaves_files() {
+    } else if failure.leaves_files {
         let [state, out] = directories.map(Path::display);
         let text = format!(
             "The leftovers in {state} and {out}, and on the token, open nothing. Remove them by hand, and continue \
              in other directories:"
         );
         (text, &directories)
-    } else if failure.aftermath().is_empty() {
-        return;
+    } else if failure.aftermath.is_empty() {
+        return failure.error;
     } else {
         let text = "Nothing has changed, and nothing was left behind. Fix the error below, then start again with the \
          same command:";
@@ -37,6 +39,7 @@ pub(crate) fn say_aftermath<E>(failure: &Failure<E>, refused: bool, directories:
     for line in command(in_the_way) {
         console::note(&format!("{line}\n"));
     }
+    failure.error
 }
 
 /// Prints a command as a person would type it.

@@ -12,7 +12,6 @@ use quorum::SoPin;
 use serde_json::json;
 
 use super::spawn::{last_try, spawn_for_trial, spawn_officer};
-use crate::exits::hsm_error;
 use crate::terminal::{console, print_json, screens};
 
 /// Check whether an HSM is suitable for a D-TA.
@@ -59,7 +58,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
         Some(path) => path.clone(),
         None => args.write_config(directory.path()).map_err(failed)?,
     };
-    let module = Config::read(&config).map_err(hsm_error)?.module;
+    let module = Config::read(&config)?.module;
     let (mut fitness, verdict) = match Trial::begin(&config, last_try(args.spend_last_try)) {
         Ok(trial) => trial.in_full(so_pin.as_ref()),
         Err(error) => (unreached(&error), "No checks could be run on this HSM."),
@@ -194,7 +193,7 @@ pub(crate) fn choose(info: TokenInfo, fitness: &Fitness) -> Result<TokenChoice> 
     let token = TokenChoice {
         label: info.label,
         serial: info.serial,
-        seal: fitness.verdict().map_err(hsm_error)?,
+        seal: fitness.verdict()?,
     };
     for note in fitness.at(Level::Info).chain(token.notice()) {
         console::print_complaint("note: ", &note);
@@ -203,7 +202,7 @@ pub(crate) fn choose(info: TokenInfo, fitness: &Fitness) -> Result<TokenChoice> 
 }
 
 pub(crate) fn read_so_pin(file: Option<&Path>) -> Result<Option<Pin>> {
-    file.map(|file| PinSource::File(file.to_owned()).read().map_err(hsm_error))
+    file.map(|file| PinSource::File(file.to_owned()).read().map_err(Error::from))
         .transpose()
 }
 

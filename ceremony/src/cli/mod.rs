@@ -8,6 +8,7 @@ pub(crate) mod deal_args;
 pub(crate) mod hsm_check;
 pub mod installed;
 pub mod key_order;
+pub(crate) mod papers;
 pub mod plan_file;
 pub(crate) mod share_args;
 pub mod socket;

@@ -7,11 +7,13 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Hash, Result, files, sha256, text};
-use control::plan::{self, AnyPlan, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
+use control::approval::Approved;
+use control::holder::{HolderPublic, LONGEST_PUBLIC_FILE};
+use control::plan::{self, AnyPlan, Approvable, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
 use serde_json::json;
 
 use super::approvals;
-use crate::terminal::{console, print_json};
+use crate::terminal::{console, print_json, screens};
 
 pub struct PlanFile<'a> {
     pub(crate) path: &'a Path,
@@ -123,4 +125,49 @@ impl<'a> PlanFile<'a> {
                 .with_remedy(mistakes.remedy()),
         )
     }
+}
+
+/// Prints warnings about a plan that is otherwise valid.
+pub(crate) fn print_notices(notices: &[String]) {
+    for notice in notices {
+        screens::print_wrapped("note: ", notice);
+    }
+}
+
+/// Reads and checks the approvals. Reports invalid ones even if there are enough without them.
+pub(crate) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<Approved> {
+    let given = approvals::read(paths, |signed| {
+        signed.approval.plan.as_bytes() == plan.hash().as_bytes()
+    })?;
+    let approved = Approved::check(plan, given)?;
+    for bad in approved.bad() {
+        console::print_complaint("not counted: ", &bad.to_string());
+    }
+    Ok(approved)
+}
+
+/// Reads the public files of the people whom a plan names.
+pub(crate) fn read_people(paths: &[PathBuf]) -> Result<Vec<HolderPublic>> {
+    paths.iter().map(|path| read_public(path)).collect()
+}
+
+fn read_public(path: &Path) -> Result<HolderPublic> {
+    HolderPublic::parse(&files::read(path, LONGEST_PUBLIC_FILE)?).map_err(|error| {
+        let remedy = error.remedy();
+        Error::new(
+            Exit::Refused,
+            PublicFile {
+                path: path.to_owned(),
+                source: error,
+            },
+        )
+        .with_remedy(remedy)
+    })
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use {}", path.display())]
+struct PublicFile {
+    path: PathBuf,
+    source: control::holder::HolderPublicError,
 }

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use hsm::{HsmChild, HsmError, LastTry, Officer, TokenId};
 
-use crate::exits::hsm_error;
-
 /// Starts a private `dta hsm` from this binary. Its log would clutter the ceremony's screen, so without `DTA_LOG` it
 /// reports only failures. It also omits mechanisms that the PKCS#11 binding does not know.
 pub(crate) fn spawn_hsm(config: &Path) -> Result<HsmChild> {
-    spawn_hsm_in(&std::env::temp_dir(), config, Vec::new(), LastTry::Spare).map_err(hsm_error)
+    spawn_hsm_in(&std::env::temp_dir(), config, Vec::new(), LastTry::Spare)
+        .map_err(base::Error::from)
 }
 
 /// Starts a silent `dta hsm` for testing the HSM. The findings cover everything that its log would show.

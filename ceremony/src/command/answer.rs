@@ -2,14 +2,13 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Result, files};
 use control::armour::Armoured;
+use control::change::reshare::ChangeRequest;
 use control::plan::PlannedChange;
-use control::reshare::ChangeRequest;
 use control::session::{SessionPurpose, SessionRequest};
 use quorum::ManifestChain;
 
-use crate::change::outputs::refuse_existing;
 use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
 use crate::cli::share_args::{Given, ShareArgs};
 use crate::terminal::{Needed, console};
@@ -87,7 +86,10 @@ const RESHARE: &str = "In a reshare";
 
 pub fn run_answer(args: &AnswerArgs) -> Result {
     let text = read_text(&args.request)?;
-    refuse_existing(args.out.clone())?;
+    args.out
+        .as_deref()
+        .map(files::refuse_existing)
+        .transpose()?;
     match Armoured::request_in(&text) {
         Some(Armoured::ChangeRequest) => {
             let request = ChangeRequest::read(Armoured::ChangeRequest, &text)?;

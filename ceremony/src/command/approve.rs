@@ -10,9 +10,9 @@ use control::plan::{AnyPlan, Approvable};
 use serde_json::json;
 use wire::key_order::KeyOrder;
 
-use super::plan::{print_hsm_summary, print_notices, print_summary};
+use super::plan::{print_hsm_summary, print_summary};
 use crate::cli::key_order::{read_order_text, with_dates};
-use crate::cli::plan_file::PlanFile;
+use crate::cli::plan_file::{PlanFile, print_notices};
 use crate::terminal::{print_json, screens};
 use crate::words;
 

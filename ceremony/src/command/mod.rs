@@ -13,10 +13,6 @@ use base::Result;
 
 pub use answer::{AnswerArgs, run_answer};
 
-/// The warning for a D-TA that comes up without its old log.
-pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are lost, and there is no record of which they \
- were. Have every customer revoke those identities again before it asks for permits.";
-
 /// `dta ceremony ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum CeremonyCommand {

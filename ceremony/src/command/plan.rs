@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use base::seal::SealWay;
-use base::{Error, Exit, Result, files};
-use control::approval::Approved;
-use control::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
+use base::{Error, Exit, Result};
+use control::holder::HolderName;
 use control::operator::{Op, StatusReport};
 use control::plan::{
     self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, Plan, PlannedChange, Predecessor, SetPlan,
@@ -14,12 +13,11 @@ use control::plan::{
 use quorum::{Name, SetKind};
 use serde_json::json;
 
-use super::verify::read_manifest_in_force;
 use crate::cli::hsm_check::{self, Trial};
-use crate::cli::plan_file::PlanFile;
+use crate::cli::papers::read_manifest_in_force;
+use crate::cli::plan_file::{PlanFile, print_notices, read_people};
 use crate::cli::socket::SocketArgs;
-use crate::cli::{approvals, last_try};
-use crate::exits::hsm_error;
+use crate::cli::last_try;
 use crate::keys::{paper, try_plugin};
 use crate::terminal::{console, print_json, screens};
 use crate::words;
@@ -279,40 +277,9 @@ fn print_person(number: usize, name: &HolderName, key: &quorum::HolderKey) {
     println!("  {number:>2}  {name}\n      {key}");
 }
 
-/// Prints warnings about a plan that is otherwise valid.
-pub(crate) fn print_notices(notices: &[String]) {
-    for notice in notices {
-        screens::print_wrapped("note: ", notice);
-    }
-}
-
-pub(crate) fn read_people(paths: &[PathBuf]) -> Result<Vec<HolderPublic>> {
-    paths.iter().map(|path| read_public(path)).collect()
-}
-
-fn read_public(path: &Path) -> Result<HolderPublic> {
-    HolderPublic::parse(&files::read(path, LONGEST_PUBLIC_FILE)?).map_err(|error| {
-        let remedy = error.remedy();
-        Error::new(
-            Exit::Refused,
-            PublicFile {
-                path: path.to_owned(),
-                source: error,
-            },
-        )
-        .with_remedy(remedy)
-    })
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("cannot use {}", path.display())]
-struct PublicFile {
-    path: PathBuf,
-    source: control::holder::HolderPublicError,
-}
 
 fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
-    let config = hsm::Config::read(&args.hsm_config).map_err(hsm_error)?;
+    let config = hsm::Config::read(&args.hsm_config)?;
     let untried = |label, serial| TokenChoice {
         label,
         serial,
@@ -339,7 +306,7 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
             );
             return Ok(untried(config.token_label, serial));
         }
-        (Err(error), None) => return Err(hsm_error(error)),
+        (Err(error), None) => return Err(error.into()),
     };
     let so_pin = hsm_check::read_so_pin(args.so_pin_file.as_deref())?;
     let mut fitness = trial.as_user();
@@ -347,16 +314,4 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
         trial.as_officer(&mut fitness, so_pin.as_ref());
     }
     hsm_check::choose(trial.info, &fitness)
-}
-
-/// Reads and checks the approvals. Reports invalid ones even if there are enough without them.
-pub(crate) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<Approved> {
-    let given = approvals::read(paths, |signed| {
-        signed.approval.plan.as_bytes() == plan.hash().as_bytes()
-    })?;
-    let approved = Approved::check(plan, given)?;
-    for bad in approved.bad() {
-        console::print_complaint("not counted: ", &bad.to_string());
-    }
-    Ok(approved)
 }

@@ -6,8 +6,8 @@ use base::{Error, Exit, Result};
 use control::plan::{AnyPlan, Plan};
 use quorum::{Manifest, SetKind};
 
-use super::verify::read_manifest_in_force;
 use crate::admin::OfficerUse;
+use crate::cli::papers::read_manifest_in_force;
 use crate::cli::plan_file::PlanFile;
 use crate::script::Script;
 

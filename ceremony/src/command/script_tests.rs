@@ -1,19 +1,18 @@
 #![allow(clippy::unwrap_used)]
 
+use base::Exit;
 use control::change::ExamineError;
 use control::holder::HolderPublic;
 use control::plan::{Plan, TemplateInput, TemplateSet, TokenChoice, check, template};
 use quorum::SetKind;
 
-use crate::admin::{AdminStep, OfficerUse, UserPin};
+use crate::admin::steps::UserPin;
+use crate::admin::{self, OfficerUse};
 use crate::change::reshare::testroom::Room;
-use crate::drill;
-use crate::found::{self, InitError};
 use crate::keys::HolderSecrets;
-use crate::recover::RecoverError;
-use crate::restore::RestoreStep;
 use crate::script::page::Entry;
 use crate::script::*;
+use crate::{drill, found, restore};
 
 fn plan(label: &str) -> Plan {
     plan_with(label, [None, None])
@@ -65,9 +64,9 @@ fn the_script_has_every_step_of_the_ceremony_in_order_and_no_other() {
     let plan = plan("east");
     let script = Script::of_founding(&plan).unwrap();
     let screens = shown(&script);
-    let lines: Vec<_> = found::sequence(&plan)
-        .iter()
-        .map(|step| step.line(&plan))
+    let lines: Vec<_> = found::steps::sequence(&plan)
+        .into_iter()
+        .map(|step| step.line)
         .collect();
     assert_eq!(screens, lines);
     assert_eq!(lines.len(), 19);
@@ -102,7 +101,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
     ] {
         assert!(flat.contains(part), "{part}: {text}");
     }
-    let names: Vec<_> = found::recorded(&plan);
+    let names: Vec<_> = found::steps::recorded(&found::steps::sequence(&plan));
     assert_eq!(
         names.iter().filter(|name| **name == "domain-share").count(),
         3
@@ -168,24 +167,32 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
     let room = Room::new((2, 3), (2, 3));
     let in_force = room.old.chain.current();
     let founding = plan("east");
+    let error = Script::of_founding(&room.plan).unwrap_err();
     assert_eq!(
-        Script::of_founding(&room.plan).unwrap_err().to_string(),
-        InitError::PlanOfAReshare.to_string()
+        error.to_string(),
+        "the plan has `succeeds`, so it is for an existing D-TA"
     );
-    let remedy = InitError::PlanOfAReshare.remedy().unwrap();
+    assert_eq!(error.exit(), Exit::Conflict);
+    let remedy = error.remedy().unwrap();
     assert!(remedy.contains("`dta ceremony recover`"), "{remedy}");
     assert!(matches!(
         Script::of_reshare(&founding, in_force),
         Err(ExamineError::NotThePlan("authority"))
     ));
-    assert!(matches!(
-        Script::of_recovery(&founding, in_force),
-        Err(RecoverError::PlanOfAFounding)
-    ));
-    assert!(matches!(
-        Script::of_recovery(&room.plan, in_force),
-        Err(RecoverError::NoDomainSet)
-    ));
+    for (plan, message) in [
+        (
+            &founding,
+            "the plan has no `succeeds`, so it is for a founding, not a recovery",
+        ),
+        (
+            &room.plan,
+            "the D-TA in the backup has no domain set: nobody can recover it without its HSM",
+        ),
+    ] {
+        let error = Script::of_recovery(plan, in_force).unwrap_err();
+        assert_eq!(error.to_string(), message);
+        assert_eq!(error.exit(), Exit::Refused);
+    }
     let other = Room::new((2, 3), (2, 3));
     assert!(matches!(
         Script::of_reshare(&room.plan, other.old.chain.current()),
@@ -198,12 +205,9 @@ fn the_script_of_a_restore_has_the_lines_of_the_command() {
     let room = Room::new((2, 3), (2, 3));
     let in_force = room.old.chain.current();
     let script = Script::of_restore(in_force);
-    let lines: Vec<_> = RestoreStep::sequence(in_force)
-        .iter()
-        .map(RestoreStep::line)
-        .collect();
+    let lines = restore::steps::sequence(in_force).map(|step| step.line);
     assert_eq!(shown(&script), lines);
-    assert_eq!(lines.len(), RestoreStep::COUNT as usize);
+    assert_eq!(lines.len(), 6);
     let serial = &in_force.hsm_keys[0].hsm;
     assert!(lines[2].contains(serial.as_str()), "{lines:#?}");
     let text = script.to_text();
@@ -228,10 +232,10 @@ fn the_script_of_the_admin_set_has_the_lines_of_the_command_and_every_new_holder
         let next = plan.admin.as_ref().unwrap();
         // Resetting the PIN after a lockout needs no approvers.
         let approval = plan.approval.as_ref().filter(|_| what == OfficerUse::Renew);
-        let steps = AdminStep::sequence((next, approval), &in_force, user_pin);
-        let lines: Vec<_> = steps.iter().map(AdminStep::line).collect();
+        let steps = admin::steps::sequence((next, approval), &in_force, user_pin);
+        let lines: Vec<_> = steps.into_iter().map(|step| step.line).collect();
         assert_eq!(shown(&script), lines);
-        assert_eq!(lines.len(), AdminStep::count(1, next, approval));
+        assert_eq!(lines.len(), admin::steps::count(1, next, approval));
         let text = script.to_text();
         assert!(text.contains("cleo has taken new admin share 3"), "{text}");
     }

@@ -4,24 +4,22 @@ use std::path::{Path, PathBuf};
 
 use audit::VerifierKey;
 use base::{Error, Exit, Hex, Result, files};
-use control::hsms::SignedHsmTranscript;
+use control::change::hsms::SignedHsmTranscript;
+use control::change::reshare::SignedReshareTranscript;
 use control::plan::{AnyPlan, Approvable, HsmPlan};
-use control::reshare::SignedReshareTranscript;
 use control::transcript::{CeremonyKind, SignedTranscript};
-use quorum::{AuthorityId, Manifest, ManifestChain, SignedManifest};
+use quorum::{AuthorityId, ManifestChain, SignedManifest};
 use serde_json::json;
 
 use crate::change::hsms::HsmPapers;
 use crate::change::reshare::ResharePapers;
+use crate::cli::papers::{LONGEST_PAPER, read, read_manifests, refused};
 use crate::cli::plan_file::PlanFile;
 use crate::found::FoundingPapers;
 use crate::recover::RecoveryPapers;
 use crate::terminal::{print_json, screens};
 use crate::verify::{Misfit, Proven};
 use crate::words;
-
-/// The size limit of a manifest or transcript, in bytes.
-const LONGEST_PAPER: u64 = 4 * 1024 * 1024;
 
 /// Check offline that a transcript, its manifests and a plan belong together, and print what that proves.
 #[derive(Debug, clap::Args)]
@@ -176,36 +174,4 @@ impl Given<'_> {
             hash: transcript.hash(),
         })
     }
-}
-
-/// The last of the manifests in a file.
-pub(crate) fn read_manifest_in_force(path: &Path) -> Result<Manifest> {
-    let mut manifests = read(path, read_manifests)?;
-    let last = manifests.pop();
-    Ok(last.expect("a chain has a genesis").manifest)
-}
-
-/// One manifest, or several as a recovery writes them.
-fn read_manifests(bytes: &[u8]) -> Result<Vec<SignedManifest>, String> {
-    if bytes.trim_ascii_start().starts_with(b"[") {
-        let chain = ManifestChain::from_json(bytes).map_err(|e| e.to_string())?;
-        return Ok(chain.manifests().to_vec());
-    }
-    SignedManifest::from_json(bytes)
-        .map(|manifest| vec![manifest])
-        .map_err(|e| e.to_string())
-}
-
-fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T> {
-    let mut json = files::read_json(path, LONGEST_PAPER)?.to_string();
-    // A transcript contains sentences. If it has no ordinary spaces left, an editor has replaced them.
-    if !json.contains(' ') && CeremonyKind::of_transcript(json.as_bytes()).is_ok() {
-        json = json.replace('\u{a0}', " ");
-    }
-    parse(json.as_bytes()).map_err(|error| refused(path, &error))
-}
-
-fn refused(path: &Path, error: &dyn std::fmt::Display) -> Error {
-    Error::new(Exit::Refused, format!("{}: {error}", path.display()))
-        .with_remedy(Some("pass the file that the ceremony wrote"))
 }

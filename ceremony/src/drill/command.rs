@@ -6,8 +6,9 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use base::error::{failed, refused, usage};
 use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
+use base::{Error, Result};
 use control::armour::LONGEST_ARMOUR;
 use control::operator::{
     DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
@@ -139,7 +140,7 @@ pub(crate) fn run(args: DrillArgs) -> Result {
 fn at_the_machine(args: &DrillArgs) -> Result {
     if args.backup.is_none() && args.brings_no_share() {
         let message = "--backup opens a drill, --share and --holder-key join one";
-        return Err(Error::new(Exit::Usage, message));
+        return Err(usage(message));
     }
     // Check the local inputs before contacting the authority, so that a mistake costs nothing.
     let table = args.gather()?;
@@ -220,7 +221,7 @@ fn leave(args: &DrillArgs, last: Option<&DrillProgress>) {
 
 fn join(socket: &SocketArgs) -> Result<DrillReply> {
     socket.call(Op::DrillGet {}).map_err(|error: Error| {
-        error.with_remedy(Some("open a drill with `dta ceremony drill --backup FILE`"))
+        error.remedy_is("open a drill with `dta ceremony drill --backup FILE`")
     })
 }
 
@@ -231,7 +232,7 @@ fn read(args: &DrillArgs, reply: DrillReply) -> Result<SessionRequest> {
 
 /// Sends the text of a backup or report in chunks.
 pub(crate) fn give_text(socket: &SocketArgs, text: &[u8]) -> Result {
-    let text = std::str::from_utf8(text).map_err(|error| Error::new(Exit::Refused, error))?;
+    let text = std::str::from_utf8(text).map_err(refused)?;
     let mut offset = 0;
     while offset < text.len() {
         let end = text.floor_char_boundary(offset + PIECE);
@@ -242,7 +243,7 @@ pub(crate) fn give_text(socket: &SocketArgs, text: &[u8]) -> Result {
         })?;
         if loaded.bytes != end as u64 {
             let message = "the authority received a different number of bytes than was sent";
-            return Err(Error::new(Exit::Failed, message));
+            return Err(failed(message));
         }
         offset = end;
     }
@@ -281,7 +282,7 @@ fn show(answerable: &Answerable<'_>) -> Result {
     lines
         .iter()
         .try_for_each(|line| writeln!(out, "{line}"))
-        .map_err(|error| Error::new(Exit::Failed, error))
+        .map_err(failed)
 }
 
 /// A person at a terminal must confirm every drill. Passing passphrase files counts as consent.
@@ -292,7 +293,7 @@ fn confirm(args: &DrillArgs) -> Result {
     if console::ask_yes("Give your share for a drill?")? {
         return Ok(());
     }
-    Err(Error::new(Exit::Refused, "you did not give your share"))
+    Err(refused("you did not give your share"))
 }
 
 fn give(args: &DrillArgs, request: &SessionRequest, envelope: &Envelope) -> Result<DrillProgress> {
@@ -352,13 +353,13 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
     let out = args
         .out
         .as_deref()
-        .ok_or_else(|| Error::new(Exit::Usage, "--out must name a new file for the answer"))?;
+        .ok_or_else(|| usage("--out must name a new file for the answer"))?;
     files::refuse_existing(out)?;
     let request = asking::read_request(path)?;
     let table = args.gather()?;
     let [(at, share)] = table.shares.as_slice() else {
         let message = "an answer carries one holder's share; answer separately for each holder";
-        return Err(Error::new(Exit::Usage, message));
+        return Err(usage(message));
     };
     let (path, key) = &table.keys[*at];
     let envelope = answer(args, &request, path, key, share)?;

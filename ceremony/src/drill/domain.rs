@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use base::Result;
+use base::error::usage;
 use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
 use control::drill::{LONGEST_REPORT, SignedReport};
 use control::operator::{Op, StatusReport};
 use state::backup::Backup;
@@ -23,7 +24,7 @@ pub(super) fn run(args: &DrillArgs) -> Result {
     let path = args
         .backup
         .as_deref()
-        .ok_or_else(|| Error::new(Exit::Usage, "--backup must name the backup to open"))?;
+        .ok_or_else(|| usage("--backup must name the backup to open"))?;
     let backup = read_backup(path)?;
     let signed = hold(args, &backup)?;
     if let Some(out) = &args.out {

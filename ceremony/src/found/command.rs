@@ -3,21 +3,19 @@
 use std::cell::RefCell;
 use std::path::PathBuf;
 
-use base::{Error, Result};
+use base::Result;
 use control::plan::Plan;
 use hsm::{HsmClient, Pin, PinSource};
 use quorum::SetKind;
 use serde_json::json;
 use service::owner::GiveBack;
 
-use super::{Dealt, FirstOfficer, Init, InitError, Purpose, Report};
+use super::{Dealt, FirstOfficer, Init, Purpose, Report};
 use crate::admin::AdminHsm;
 use crate::cli::deal_args::DealArgs;
-use crate::cli::plan_file::PlanFile;
+use crate::cli::plan_file::{PlanFile, print_notices, read_approvals};
 use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
 use crate::cli::{STATE_ENTRIES, again, last_try};
-use crate::command::plan::{print_notices, read_approvals};
-use crate::exits::hsm_error;
 use crate::terminal::{Prompter, Terminal, print_json, screens};
 use crate::{found, words};
 
@@ -73,8 +71,7 @@ pub(crate) fn run(args: RunArgs) -> Result {
         &args.hsm_config,
         Vec::new(),
         last_try,
-    )
-    .map_err(hsm_error)?;
+    )?;
     let hsm = child.client();
     let so_pin = so_pin(&args, &plan)?;
     let officer = match so_pin {
@@ -92,11 +89,8 @@ pub(crate) fn run(args: RunArgs) -> Result {
         tool: TOOL,
         officer: officer.map(|(hsm, pin)| FirstOfficer { hsm, pin, last_try }),
     };
-    let report = found::run(order, prompter.as_mut()).map_err(|failure| {
-        let refused = matches!(failure.error(), InitError::Exists(_));
-        again::say_aftermath(&failure, refused, [&args.state_dir, &args.out]);
-        Error::from(failure.into_error())
-    })?;
+    let report = found::run(order, prompter.as_mut())
+        .map_err(|failure| again::say_aftermath(failure, [&args.state_dir, &args.out]))?;
     announce(&report, args.json)
 }
 
@@ -106,7 +100,7 @@ fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
         return Ok(None);
     }
     let pin = match &args.so_pin_file {
-        Some(file) => PinSource::File(file.clone()).read().map_err(hsm_error)?,
+        Some(file) => PinSource::File(file.clone()).read()?,
         None => Pin::from(screens::ask_so_pin(&plan.token.label)?),
     };
     Ok(Some(pin))
@@ -114,8 +108,8 @@ fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
 
 /// The security officer of the token that the user's process found.
 fn first_officer(args: &RunArgs, hsm: &HsmClient) -> Result<RefCell<AdminHsm>> {
-    let token = hsm.token_info().map_err(hsm_error)?.id();
-    let officer = spawn_officer(&args.hsm_config, &token, Vec::new()).map_err(hsm_error)?;
+    let token = hsm.token_info()?.id();
+    let officer = spawn_officer(&args.hsm_config, &token, Vec::new())?;
     Ok(RefCell::new(AdminHsm::new(officer)))
 }
 
@@ -167,7 +161,7 @@ fn announce(report: &Report, json: bool) -> Result {
         println!("  {}", path.display());
     }
     if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
-        screens::print_wrapped("Next: ", crate::change::outputs::DRILL_NEXT);
+        screens::print_wrapped("Next: ", crate::cli::backup::DRILL_NEXT);
     }
     screens::read_out([
         ("authority id", report.authority_id.as_bytes()),

@@ -1,28 +1,29 @@
-//! The last steps: the audit log with its first entry, the anchor on the token, and then, in one transaction, `state.db`.
+//! The last steps: the audit log with its first entry, the anchor on the token, `state.db` in one transaction, and the
+//! SO PIN.
+//!
+//! The SO PIN is checked before anything is dealt, and passes to the admin set once the D-TA exists. A failure in
+//! between loses nothing, because the token keeps its old SO PIN until the last step. A note on the token announces the
+//! change beforehand and confirms it afterwards. `dta ceremony admin finish` completes an interrupted change.
 
-use std::path::{Path, PathBuf};
+use std::cell::RefCell;
+use std::path::Path;
 
 use audit::{Event, Log, OpenError, Options, VerifierKey};
-use base::{Hash, Hex};
-use control::logbook::{AUDIT_DIR, audit_set, participant};
-use hsm::{HsmClient, HsmError};
-use quorum::{ManifestChain, Name};
+use base::error::{Context, usage};
+use base::{Error, Exit, Hash, Hex, Result};
+use control::logbook::{AUDIT_DIR, audit_set, participant, verifier_key};
+use hsm::{HsmClient, LastTry, Pin};
+use quorum::{ManifestChain, Name, SetKind, SoPin};
 use state::{AnchorObject, StateDir, StateError};
 
-use super::error::InitError;
-use super::leftovers::Leftovers;
+use super::draft::Founded;
+use super::prepare::Token;
+use super::run::Ceremony;
+use super::steps;
+use crate::admin::{self, AdminHsm};
+use crate::failure::Leftovers;
 
-/// The files that a half-created state directory may contain. Cleanup removes them in reverse order: once `state.db` is
-/// gone, the rest is not a D-TA.
-pub(crate) const STATE_FILES: [&str; 7] = [
-    "state.lock",
-    "state.db.new-journal",
-    "state.db.new",
-    "state.db-journal",
-    "state.db-shm",
-    "state.db-wal",
-    "state.db",
-];
+pub(crate) const CANNOT_CREATE_STATE: &str = "cannot create the state directory";
 
 /// The inputs, apart from the state itself, for writing a D-TA to disk.
 pub(crate) struct Commit<'a> {
@@ -40,42 +41,31 @@ impl Commit<'_> {
         self,
         leftovers: &mut Leftovers,
         make_state: impl FnOnce(&Path) -> Result<StateDir, StateError>,
-    ) -> Result<(), InitError> {
+    ) -> Result {
         self.begin_log(leftovers)?;
         self.anchor(leftovers)?;
-        match make_state(self.state_dir) {
-            Ok(_) => Ok(()),
-            // The existing files are not ours, so do not clean them up.
-            Err(error @ (StateError::Exists { .. } | StateError::InUse { .. })) => {
-                Err(error.into())
+        let made = make_state(self.state_dir).inspect_err(|error| {
+            // After a conflict, the existing files are not ours to clean up.
+            if !matches!(error, StateError::Exists { .. } | StateError::InUse { .. }) {
+                leftovers.state(self.state_dir);
             }
-            Err(error) => {
-                STATE_FILES
-                    .iter()
-                    .for_each(|name| leftovers.file(&self.state_dir.join(name)));
-                Err(error.into())
-            }
-        }
+        });
+        made.map(drop).context(CANNOT_CREATE_STATE)
     }
 
-    fn begin_log(&self, leftovers: &mut Leftovers) -> Result<(), InitError> {
-        let directory: PathBuf = self.state_dir.join(AUDIT_DIR);
-        let sign = |bytes: &[u8]| -> Result<Vec<u8>, HsmError> {
-            self.hsm.sign(self.node.as_str(), bytes)
-        };
-        let log = match Log::create(&directory, self.verifier, Options::default(), sign) {
-            Err(error @ OpenError::Exists { .. }) => return Err(error.into()),
-            other => {
-                leftovers.tree(&directory);
-                other?
-            }
-        };
-        log.append_blocking(self.first_entry.clone())?;
-        log.checkpoint(sign)?;
-        Ok(())
+    fn begin_log(&self, leftovers: &mut Leftovers) -> Result {
+        let directory = self.state_dir.join(AUDIT_DIR);
+        let sign = |bytes: &[u8]| self.hsm.sign(self.node.as_str(), bytes);
+        let log = Log::create(&directory, self.verifier, Options::default(), sign);
+        leftovers.log(&directory, &log);
+        let log = log.map_err(no_log)?;
+        log.append_blocking(self.first_entry.clone())
+            .context("cannot write the audit log's first entry")
+            .with_exit(Exit::Failed)?;
+        checkpoint(&log, self.hsm, self.node)
     }
 
-    fn anchor(&self, leftovers: &mut Leftovers) -> Result<(), InitError> {
+    fn anchor(&self, leftovers: &mut Leftovers) -> Result {
         let label = AnchorObject::label(&self.chain.authority_id());
         leftovers.anchor(&label, self.chain);
         self.hsm
@@ -84,8 +74,21 @@ impl Commit<'_> {
     }
 }
 
+fn no_log(error: OpenError) -> Error {
+    Error::from(error)
+        .context("cannot create the audit log")
+        .with_exit(Exit::Failed)
+}
+
+fn checkpoint(log: &Log, hsm: &HsmClient, node: &Name) -> Result {
+    log.checkpoint(|bytes| hsm.sign(node.as_str(), bytes))
+        .map(drop)
+        .context("cannot create the audit log's first checkpoint")
+        .with_exit(Exit::Failed)
+}
+
 /// The first audit entry of a newly founded D-TA.
-pub(super) fn init_entry(chain: &ManifestChain, transcript: Hex<32>) -> Event {
+pub(super) fn first_entry(chain: &ManifestChain, transcript: Hex<32>) -> Event {
     let set = &chain.current().unlock;
     Event::CeremonyInit {
         authority: Hash::from(*chain.authority_id().as_bytes()),
@@ -93,5 +96,68 @@ pub(super) fn init_entry(chain: &ManifestChain, transcript: Hex<32>) -> Event {
         set: audit_set(set),
         holders: set.roster().iter().map(participant).collect(),
         transcript: Some(Hex(*transcript.as_bytes())),
+    }
+}
+
+/// The token's security officer, with the SO PIN from before the ceremony.
+#[derive(Clone, Copy, Debug)]
+pub struct FirstOfficer<'a> {
+    /// The officer's process.
+    pub hsm: &'a RefCell<AdminHsm>,
+    pub pin: &'a Pin,
+    /// Whether to use the token's last remaining PIN attempt.
+    pub last_try: LastTry,
+}
+
+impl FirstOfficer<'_> {
+    /// The officer that a plan with an admin set needs.
+    pub(crate) fn needed(officer: Option<Self>) -> Result<Self> {
+        let message = "the plan has an admin set, but the token's current SO PIN was not given";
+        let remedy =
+            "pass --so-pin-file, or run this command on a terminal to be prompted for the PIN";
+        officer.ok_or_else(|| usage(message).remedy_is(remedy))
+    }
+}
+
+impl Ceremony<'_> {
+    /// If the plan has an admin set, tries the current SO PIN once and tests every operation that the set will need.
+    pub(super) fn check_so_pin(&mut self) -> Result {
+        if self.init.plan.admin.is_none() {
+            return Ok(());
+        }
+        let officer = FirstOfficer::needed(self.init.officer)?;
+        let mut hsm = officer.hsm.borrow_mut();
+        hsm.look()?
+            .check_length(SoPin::LENGTH, "security officer's")?;
+        hsm.try_duties(officer.pin, officer.last_try)?;
+        drop(hsm);
+        self.done(steps::so_pin_check());
+        Ok(())
+    }
+
+    /// Replaces the SO PIN with the admin set's. All its shares must be written, read back and confirmed first.
+    pub(super) fn set_so_pin(&mut self, founded: &Founded, token: &Token) -> Result {
+        let set = founded.chain.current().set(SetKind::Admin);
+        let (Some(set), Some(secret)) = (set, &founded.admin) else {
+            return Ok(());
+        };
+        let officer = FirstOfficer::needed(self.init.officer)?;
+
+        let authority = founded.chain.authority_id();
+        let mut state = StateDir::open(self.init.state_dir).context(CANNOT_CREATE_STATE)?;
+        let key = verifier_key(authority, &token.node);
+        let directory = self.init.state_dir.join(AUDIT_DIR);
+        let (log, _) = Log::open(&directory, &key, Options::default()).map_err(no_log)?;
+        let first = admin::First {
+            authority,
+            set,
+            secret,
+            from: officer.pin,
+            last_try: officer.last_try,
+        };
+        admin::put_first_in_force(&first, &mut officer.hsm.borrow_mut(), (&mut state, &log))?;
+        checkpoint(&log, self.init.hsm, &token.node.node)?;
+        self.done(steps::so_pin_set(self.init.plan));
+        Ok(())
     }
 }

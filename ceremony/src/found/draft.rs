@@ -8,19 +8,22 @@
 //! holders can open it. An unfinished draft has no value, and dropping it leaves nothing.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use base::error::failed;
+use base::{Error, Result};
 use control::confirmation::SetConfirmation;
 use control::holder::ShareRecipient;
 use control::plan::{PlannedHolder, SetPlan};
 use quorum::{
-    AuthorityId, ChainError, CheckValue, Collector, CombineError, Commitments, DomainPublicKey,
-    DomainSet, Epoch, HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey,
-    NodeSignature, NotAHolder, QuorumSecret, SetDescription, SetError, SetId, SetKind, Share,
-    ShareIndex, ShareValue, SignedManifest, Timestamp, Version1, split,
+    AuthorityId, CheckValue, Collector, Commitments, DomainPublicKey, DomainSecretKey, DomainSet,
+    Epoch, HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey, NodeSignature,
+    NotAHolder, QuorumSecret, SetDescription, SetId, SetKind, Share, ShareIndex, ShareValue,
+    SignedManifest, Timestamp, Version1, split,
 };
 use rand_core::CryptoRng;
 use zeroize::Zeroizing;
 
 use crate::keys::HolderSecrets;
+use crate::keys::hand_over::differs;
 use crate::keys::sharefile::OpenedShare;
 
 /// A fresh split for each set, before the manifest that describes them.
@@ -102,46 +105,8 @@ pub struct Founded {
     pub confirmations: Vec<(SetKind, SetConfirmation)>,
 }
 
-/// Why a holder's confirmation is refused, or the genesis manifest cannot be finished.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum DraftError {
-    #[error("the planned set is not valid")]
-    Set(#[from] SetError),
-    #[error("share {0} was read back and differs from the share that was written")]
-    ReadBack(ShareIndex),
-    /// The key that was opened is not the one in the plan.
-    #[error("the signing key of {name} is not the one that the plan lists for holder {index}")]
-    OtherKey { name: String, index: ShareIndex },
-    #[error("cannot sign the manifest")]
-    NotAHolder(#[from] NotAHolder),
-    #[error("share {0} was not confirmed by its holder")]
-    Unconfirmed(ShareIndex),
-    #[error("the genesis manifest does not verify")]
-    Chain(#[from] ChainError),
-    /// The set refused a share that was read back.
-    #[error("share {index} does not open the set: {verdict}")]
-    Refused { index: ShareIndex, verdict: String },
-    /// M shares do not reconstruct the secret.
-    #[error("the shares that were read back do not open the set")]
-    Combine(#[from] CombineError),
-    /// The key reconstructed from the domain shares does not match the manifest.
-    #[error("the domain shares that were read back do not reconstruct the manifest's domain key")]
-    OtherDomainKey,
-}
-
-impl DraftError {
-    #[must_use]
-    pub fn remedy(&self) -> Option<&'static str> {
-        match self {
-            Self::OtherKey { .. } => Some("open the key file of the holder named in the plan"),
-            Self::ReadBack(_) | Self::Refused { .. } => {
-                Some("check the medium that the shares are written to, then run this command again")
-            }
-            _ => None,
-        }
-    }
-}
+const CHECK_MEDIUM: &str =
+    "check the medium that the shares are written to, then run this command again";
 
 impl Dealing {
     /// For each set in the plan, splits a fresh secret M of N under a fresh set id.
@@ -182,7 +147,7 @@ impl Dealing {
     }
 
     /// Writes the manifest and addresses the shares.
-    pub fn into_genesis(self, facts: DraftFacts) -> Result<ManifestDraft, DraftError> {
+    pub fn into_genesis(self, facts: DraftFacts) -> Result<ManifestDraft> {
         let mut manifest = facts.manifest(self.unlock.describe()?);
         for dealt in &self.further {
             let set = dealt.describe()?;
@@ -202,11 +167,7 @@ impl Dealing {
     }
 
     /// Writes a recovery manifest and addresses the shares. The manifest continues `before` and keeps its other sets.
-    pub fn into_recovery(
-        self,
-        facts: DraftFacts,
-        before: &ManifestChain,
-    ) -> Result<ManifestDraft, DraftError> {
+    pub fn into_recovery(self, facts: DraftFacts, before: &ManifestChain) -> Result<ManifestDraft> {
         let current = before.current();
         let manifest = Manifest {
             predecessor: Some(current.hash()),
@@ -260,9 +221,11 @@ impl DealtSet {
         }
     }
 
-    fn describe(&self) -> Result<SetDescription, SetError> {
+    fn describe(&self) -> Result<SetDescription> {
         let commitments = self.commitments.clone();
-        self.plan.describe(self.set_id, self.epoch, commitments)
+        self.plan
+            .describe(self.set_id, self.epoch, commitments)
+            .map_err(|error| failed("the planned set is not valid").because(error))
     }
 
     /// Pairs each share with its recipient.
@@ -305,50 +268,55 @@ impl ManifestDraft {
     /// Confirms a set's share at `index` against what was read back from its file, and has the holder sign.
     ///
     /// # Errors
-    /// [`DraftError::ReadBack`] or [`DraftError::OtherKey`]. The slot is then unchanged.
+    /// When the share differs, or the key is not the one in the plan. The slot is then unchanged.
     pub fn confirm(
         &mut self,
         (kind, index): (SetKind, ShareIndex),
         read_back: OpenedShare,
         holder: &HolderSecrets,
-    ) -> Result<(), DraftError> {
-        let set = self.manifest.set(kind).ok_or(DraftError::ReadBack(index))?;
+    ) -> Result {
+        let other_share = || differs(index).remedy_is(CHECK_MEDIUM);
+        let set = self.manifest.set(kind).ok_or_else(other_share)?;
         let mut slots = self.slots.iter_mut();
         let slot = slots
             .find(|slot| slot.is(kind, index))
-            .ok_or(DraftError::ReadBack(index))?;
+            .ok_or_else(other_share)?;
         if verify_slices_are_equal(&slot.share.encode(), read_back.encoded()).is_err()
             || !set.commitments().accept(&read_back.share().value)
         {
-            return Err(DraftError::ReadBack(index));
+            return Err(other_share());
         }
         let signed = match (kind, &self.before) {
-            (SetKind::Unlock, None) => {
-                Signed::Manifest(self.manifest.sign(set, holder.signing_key())?)
-            }
+            (SetKind::Unlock, None) => self
+                .manifest
+                .sign(set, holder.signing_key())
+                .map(Signed::Manifest),
             _ => {
                 let hash = self.manifest.hash();
                 let confirmed = SetConfirmation::sign(hash, (kind, set), holder.signing_key());
-                Signed::Share(confirmed.ok_or(NotAHolder)?)
+                confirmed.map(Signed::Share).ok_or(NotAHolder)
             }
         };
+        let signed = signed.map_err(cannot_sign)?;
         if signed.index() != index {
-            return Err(DraftError::OtherKey {
-                name: holder.name().to_string(),
-                index,
-            });
+            let message = format!(
+                "the signing key of {} is not the one that the plan lists for holder {index}",
+                holder.name()
+            );
+            let remedy = "open the key file of the holder named in the plan";
+            return Err(failed(message).remedy_is(remedy));
         }
         slot.confirmed = Some(Confirmation { read_back, signed });
         Ok(())
     }
 
     /// Has a holder of the existing domain set authorise a recovery.
-    pub fn authorise(&mut self, holder: &HolderSecrets) -> Result<(), DraftError> {
+    pub fn authorise(&mut self, holder: &HolderSecrets) -> Result {
         let before = self.before.as_ref().map(ManifestChain::current);
         let domain = before.and_then(|manifest| manifest.set(SetKind::Domain));
-        let key = holder.signing_key();
-        let signed = self.manifest.sign(domain.ok_or(NotAHolder)?, key)?;
-        self.authorised.push(signed);
+        let sign = |domain| self.manifest.sign(domain, holder.signing_key());
+        let signed = domain.ok_or(NotAHolder).and_then(sign);
+        self.authorised.push(signed.map_err(cannot_sign)?);
         Ok(())
     }
 
@@ -356,12 +324,14 @@ impl ManifestDraft {
     ///
     /// # Errors
     /// When a holder has not confirmed, or a set does not open.
-    pub fn finish(self, node_signature: NodeSignature) -> Result<Founded, DraftError> {
+    pub fn finish(self, node_signature: NodeSignature) -> Result<Founded> {
         let (mut signatures, mut confirmations) = (self.authorised, Vec::new());
         let mut read_back = Vec::new();
         for slot in self.slots {
             let index = slot.share.index();
-            let confirmed = slot.confirmed.ok_or(DraftError::Unconfirmed(index))?;
+            let confirmed = slot
+                .confirmed
+                .ok_or_else(|| failed(format!("share {index} was not confirmed by its holder")))?;
             match confirmed.signed {
                 Signed::Manifest(signature) => signatures.push(signature),
                 Signed::Share(confirmation) => confirmations.push((slot.kind, confirmation)),
@@ -378,21 +348,17 @@ impl ManifestDraft {
             node_signature: Some(node_signature),
         };
         let chain = match self.before {
-            None => ManifestChain::verify(vec![signed])?,
-            Some(mut chain) => {
-                chain.append(signed)?;
-                chain
-            }
+            None => ManifestChain::verify(vec![signed]),
+            Some(mut chain) => chain.append(signed).map(|()| chain),
         };
+        let chain =
+            chain.map_err(|error| failed("the genesis manifest does not verify").because(error))?;
         let open = |kind| open(&chain, kind, &read_back).transpose();
-        if let (Some(domain), Some(secret)) = (&chain.current().domain, open(SetKind::Domain)?)
-            && secret.domain_key(&domain.set.set_id()).public() != domain.public_key
-        {
-            return Err(DraftError::OtherDomainKey);
+        if let (Some(domain), Some(secret)) = (&chain.current().domain, open(SetKind::Domain)?) {
+            domain_key(&secret, domain)?;
         }
-        let collector = collect(Collector::new(&chain), &read_back)?;
         Ok(Founded {
-            secret: collector.combine()?,
+            secret: collect(Collector::new(&chain), &read_back)?,
             admin: open(SetKind::Admin)?,
             confirmations,
             chain,
@@ -423,31 +389,118 @@ struct ReadBack {
 }
 
 /// The secret of the admin or domain set. `None` if that set was not dealt.
-fn open(
-    chain: &ManifestChain,
-    kind: SetKind,
-    shares: &[ReadBack],
-) -> Option<Result<QuorumSecret, DraftError>> {
+fn open(chain: &ManifestChain, kind: SetKind, shares: &[ReadBack]) -> Option<Result<QuorumSecret>> {
     shares.iter().find(|share| share.kind == kind)?;
     let collector = Collector::of_kind(chain, kind)?;
-    Some(collect(collector, shares).and_then(|collector| Ok(collector.combine()?)))
+    Some(collect(collector, shares))
 }
 
-/// Adds all shares of the collector's set. Each must be accepted.
-fn collect(mut collector: Collector, shares: &[ReadBack]) -> Result<Collector, DraftError> {
+/// Opens the collector's set with all its shares. Each must be accepted.
+fn collect(mut collector: Collector, shares: &[ReadBack]) -> Result<QuorumSecret> {
     let kind = collector.kind();
     for share in shares.iter().filter(|share| share.kind == kind) {
-        let verdict = collector.offer(share.index, &share.encoded);
-        if !verdict.is_accepted() {
-            return Err(DraftError::Refused {
-                index: share.index,
-                verdict: verdict.to_string(),
-            });
-        }
+        offer(&mut collector, share.index, &share.encoded)?;
     }
-    Ok(collector)
+    combine(&collector)
+}
+
+/// Adds a share that was read back.
+pub(crate) fn offer(collector: &mut Collector, index: ShareIndex, encoded: &[u8]) -> Result {
+    let verdict = collector.offer(index, encoded);
+    if !verdict.is_accepted() {
+        let message = format!("share {index} does not open the set: {verdict}");
+        return Err(failed(message).remedy_is(CHECK_MEDIUM));
+    }
+    Ok(())
+}
+
+pub(crate) fn combine(collector: &Collector) -> Result<QuorumSecret> {
+    let message = "the shares that were read back do not open the set";
+    collector
+        .combine()
+        .map_err(|error| failed(message).because(error))
+}
+
+/// The key that the domain set's secret yields. It must be the manifest's.
+pub(crate) fn domain_key(secret: &QuorumSecret, domain: &DomainSet) -> Result<DomainSecretKey> {
+    let key = secret.domain_key(&domain.set.set_id());
+    if key.public() != domain.public_key {
+        return Err(failed(
+            "the domain shares that were read back do not reconstruct the manifest's domain key",
+        ));
+    }
+    Ok(key)
+}
+
+fn cannot_sign(error: NotAHolder) -> Error {
+    failed("cannot sign the manifest").because(error)
 }
 
 #[cfg(test)]
-#[path = "draft_tests.rs"]
-mod tests;
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::testing::{self, Dealt};
+
+    fn first() -> (SetKind, ShareIndex) {
+        (SetKind::Unlock, ShareIndex::new(1).unwrap())
+    }
+
+    #[test]
+    fn a_genesis_is_finished_when_every_holder_has_confirmed_and_the_set_opens() {
+        let dealt = Dealt::new(3, 5);
+        assert_eq!(
+            dealt.chain.current().unlock.threshold().to_string(),
+            "3 of 5"
+        );
+        assert_eq!(dealt.chain.manifests()[0].signatures.len(), 5);
+    }
+
+    #[test]
+    fn nothing_is_founded_while_a_holder_is_missing() {
+        let (mut genesis, holders, node) = testing::genesis(2, 3);
+        let dir = tempfile::tempdir().unwrap();
+        for number in [1, 3] {
+            testing::confirm(&mut genesis, &holders, number, dir.path());
+        }
+        let error = genesis.finish(node).unwrap_err();
+        assert_eq!(error.to_string(), "share 2 was not confirmed by its holder");
+    }
+
+    #[test]
+    fn a_share_read_back_from_another_slot_or_set_is_refused() {
+        let (mut genesis, holders, _) = testing::genesis(2, 2);
+        let (mine, yours) = (first(), (SetKind::Unlock, ShareIndex::new(2).unwrap()));
+        let dir = tempfile::tempdir().unwrap();
+        let path = testing::write(&genesis, 2, dir.path());
+        let opened = crate::keys::sharefile::open(&path, &holders[1]).unwrap();
+        let error = genesis.confirm(mine, opened, &holders[0]).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "share 1 was read back and differs from the share that was written"
+        );
+
+        let other = Dealt::new(2, 2);
+        let path = other.write_share(dir.path(), 2);
+        let opened = crate::keys::sharefile::open(&path, &other.holders[1]).unwrap();
+        let error = genesis.confirm(yours, opened, &holders[1]).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "share 2 was read back and differs from the share that was written"
+        );
+        assert_eq!(error.exit(), base::Exit::Failed);
+    }
+
+    #[test]
+    fn a_colleagues_key_does_not_confirm() {
+        let (mut genesis, holders, _) = testing::genesis(2, 2);
+        let dir = tempfile::tempdir().unwrap();
+        let path = testing::write(&genesis, 1, dir.path());
+        let opened = crate::keys::sharefile::open(&path, &holders[0]).unwrap();
+        let error = genesis.confirm(first(), opened, &holders[1]).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the signing key of holder-2 is not the one that the plan lists for holder 1"
+        );
+    }
+}

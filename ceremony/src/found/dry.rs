@@ -6,52 +6,55 @@
 
 use std::path::Path;
 
-use base::files::{self, FileError};
+use base::error::Context;
+use base::{Exit, Result, files};
+use control::holder::HolderName;
 use control::plan::{Plan, PlannedHolder};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::TokenInfo;
 use quorum::{Epoch, SetKind, ShareIndex};
-use state::{KHsm, SealContext, SealingKey, open_k_hsm, wrap_k_hsm};
+use state::{KHsm, SealContext, SealingKey, wrap_k_hsm};
 
 use super::draft::{Dealing, ManifestDraft};
-use super::error::InitError;
+use super::outputs::{CANNOT_WRITE, cannot};
 use super::prepare::Token;
-use super::run::Ceremony;
-use super::steps::Step;
-use crate::keys::{HolderSecrets, HolderSecretsError, sharefile};
+use super::run::{Ceremony, no_such_share, of_own_process, reopen};
+use super::steps;
+use crate::keys::hand_over::{CANNOT_WRITE_SHARE, not_read_back};
+use crate::keys::{HolderSecrets, sharefile};
 
 /// An upper bound on the size of a share file, in bytes.
 const LONGEST_SHARE_FILE: u64 = 64 * 1024;
 
 impl Ceremony<'_> {
-    pub(crate) fn dry_pass(&mut self, info: &TokenInfo) -> Result<(), InitError> {
+    pub(crate) fn dry_pass(&mut self, info: &TokenInfo) -> Result {
         self.pass_dry(info)
-            .map_err(|source| InitError::DryPass(Box::new(source)))
+            .map_err(of_own_process)
+            .context("the dry pass failed; no real keys or shares were created")
     }
 
-    fn pass_dry(&mut self, info: &TokenInfo) -> Result<(), InitError> {
+    fn pass_dry(&mut self, info: &TokenInfo) -> Result {
         let stand_ins = stand_ins(self.init.plan)?;
         let plan = self.with_stand_ins(&stand_ins);
         let dealing = Dealing::deal(&plan.unlock, plan.further(), &mut UnwrapErr(SysRng));
         let set_id = dealing.set_id();
         let token = self.make_keys((set_id, Epoch::GENESIS), info)?;
-        self.done(Step::DryDeal);
+        self.done(steps::dry_deal(self.init.plan));
 
         let k_hsm = KHsm::random()?;
         let facts = self.facts((&set_id, Epoch::GENESIS), &token, &k_hsm);
         let mut draft = dealing.into_genesis(facts)?;
         self.try_medium(&mut draft, &stand_ins)?;
-        self.done(Step::DryShares);
+        self.done(steps::dry_shares(self.init.plan));
 
         let context = SealContext::of_genesis(draft.manifest());
         let wrap = wrap_k_hsm(self.init.hsm, &token.key, &context, &k_hsm)?;
-        let check = draft.manifest().check_value;
-        let k_hsm = open_k_hsm(self.init.hsm, &wrap, &context, &check)?;
+        let k_hsm = reopen(self.init.hsm, &wrap, &context, draft.manifest())?;
         let founded = self.finish(draft, &token.node)?;
         SealingKey::derive(&k_hsm, &founded.secret.k_quorum(&set_id), context)?;
         self.destroy(&token)?;
-        self.done(Step::DryOpen);
+        self.done(steps::dry_open(self.init.plan));
         Ok(())
     }
 
@@ -75,48 +78,29 @@ impl Ceremony<'_> {
     }
 
     /// Writes each share to the medium, once for its holder and once for the throw-away key, and opens the latter.
-    fn try_medium(
-        &self,
-        draft: &mut ManifestDraft,
-        stand_ins: &[StandIn<'_>],
-    ) -> Result<(), InitError> {
+    fn try_medium(&self, draft: &mut ManifestDraft, stand_ins: &[StandIn<'_>]) -> Result {
         let medium = tempfile::Builder::new()
             .prefix(".dta-dry-")
             .tempdir_in(self.init.out_dir)
-            .map_err(|source| FileError::Io {
-                verb: "make",
-                path: self.init.out_dir.to_owned(),
-                source,
-            })?;
+            .map_err(cannot("make", self.init.out_dir))?;
         for stand_in in stand_ins {
             let (kind, index) = (stand_in.kind, stand_in.index);
             let dealt = draft.share(kind, index);
-            let (share, recipient) = dealt.ok_or(InitError::NoSuchShare(index))?;
-            reread(&sharefile::write(
-                medium.path(),
-                1,
-                share,
-                &stand_in.holder.recipient,
-            )?)?;
-            let path = sharefile::write(medium.path(), 2, share, recipient)?;
+            let (share, recipient) = dealt.ok_or_else(|| no_such_share(index))?;
+            let write = |copy: u8, recipient| {
+                sharefile::write(medium.path(), copy, share, recipient).context(CANNOT_WRITE_SHARE)
+            };
+            reread(&write(1, &stand_in.holder.recipient)?)?;
+            let path = write(2, recipient)?;
             files::forget_cached(&path);
-            let opened =
-                sharefile::open(&path, &stand_in.key).map_err(|source| InitError::ReadBack {
-                    index,
-                    source: Box::new(source),
-                })?;
+            let opened = sharefile::open(&path, &stand_in.key)
+                .map_err(|error| not_read_back(index, error))?;
             draft.confirm((kind, index), opened, &stand_in.key)?;
         }
-        medium.close().map_err(|source| {
-            InitError::File(FileError::Io {
-                verb: "remove",
-                path: self.init.out_dir.to_owned(),
-                source,
-            })
-        })
+        medium.close().map_err(cannot("remove", self.init.out_dir))
     }
 
-    fn destroy(&mut self, token: &Token) -> Result<(), InitError> {
+    fn destroy(&mut self, token: &Token) -> Result {
         for label in [token.node.node.as_str(), token.key.key_label.as_str()] {
             self.init.hsm.destroy_key(label)?;
             self.leftovers.forget_key(label);
@@ -134,7 +118,7 @@ struct StandIn<'p> {
 }
 
 /// A throw-away key for each holder of each set, in the order of the sets and their rosters.
-fn stand_ins(plan: &Plan) -> Result<Vec<StandIn<'_>>, HolderSecretsError> {
+fn stand_ins(plan: &Plan) -> Result<Vec<StandIn<'_>>> {
     let mut stand_ins = Vec::new();
     for (kind, set) in plan.sets() {
         for (index, holder) in set.threshold.indexes().zip(&set.holders) {
@@ -142,15 +126,23 @@ fn stand_ins(plan: &Plan) -> Result<Vec<StandIn<'_>>, HolderSecretsError> {
                 kind,
                 index,
                 holder,
-                key: HolderSecrets::generate(&holder.name)?,
+                key: stand_in(&holder.name)?,
             });
         }
     }
     Ok(stand_ins)
 }
 
+pub(crate) fn stand_in(name: &HolderName) -> Result<HolderSecrets> {
+    HolderSecrets::generate(name)
+        .context("cannot generate a throw-away key for the dry pass")
+        .with_exit(Exit::Failed)
+}
+
 /// Checks that a share can be read from its medium. Only its holder could open it.
-fn reread(path: &Path) -> Result<(), FileError> {
+fn reread(path: &Path) -> Result {
     files::forget_cached(path);
-    files::read(path, LONGEST_SHARE_FILE).map(drop)
+    files::read(path, LONGEST_SHARE_FILE)
+        .map(drop)
+        .context(CANNOT_WRITE)
 }

@@ -1,4 +1,4 @@
-//! `init`: the ceremony that founds a D-TA.
+//! The ceremony that founds a D-TA.
 //!
 //! [`run()`] does the I/O with token, files and holders, in a fixed order. The logic without I/O is in [`Dealing`] and
 //! [`ManifestDraft`]. The ceremony talks to people through [`Prompter`](crate::terminal::Prompter).
@@ -7,24 +7,21 @@ pub(crate) mod command;
 mod commit;
 mod draft;
 mod dry;
-mod error;
-mod leftovers;
-mod officer;
 mod outputs;
 mod prepare;
 mod run;
 mod script;
-mod steps;
+pub mod steps;
 mod verify;
 
-pub(crate) use commit::{Commit, STATE_FILES};
-pub use draft::{Dealing, DraftError, DraftFacts, Founded, ManifestDraft};
-pub(crate) use error::of_own_process;
-pub use error::{InitError, InitFailure};
-pub(crate) use leftovers::Leftovers;
-pub use officer::FirstOfficer;
+pub use commit::FirstOfficer;
+pub(crate) use commit::{CANNOT_CREATE_STATE, Commit};
+pub use draft::{Dealing, DraftFacts, Founded, ManifestDraft};
+pub(crate) use draft::{combine, domain_key, offer};
+pub(crate) use dry::stand_in;
+pub(crate) use outputs::CANNOT_WRITE;
 pub use outputs::{Dealt, MANIFEST_FILE, TRANSCRIPT_FILE, VERIFIER_KEY_FILE};
-pub(crate) use run::{Ceremony, check_founding};
+pub(crate) use run::{Ceremony, no_such_share, of_own_process, reopen};
 pub use run::{Init, Purpose, Report, node_name, run};
-pub use steps::{Step, drill, recorded, recovery_recorded, recovery_sequence, sequence};
+pub(crate) use script::screens;
 pub use verify::{FoundingPapers, verify};

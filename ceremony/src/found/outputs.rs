@@ -1,9 +1,11 @@
 //! The records of a founding or recovery: who attended, the signed transcript, and the three public files.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
-use base::Hex;
-use base::files::{self, Privacy};
+use base::error::Context;
+use base::files::{self, FileError, Privacy};
+use base::{Error, Hex, Result};
 use control::holder::HolderName;
 use control::plan::Plan;
 use control::transcript::{
@@ -13,10 +15,9 @@ use control::transcript::{
 use quorum::{SetKind, ShareIndex};
 
 use super::draft::Founded;
-use super::error::InitError;
 use super::prepare::Token;
 use super::run::{Ceremony, Purpose};
-use super::steps::Step;
+use super::steps;
 use crate::terminal::Seat;
 
 /// The signed genesis manifest, in the output directory.
@@ -26,13 +27,21 @@ pub const VERIFIER_KEY_FILE: &str = "authority.vkey";
 /// The signed transcript, in the output directory.
 pub const TRANSCRIPT_FILE: &str = "transcript.json";
 
+pub(crate) const CANNOT_WRITE: &str = "cannot write one of the ceremony's files";
+
+/// The error for a directory that the ceremony writes to.
+pub(super) fn cannot(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+    let path = path.to_owned();
+    move |source| Error::from(FileError::Io { verb, path, source }).context(CANNOT_WRITE)
+}
+
 impl Ceremony<'_> {
     pub(crate) fn close_transcript(
         &mut self,
         founded: &Founded,
         token: &Token,
         (present, recovery): (&Present, Option<RecoveryRecord>),
-    ) -> Result<SignedTranscript, InitError> {
+    ) -> Result<SignedTranscript> {
         let (plan, manifest) = (self.init.plan, founded.chain.current());
         let transcript = Transcript {
             v: quorum::Version1,
@@ -62,7 +71,7 @@ impl Ceremony<'_> {
             present: present.of(SetKind::Unlock),
             sets: further_sets(plan, founded, present),
             recovery,
-            steps: self.steps.clone(),
+            steps: self.steps.records().to_vec(),
             node: token.node.node.clone(),
         };
         let signature = Hex(self.sign(&token.node, &transcript.signed_bytes())?);
@@ -70,9 +79,7 @@ impl Ceremony<'_> {
             transcript,
             signature,
         };
-        self.done(Step::Transcript {
-            hash: &signed.hash(),
-        });
+        self.done(steps::transcript(signed.hash()));
         Ok(signed)
     }
 
@@ -81,7 +88,7 @@ impl Ceremony<'_> {
         founded: &Founded,
         transcript: &SignedTranscript,
         verifier: &str,
-    ) -> Result<[PathBuf; 3], InitError> {
+    ) -> Result<[PathBuf; 3]> {
         // A genesis manifest verifies alone. A later one needs the chain before it.
         let mut manifest = match founded.chain.manifests() {
             [genesis] => genesis.to_json(),
@@ -96,10 +103,10 @@ impl Ceremony<'_> {
         ];
         let paths = contents.map(|(name, _)| self.init.out_dir.join(name));
         for (path, (_, bytes)) in paths.iter().zip(contents) {
-            files::create(path, bytes, Privacy::Public)?;
+            files::create(path, bytes, Privacy::Public).context(CANNOT_WRITE)?;
             self.leftovers.file(path);
         }
-        self.done(Step::Files);
+        self.done(steps::files());
         Ok(paths)
     }
 }

@@ -5,17 +5,19 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use base::files::FileError;
+use base::error::{Context, conflict, failed, usage};
 use base::seal::SealWay;
+use base::{Error, Result};
 use hsm::fitness::Fitness;
 use hsm::{NodeKeyAlg, SealKey, TokenInfo};
-use quorum::{Epoch, HsmKey, Name, NodeAlgorithm, NodeKey, SetId};
+use quorum::{Epoch, HsmKey, Name, NameError, NodeAlgorithm, NodeKey, SetId};
 use state::{StateError, seal_key_label};
 
-use super::error::InitError;
-use super::outputs::{MANIFEST_FILE, TRANSCRIPT_FILE, VERIFIER_KEY_FILE};
+use super::commit::CANNOT_CREATE_STATE;
+use super::outputs::{CANNOT_WRITE, MANIFEST_FILE, TRANSCRIPT_FILE, VERIFIER_KEY_FILE, cannot};
 use super::run::{Ceremony, Purpose, node_name};
-use super::steps::Step;
+use super::steps;
+use crate::failure::InTheWay;
 use crate::keys::paper::PAGE_ENDINGS;
 
 /// The new D-TA's keys on the HSM.
@@ -26,10 +28,10 @@ pub(crate) struct Token {
 }
 
 impl Ceremony<'_> {
-    pub(crate) fn prepare_directories(&mut self) -> Result<(), InitError> {
+    pub(crate) fn prepare_directories(&mut self) -> Result {
         let (state, out) = (self.init.state_dir, self.init.out_dir);
         if state.join("state.db").exists() {
-            return Err(InitError::DtaExists(state.to_owned()));
+            return Err(dta_exists(state, self.init.purpose));
         }
         refuse_one_place(state, out)?;
         refuse_used(state, |_| true)?;
@@ -39,16 +41,13 @@ impl Ceremony<'_> {
                 || PAGE_ENDINGS.iter().any(|ending| name.ends_with(ending))
                 || [MANIFEST_FILE, VERIFIER_KEY_FILE, TRANSCRIPT_FILE].contains(&name)
         })?;
-        self.leftovers.make_directory(out)?;
-        self.leftovers.make_directory(state)?;
-        self.done(Step::Outputs {
-            out: &self.shown(out),
-            state: &self.shown(state),
-        });
+        self.leftovers.make_directory(out).context(CANNOT_WRITE)?;
+        self.leftovers.make_directory(state).context(CANNOT_WRITE)?;
+        self.done(steps::outputs(self.shown(out), self.shown(state)));
         Ok(())
     }
 
-    pub(crate) fn find_token(&mut self) -> Result<TokenInfo, InitError> {
+    pub(crate) fn find_token(&mut self) -> Result<TokenInfo> {
         let wanted = &self.init.plan.token;
         let info = self.init.hsm.token_info()?;
         let is_it = match self.init.purpose {
@@ -59,22 +58,24 @@ impl Ceremony<'_> {
             Purpose::Rehearse => info.label == wanted.label,
         };
         if !is_it {
-            return Err(InitError::OtherToken {
-                wanted: wanted.clone(),
-                found: info.id(),
-            });
+            let message = format!(
+                "the plan names token {:?} (serial {}), but hsm.toml points to {}",
+                wanted.label,
+                wanted.serial,
+                info.id()
+            );
+            let remedy = "put the right token into hsm.toml, or have the plan reviewed again";
+            return Err(conflict(message).remedy_is(remedy));
         }
         if self.init.purpose != Purpose::Rehearse {
             Fitness::of(self.init.hsm, &info, Some(wanted.seal)).verdict()?;
         }
         self.leftovers.on(info.id());
-        self.done(Step::Token {
-            serial: &info.serial,
-            model: &format_args!(
-                "{} {}, firmware {}",
-                info.manufacturer, info.model, info.firmware
-            ),
-        });
+        let model = format!(
+            "{} {}, firmware {}",
+            info.manufacturer, info.model, info.firmware
+        );
+        self.done(steps::token(self.init.plan, &info.serial, model));
         Ok(info)
     }
 
@@ -83,7 +84,7 @@ impl Ceremony<'_> {
         &mut self,
         (set_id, epoch): (SetId, Epoch),
         info: &TokenInfo,
-    ) -> Result<Token, InitError> {
+    ) -> Result<Token> {
         let hsm = self.init.hsm;
         let key_label = seal_key_label(set_id, epoch);
         // Record the key before creating it: if the reply is lost, the key may still exist.
@@ -109,33 +110,52 @@ impl Ceremony<'_> {
                 key_label,
                 seal,
             },
-            node: NodeKey::new(node, algorithm, made.public_key).map_err(InitError::NodeKey)?,
+            node: NodeKey::new(node, algorithm, made.public_key).map_err(|error| {
+                failed("the token generated an unusable node key").because(error)
+            })?,
             info: info.clone(),
         })
     }
 }
 
+fn dta_exists(state: &Path, purpose: Purpose) -> Error {
+    let message = format!(
+        "{} already contains a D-TA, and a ceremony never overwrites anything",
+        state.display()
+    );
+    conflict(message).remedy_is(match purpose {
+        Purpose::Found | Purpose::Rehearse => {
+            "name another directory for a new D-TA; if the founding of this one was killed at its last step, the \
+             D-TA is complete, and if it has an admin set, dta ceremony admin status shows whether the SO PIN was \
+             handed over"
+        }
+        Purpose::Recover => {
+            "if a recovery that was killed at its last step created it, it is complete: start the authority with it \
+             and a new anchor_dir; otherwise name another directory"
+        }
+    })
+}
+
 /// Refuses two directories if one contains the other. People pass the files in `out` around, but never those in
 /// `state`.
-fn refuse_one_place(state: &Path, out: &Path) -> Result<(), InitError> {
+fn refuse_one_place(state: &Path, out: &Path) -> Result {
     let (within_out, within_state) = (real_path(state)?, real_path(out)?);
     if within_out.starts_with(&within_state) || within_state.starts_with(&within_out) {
-        return Err(InitError::OnePlace {
-            state: state.to_owned(),
-            out: out.to_owned(),
-        });
+        let message = format!(
+            "{} and {} overlap: the shares would be stored with the state that they unlock",
+            state.display(),
+            out.display()
+        );
+        let remedy =
+            "pass separate directories for --state-dir and --out, neither inside the other";
+        return Err(usage(message).remedy_is(remedy));
     }
     Ok(())
 }
 
 /// The canonical path of a directory that need not exist yet.
-fn real_path(dir: &Path) -> Result<PathBuf, FileError> {
-    let failed = |source| FileError::Io {
-        verb: "find",
-        path: dir.to_owned(),
-        source,
-    };
-    let whole = std::path::absolute(dir).map_err(failed)?;
+fn real_path(dir: &Path) -> Result<PathBuf> {
+    let whole = std::path::absolute(dir).map_err(cannot("find", dir))?;
     let there = whole.ancestors().find_map(|part| {
         let rest = whole.strip_prefix(part).ok()?;
         Some(part.canonicalize().ok()?.join(rest))
@@ -144,45 +164,40 @@ fn real_path(dir: &Path) -> Result<PathBuf, FileError> {
 }
 
 /// Refuses a directory with an entry that matches `in_the_way`. A missing directory is fine.
-fn refuse_used(dir: &Path, in_the_way: impl Fn(&str) -> bool) -> Result<(), InitError> {
+fn refuse_used(dir: &Path, in_the_way: impl Fn(&str) -> bool) -> Result {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(source) => {
-            return Err(FileError::Io {
-                verb: "read",
-                path: dir.to_owned(),
-                source,
-            }
-            .into());
-        }
+        Err(error) => return Err(cannot("read", dir)(error)),
     };
     for entry in entries {
-        let entry = entry.map_err(|source| FileError::Io {
-            verb: "read",
-            path: dir.to_owned(),
-            source,
-        })?;
+        let entry = entry.map_err(cannot("read", dir))?;
         if in_the_way(&entry.file_name().to_string_lossy()) {
-            return Err(InitError::Exists(entry.path()));
+            return Err(conflict(InTheWay(entry.path())).remedy_is(
+                "name new directories; if an earlier ceremony was killed halfway, its files open nothing and you can \
+                 delete them",
+            ));
         }
     }
     Ok(())
 }
 
 /// Refuses a state directory that others may enter, before the ceremony rather than after it.
-fn refuse_open(dir: &Path) -> Result<(), InitError> {
+fn refuse_open(dir: &Path) -> Result {
     match fs::metadata(dir).map(|metadata| metadata.mode() & 0o777) {
         Ok(mode) if mode & 0o077 != 0 => Err(StateError::NotPrivate {
             path: dir.to_owned(),
             mode,
-        }
-        .into()),
+        })
+        .context(CANNOT_CREATE_STATE),
         _ => Ok(()),
     }
 }
 
-fn token_name(what: &'static str, text: &str) -> Result<Name, InitError> {
-    text.parse()
-        .map_err(|source| InitError::TokenName { what, source })
+fn token_name(what: &str, text: &str) -> Result<Name> {
+    text.parse().map_err(|error: NameError| {
+        failed(format!("the token's {what} is not valid in a manifest"))
+            .because(error)
+            .remedy_is("initialise the token with a label of letters, digits and punctuation")
+    })
 }

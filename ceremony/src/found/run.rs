@@ -1,4 +1,4 @@
-//! The ceremony `init`: the I/O shell around [`Dealing`] and [`ManifestDraft`].
+//! The founding: the I/O shell around [`Dealing`] and [`ManifestDraft`].
 //!
 //! The steps run in a fixed order, from the plan to the state directory. `state.db` is created last, in one
 //! transaction, so no authority can start from an unfinished run. A failed run removes what it created and reports what
@@ -7,29 +7,28 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use base::Hex;
+use base::error::{Context, conflict, failed};
+use base::{Error, Exit, Hex, Result};
 use control::approval::Approved;
 use control::logbook::verifier_key;
 use control::plan::Plan;
-use control::transcript::StepRecord;
+use control::steps::{Step, Steps};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use hsm::HsmClient;
+use hsm::{HsmClient, HsmError};
 use quorum::{
-    AuthorityId, Epoch, HolderSignature, ManifestHash, Name, NodeKey, NodeSignature, SetId,
-    SetKind, Threshold,
+    AuthorityId, Epoch, HolderSignature, Manifest, ManifestHash, Name, NodeKey, NodeSignature,
+    SetId, SetKind, ShareIndex, Threshold,
 };
-use state::{KHsm, SealContext, SealingKey, StateDir, open_k_hsm, wrap_k_hsm};
+use state::{KHsm, SealContext, SealingKey, StateDir, Wrap, open_k_hsm, wrap_k_hsm};
 
-use super::commit::{self, Commit};
+use super::commit::{self, Commit, FirstOfficer};
 use super::draft::{Dealing, DraftFacts, Founded, ManifestDraft};
-use super::error::{InitError, InitFailure};
-use super::leftovers::Leftovers;
-use super::officer::FirstOfficer;
-use super::outputs::{Dealt, Present};
+use super::outputs::{CANNOT_WRITE, Dealt, Present};
 use super::prepare::Token;
-use super::steps::{self, Step};
-use crate::keys::hand_over::NewCopy;
+use super::steps;
+use crate::failure::{Failure, Leftovers};
+use crate::keys::hand_over::{CANNOT_WRITE_SHARE, HandOverError, NewCopy, differs, not_read_back};
 use crate::keys::sharefile::ShareLabel;
 use crate::terminal::{Prompter, PrompterError, Seat};
 
@@ -93,6 +92,8 @@ pub struct Report {
     pub verifier_key: PathBuf,
     /// `transcript.json`.
     pub transcript: PathBuf,
+    /// Every step, also those after the transcript was closed.
+    pub steps: Steps,
 }
 
 /// The name of the node that a ceremony creates. It is also the label of the node key on the token.
@@ -102,24 +103,18 @@ pub fn node_name(set_id: SetId) -> Name {
 }
 
 /// Runs the ceremony.
-///
-/// # Errors
-/// [`InitFailure`]: why, and what is left behind.
-pub fn run(init: Init<'_>, prompter: &mut dyn Prompter) -> Result<Report, InitFailure> {
+pub fn run(init: Init<'_>, prompter: &mut dyn Prompter) -> Result<Report, Failure> {
     let mut ceremony = Ceremony::new(init, prompter);
-    match ceremony.perform() {
-        Ok(report) => Ok(report),
-        Err(error) => {
-            let aftermath = ceremony.leftovers.remove(init.hsm);
-            Err(InitFailure::new(error, aftermath))
-        }
-    }
+    let outcome = ceremony.perform().map_err(of_own_process);
+    outcome.map_err(|error| ceremony.leftovers.remove(init.hsm, error))
 }
 
 pub(crate) struct Ceremony<'a> {
     pub(crate) init: Init<'a>,
     pub(crate) prompter: &'a mut dyn Prompter,
-    pub(super) steps: Vec<StepRecord>,
+    /// The steps to go through, as the script shows them.
+    sequence: Vec<Step>,
+    pub(super) steps: Steps,
     pub(crate) leftovers: Leftovers,
 }
 
@@ -128,15 +123,19 @@ impl<'a> Ceremony<'a> {
         Self {
             init,
             prompter,
-            steps: Vec::new(),
+            sequence: match init.purpose {
+                Purpose::Found | Purpose::Rehearse => steps::sequence(init.plan),
+                Purpose::Recover => steps::recovery_sequence(init.plan),
+            },
+            steps: Steps::default(),
             leftovers: Leftovers::default(),
         }
     }
 
-    fn perform(&mut self) -> Result<Report, InitError> {
+    fn perform(&mut self) -> Result<Report> {
         let plan = self.init.plan;
         check_founding(plan)?;
-        self.done(Step::Plan);
+        self.done(steps::plan(plan));
         self.check_approvals()?;
         self.prepare_directories()?;
         let info = self.find_token()?;
@@ -148,22 +147,15 @@ impl<'a> Ceremony<'a> {
         self.report_keys(&token);
         let sets: Vec<_> = dealing.set_ids().collect();
         for (set, set_id) in &sets {
-            let set = *set;
-            self.done(Step::Deal { set, set_id });
+            self.done(steps::deal(plan, *set, set_id));
         }
 
         let k_hsm = KHsm::random()?;
         let mut draft = self.draft(dealing, &token, &k_hsm)?;
         let context = SealContext::of_genesis(draft.manifest());
         let wrap = wrap_k_hsm(self.init.hsm, &token.key, &context, &k_hsm)?;
-        // Test the wrap now by opening it as the authority will at each unlock.
-        let k_hsm = open_k_hsm(
-            self.init.hsm,
-            &wrap,
-            &context,
-            &draft.manifest().check_value,
-        )?;
-        self.done(Step::KHsm);
+        let k_hsm = reopen(self.init.hsm, &wrap, &context, draft.manifest())?;
+        self.done(steps::k_hsm());
 
         let present = self.hand_out(&mut draft)?;
         let founded = self.open_set(draft, &token.node)?;
@@ -180,7 +172,7 @@ impl<'a> Ceremony<'a> {
             chain: &founded.chain,
             node: &token.node.node,
             verifier: &verifier,
-            first_entry: commit::init_entry(&founded.chain, transcript.hash()),
+            first_entry: commit::first_entry(&founded.chain, transcript.hash()),
         };
         let genesis = state::Genesis {
             manifest: founded.chain.manifests()[0].clone(),
@@ -191,11 +183,8 @@ impl<'a> Ceremony<'a> {
         commit.perform(&mut self.leftovers, make_state)?;
         // From here on, a D-TA depends on what was created.
         self.leftovers.keep_all();
-        self.done(Step::Commit {
-            state: &self.shown(self.init.state_dir),
-        });
-        self.set_so_pin(&founded, &token)
-            .map_err(|source| InitError::SoPinPending(Box::new(source)))?;
+        self.done(steps::commit(plan, self.shown(self.init.state_dir)));
+        self.set_so_pin(&founded, &token).map_err(so_pin_pending)?;
         Ok(Report {
             authority_id: founded.chain.authority_id(),
             manifest_hash: founded.chain.current().hash(),
@@ -210,20 +199,14 @@ impl<'a> Ceremony<'a> {
             manifest,
             verifier_key,
             transcript: transcript_file,
+            steps: self.steps.clone(),
         })
     }
 
-    fn draft(
-        &mut self,
-        dealing: Dealing,
-        token: &Token,
-        k_hsm: &KHsm,
-    ) -> Result<ManifestDraft, InitError> {
+    fn draft(&mut self, dealing: Dealing, token: &Token, k_hsm: &KHsm) -> Result<ManifestDraft> {
         let facts = self.facts((&dealing.set_id(), Epoch::GENESIS), token, k_hsm);
         let draft = dealing.into_genesis(facts)?;
-        self.done(Step::Manifest {
-            hash: &draft.manifest().hash(),
-        });
+        self.done(steps::manifest(self.init.plan, draft.manifest().hash()));
         Ok(draft)
     }
 
@@ -244,18 +227,17 @@ impl<'a> Ceremony<'a> {
     }
 
     pub(crate) fn report_keys(&mut self, token: &Token) {
-        self.done(Step::SealKey {
-            label: &token.key.key_label,
-        });
-        self.done(Step::NodeKey {
-            algorithm: &token.node.algorithm().as_str(),
-            label: &token.node.node,
-            public: &hex::encode(token.node.public_key()),
-        });
+        let node = &token.node;
+        self.done(steps::seal_key(self.init.plan, &token.key.key_label));
+        self.done(steps::node_key(
+            node.algorithm().as_str(),
+            &node.node,
+            hex::encode(node.public_key()),
+        ));
     }
 
     /// Checks that the approvals are for exactly this plan.
-    pub(crate) fn check_approvals(&mut self) -> Result<(), InitError> {
+    pub(crate) fn check_approvals(&mut self) -> Result {
         let Some(approval) = &self.init.plan.approval else {
             return Ok(());
         };
@@ -263,13 +245,13 @@ impl<'a> Ceremony<'a> {
             Purpose::Rehearse => format!("nobody yet, of {}", approval.approvers.len()),
             Purpose::Found | Purpose::Recover => self.init.approved.names_for(self.init.plan)?,
         };
-        self.done(Step::Approvals { names: &names });
+        self.done(steps::approvals(self.init.plan, names));
         Ok(())
     }
 
     /// For each holder in turn: opens the key, writes the share, reads it back, verifies it and signs the manifest.
     /// Holders who are not ready go last.
-    pub(crate) fn hand_out(&mut self, draft: &mut ManifestDraft) -> Result<Present, InitError> {
+    pub(crate) fn hand_out(&mut self, draft: &mut ManifestDraft) -> Result<Present> {
         let mut seats = Vec::new();
         for (kind, set) in self.init.plan.sets() {
             let places = set.threshold.indexes().zip(&set.holders);
@@ -286,8 +268,8 @@ impl<'a> Ceremony<'a> {
         while let Some(at) = waiting.pop_front() {
             let mut paths = Vec::new();
             match self.deal_to(draft, seats[at], &mut paths) {
-                Err(InitError::Prompter(PrompterError::Later)) => {
-                    self.leftovers.remove_files(&paths)?;
+                Err(error) if matches!(error.downcast_ref(), Some(PrompterError::Later)) => {
+                    self.leftovers.remove_files(&paths).context(CANNOT_WRITE)?;
                     waiting.push_back(at);
                     continue;
                 }
@@ -297,10 +279,12 @@ impl<'a> Ceremony<'a> {
             // The transcript lists holders in plan order, whatever order they came in.
             while let Some(files) = finished.get_mut(present.dealt.len()).and_then(Option::take) {
                 let seat = seats[present.dealt.len()];
-                self.done(Step::Share {
-                    set: seat.set,
-                    index: seat.index,
-                });
+                self.done(steps::share(
+                    self.init.plan,
+                    seat.set,
+                    seat.index,
+                    &seat.holder.name,
+                ));
                 present.came(seat, files);
             }
             self.prompter.thank(seats[at], &paths);
@@ -314,13 +298,13 @@ impl<'a> Ceremony<'a> {
         draft: &mut ManifestDraft,
         seat: Seat<'_>,
         paths: &mut Vec<PathBuf>,
-    ) -> Result<(), InitError> {
+    ) -> Result {
         let key = self.prompter.call(seat)?;
         let copies = self.init.plan.set(seat.set).map_or(1, |set| set.copies);
         for number in 1..=copies {
             let (share, recipient) = draft
                 .share(seat.set, seat.index)
-                .ok_or(InitError::NoSuchShare(seat.index))?;
+                .ok_or_else(|| no_such_share(seat.index))?;
             let medium = self.prompter.medium(seat, number)?;
             let pin = self.prompter.pin(seat, number)?;
             let copy = NewCopy {
@@ -338,39 +322,35 @@ impl<'a> Ceremony<'a> {
             for path in &paths[before..] {
                 self.leftovers.file(path);
             }
-            let read_back = read_back.map_err(|error| InitError::of_copy(seat.index, error))?;
+            let read_back = read_back.map_err(|error| not_handed_over(seat.index, error))?;
             draft.confirm((seat.set, seat.index), read_back, &key)?;
         }
         Ok(())
     }
 
-    fn open_set(&mut self, draft: ManifestDraft, node: &NodeKey) -> Result<Founded, InitError> {
+    fn open_set(&mut self, draft: ManifestDraft, node: &NodeKey) -> Result<Founded> {
         let founded = self.finish(draft, node)?;
         for (set, _) in self.init.plan.sets() {
-            self.done(Step::OpenSet { set });
+            self.done(steps::open_set(self.init.plan, set));
         }
         Ok(founded)
     }
 
     /// Has the node sign the manifest, and opens the set from the shares that were read back.
-    pub(crate) fn finish(
-        &self,
-        draft: ManifestDraft,
-        node: &NodeKey,
-    ) -> Result<Founded, InitError> {
+    pub(crate) fn finish(&self, draft: ManifestDraft, node: &NodeKey) -> Result<Founded> {
         let signature = self.sign(node, &draft.manifest().signed_bytes())?;
         let signature = HolderSignature::from_bytes(signature);
-        Ok(draft.finish(NodeSignature {
+        draft.finish(NodeSignature {
             node: node.node.clone(),
             signature,
-        })?)
+        })
     }
 
-    pub(crate) fn sign(&self, node: &NodeKey, bytes: &[u8]) -> Result<[u8; 64], InitError> {
+    pub(crate) fn sign(&self, node: &NodeKey, bytes: &[u8]) -> Result<[u8; 64]> {
         let signature = self.init.hsm.sign(node.node.as_str(), bytes)?;
-        node.verify(bytes, &signature)
-            .map_err(|_| InitError::NodeSignature)?;
-        signature.try_into().map_err(|_| InitError::NodeSignature)
+        let invalid = || failed("the token's signature with the node key does not verify");
+        node.verify(bytes, &signature).map_err(|_| invalid())?;
+        signature.try_into().map_err(|_| invalid())
     }
 
     /// A directory's name for display. A rehearsal's temporary paths are not worth showing.
@@ -382,29 +362,16 @@ impl<'a> Ceremony<'a> {
     }
 
     /// Records a completed step in the transcript and shows it.
-    pub(crate) fn done(&mut self, step: Step<'_>) {
-        let planned = match self.init.purpose {
-            Purpose::Found | Purpose::Rehearse => steps::sequence(self.init.plan),
-            Purpose::Recover => steps::recovery_sequence(self.init.plan),
-        };
-        let expected = planned.get(self.steps.len()).map(Step::name);
+    pub(crate) fn done(&mut self, step: Step) {
+        let next = self.sequence.get(self.steps.records().len());
         assert_eq!(
-            expected,
-            Some(step.name()),
+            next.map(|next| next.name),
+            Some(step.name),
             "steps must follow the order of `sequence`"
         );
-        let total = u32::try_from(planned.len()).unwrap_or(u32::MAX);
-        let number = u32::try_from(self.steps.len())
-            .unwrap_or(u32::MAX)
-            .saturating_add(1);
-        let record = StepRecord {
-            number,
-            step: step.name().to_owned(),
-            detail: step.line(self.init.plan),
-            time: self.prompter.now(),
-        };
-        self.prompter.report(&record, total);
-        self.steps.push(record);
+        let total = u32::try_from(self.sequence.len()).unwrap_or(u32::MAX);
+        let record = self.steps.note(step, self.prompter.now());
+        self.prompter.report(record, total);
     }
 }
 
@@ -414,12 +381,66 @@ fn label(text: String) -> Name {
 }
 
 /// Refuses a plan that is for an existing D-TA.
-pub(crate) fn check_founding(plan: &Plan) -> Result<(), InitError> {
+pub(super) fn check_founding(plan: &Plan) -> Result {
     if plan.succeeds.is_some() {
-        return Err(InitError::PlanOfAReshare);
+        let message = "the plan has `succeeds`, so it is for an existing D-TA";
+        return Err(conflict(message).remedy_is(
+            "run `dta ceremony reshare` or `dta ceremony recover`; only a founding can be rehearsed",
+        ));
     }
-    match plan.follows {
-        Some(_) => Err(InitError::PlanOfAnAdminSet),
-        None => Ok(()),
+    if plan.follows.is_some() {
+        let message = "the plan has `follows`, so it is for the admin set of an existing D-TA";
+        return Err(conflict(message).remedy_is(
+            "run `dta ceremony admin renew --plan`, or remove `follows` to found another D-TA",
+        ));
     }
+    Ok(())
+}
+
+/// Tests a wrap by opening it as the authority will at each unlock.
+pub(crate) fn reopen(
+    hsm: &HsmClient,
+    wrap: &Wrap,
+    context: &SealContext,
+    manifest: &Manifest,
+) -> Result<KHsm> {
+    open_k_hsm(hsm, wrap, context, &manifest.check_value)
+        .context("cannot reopen the HSM's half of the lock")
+        .with_exit(Exit::Failed)
+}
+
+/// The command started the HSM's process itself, so the usual advice to start it does not help.
+pub(crate) fn of_own_process(error: Error) -> Error {
+    match error.downcast_ref() {
+        Some(HsmError::NotRunning { .. }) => error.remedy_is(
+            "bring the HSM back online, check that its PKCS#11 module works, then run this command again",
+        ),
+        _ => error,
+    }
+}
+
+pub(crate) fn no_such_share(index: ShareIndex) -> Error {
+    failed(format!("there is no share {index}"))
+}
+
+fn not_handed_over(index: ShareIndex, error: HandOverError<PrompterError>) -> Error {
+    match error {
+        HandOverError::Write(error) => Error::from(error).context(CANNOT_WRITE_SHARE),
+        HandOverError::ReadBack(error) => not_read_back(index, error),
+        HandOverError::Differs(_) => {
+            differs(index).remedy_is("check the medium that the shares are written to")
+        }
+        HandOverError::Paper(error) => {
+            Error::from(error).context(format!("cannot put share {index} on paper"))
+        }
+        HandOverError::NotRead(error) => error.into(),
+    }
+}
+
+fn so_pin_pending(error: Error) -> Error {
+    let message = "the D-TA exists and all its shares are valid, but the token's SO PIN was not handed over to the \
+                   admin set";
+    error.context(message).remedy_is(
+        "do not run the ceremony again: run dta ceremony admin finish with M admin shares and the same SO PIN",
+    )
 }

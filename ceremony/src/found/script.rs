@@ -1,15 +1,18 @@
-//! The script for a founding. Its steps and screen lines come from [`found::sequence`], which the ceremony itself
+//! The script for a founding. Its steps and screen lines come from [`steps::sequence`], which the ceremony itself
 //! follows.
 
+use base::Result;
 use control::plan::{Plan, SetPlan};
+use control::steps::Step;
 use quorum::SetKind;
 
-use super::{InitError, check_founding};
-use crate::found;
+use super::run::check_founding;
+use super::steps;
 use crate::script::Script;
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{
-    self, AUTHORITY_ID, TRANSCRIPT, approval_flags, approvers, people, screens, taken,
+    self, AUTHORITY_ID, TRANSCRIPT, approval_flags, approvers, numbered, people, taken,
+    to_the_keyboard,
 };
 
 impl Script {
@@ -17,7 +20,7 @@ impl Script {
     ///
     /// # Errors
     /// When that founding could not be carried out.
-    pub fn of_founding(plan: &Plan) -> Result<Self, InitError> {
+    pub fn of_founding(plan: &Plan) -> Result<Self> {
         check_founding(plan)?;
         Ok(Self::new("Ceremony script", plan, sections(plan)))
     }
@@ -99,16 +102,30 @@ fn before(plan: &Plan) -> Section {
 }
 
 fn steps(plan: &Plan) -> Section {
-    let sequence = found::sequence(plan);
     let approvals = approval_flags(plan.approval.as_ref());
     let mut entries = vec![to_do(format!(
         "command: dta ceremony run plan.toml --state-dir DIR --hsm-config hsm.toml --out DIR{approvals}"
     ))];
-    entries.extend(screens(plan, &sequence));
+    entries.extend(screens(plan, steps::sequence(plan)));
     Section {
         title: "The ceremony: each line as the screen shows it",
         entries,
     }
+}
+
+/// The screens of a founding or a recovery. Each share is preceded by who comes to the keyboard.
+pub(crate) fn screens(plan: &Plan, sequence: Vec<Step>) -> Vec<Entry> {
+    let mut holders = plan.sets().flat_map(|(_, set)| &set.holders);
+    numbered(sequence.into_iter().map(|step| {
+        let holder = steps::SHARE
+            .contains(&step.name)
+            .then(|| holders.next())
+            .flatten();
+        (
+            holder.map(|holder| to_the_keyboard(holder.name.as_str())),
+            step.line,
+        )
+    }))
 }
 
 fn after(plan: &Plan) -> Section {

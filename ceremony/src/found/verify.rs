@@ -5,7 +5,7 @@ use control::plan::Plan;
 use control::transcript::{CeremonyKind, SignedTranscript, Transcript, TranscriptSet, clock_note};
 use quorum::{ManifestChain, SetKind, SignedManifest};
 
-use crate::found;
+use super::steps;
 use crate::verify::checks::{
     check_approvals, check_manifest, check_plan, check_roster, check_steps, check_verifier,
     confirmed, names, of_this_plan, same, signed_by, signed_by_node,
@@ -41,7 +41,7 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
     check_plan(transcript, plan, chain.genesis())?;
     let further = check_holders(transcript, &chain, plan)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
-    check_steps(&transcript.steps, &found::recorded(plan))?;
+    check_steps(&transcript.steps, &steps::recorded(&steps::sequence(plan)))?;
     check_verifier(papers.verifier, chain.authority_id(), node)?;
     let mut proven = vec![
         format!(

@@ -5,9 +5,11 @@
 
 use std::path::{Path, PathBuf};
 
+use base::error::failed;
 use base::files::{self, FileError};
+use base::{Error, Exit};
 use control::holder::ShareRecipient;
-use quorum::Share;
+use quorum::{Share, ShareIndex};
 
 use super::HolderSecrets;
 use super::paper::{Page, PageFiles, PaperError, Protection};
@@ -60,6 +62,19 @@ pub(crate) enum HandOverError<E> {
     Paper(PaperError),
     /// Nobody read the page back.
     NotRead(E),
+}
+
+pub(crate) const CANNOT_WRITE_SHARE: &str = "cannot write a share";
+
+pub(crate) fn not_read_back(index: ShareIndex, error: ShareFileError) -> Error {
+    let message = format!("share {index} was written, but does not open when read back");
+    Error::from(error).context(message).with_exit(Exit::Failed)
+}
+
+pub(crate) fn differs(index: ShareIndex) -> Error {
+    failed(format!(
+        "share {index} was read back and differs from the share that was written"
+    ))
 }
 
 impl NewCopy<'_> {

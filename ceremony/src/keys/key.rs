@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use age::armor::{ArmoredReader, ArmoredWriter, Format};
 use age::secrecy::{ExposeSecret, SecretString};
+use base::Exit;
 use base::files::{self, FileError, Privacy};
 use control::holder::{BadName, HolderName, HolderPublic};
 use quorum::{HolderSignature, HolderSigningKey, Purpose};
@@ -66,7 +67,17 @@ pub enum HolderSecretsError {
     Generate(&'static str),
 }
 
+base::into_error!(HolderSecretsError => HolderSecretsError::exit);
+
 impl HolderSecretsError {
+    pub(crate) fn exit(&self) -> Exit {
+        match self {
+            Self::File(error) => error.exit(),
+            Self::Generate(_) => Exit::Failed,
+            _ => Exit::Refused,
+        }
+    }
+
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

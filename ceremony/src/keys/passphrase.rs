@@ -5,7 +5,7 @@ use std::path::Path;
 
 use age::secrecy::{ExposeSecret, SecretString};
 use base::files::{self, FileError};
-use base::text;
+use base::{Exit, text};
 use unicode_normalization::UnicodeNormalization;
 use zeroize::Zeroizing;
 
@@ -42,7 +42,16 @@ pub enum PassphraseError {
     File(#[from] FileError),
 }
 
+base::into_error!(PassphraseError => PassphraseError::exit);
+
 impl PassphraseError {
+    pub(crate) fn exit(&self) -> Exit {
+        match self {
+            Self::File(error) => error.exit(),
+            _ => Exit::Refused,
+        }
+    }
+
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

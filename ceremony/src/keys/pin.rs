@@ -24,6 +24,7 @@ use std::path::Path;
 use age::secrecy::ExposeSecret;
 use argon2::{Algorithm, Argon2, Params, Version};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use base::Exit;
 use quorum::{ShareError, ShareHeader};
 use zeroize::Zeroizing;
 
@@ -64,7 +65,17 @@ pub enum PinError {
     System(&'static str),
 }
 
+base::into_error!(PinError => PinError::exit);
+
 impl PinError {
+    pub(crate) fn exit(&self) -> Exit {
+        match self {
+            Self::Passphrase(error) => error.exit(),
+            Self::System(_) => Exit::Failed,
+            _ => Exit::Refused,
+        }
+    }
+
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

@@ -21,6 +21,8 @@ pub struct UnusableKey {
     source: ShareFileError,
 }
 
+base::into_error!(UnusableKey => |_| base::Exit::Refused);
+
 impl UnusableKey {
     /// Whether only the plugin is missing. The key may well work on another machine.
     #[must_use]

@@ -2,23 +2,22 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result, files};
+use base::error::{refused, usage};
+use base::{Error, Result, files};
+use control::change::reshare::SetChange;
 use control::holder::HolderName;
 use control::plan::Plan;
-use control::reshare::SetChange;
 use quorum::{AuthorityId, Manifest};
 use serde_json::json;
 use service::owner::GiveBack;
 
-use super::{LONGEST_NOTE, LONGEST_PINS, Pins, Recover, RecoverError, Recovered};
+use super::{LONGEST_NOTE, LONGEST_PINS, Pins, Recover, Recovered};
 use crate::cli::backup::read_backup;
 use crate::cli::deal_args::DealArgs;
-use crate::cli::plan_file::PlanFile;
+use crate::cli::plan_file::{PlanFile, print_notices, read_approvals};
 use crate::cli::share_args::share_pins;
 use crate::cli::spawn::spawn_hsm;
 use crate::cli::{STATE_ENTRIES, again};
-use crate::command::plan::{print_notices, read_approvals};
-use crate::found::InitError;
 use crate::found::command::{TOOL, print_dealt};
 use crate::keys::try_plugins;
 use crate::terminal::{Judgement, Prompter, Terminal, print_json, screens};
@@ -111,11 +110,8 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
         out_dir: &args.out,
         tool: TOOL,
     };
-    let recovered = recover::run(order, prompter.as_mut()).map_err(|failure| {
-        let refused = matches!(failure.error(), RecoverError::Step(InitError::Exists(_)));
-        again::say_aftermath(&failure, refused, [&args.state_dir, &args.out]);
-        Error::from(failure.into_error())
-    })?;
+    let recovered = recover::run(order, prompter.as_mut())
+        .map_err(|failure| again::say_aftermath(failure, [&args.state_dir, &args.out]))?;
     announce(&recovered, args.json)
 }
 
@@ -132,9 +128,9 @@ fn say_changes(plan: &Plan, before: &Manifest) {
 /// The backup's signature is not enough: the HSM with the node key is missing, and somebody else may have it.
 fn nothing_vouches() -> Error {
     let message = "without --pins, only the backup's own signature would vouch for it";
-    Error::new(Exit::Usage, message).with_remedy(Some(
+    usage(message).remedy_is(
         "pass --pins with at least one customer's customer.toml, or --without-pins if none is available",
-    ))
+    )
 }
 
 fn read_note(path: &Path) -> Result<String> {
@@ -151,8 +147,7 @@ fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
         pins.add(&base::text::tidy(&text), authority)
             .map_err(|error| {
                 let remedy = error.remedy();
-                Error::new(Exit::Refused, format!("{}: {error}", path.display()))
-                    .with_remedy(remedy)
+                refused(format!("{}: {error}", path.display())).with_remedy(remedy)
             })?;
     }
     Ok(pins)
@@ -227,7 +222,7 @@ fn announce(recovered: &Recovered, json: bool) -> Result {
     for path in papers {
         println!("  {}", path.display());
     }
-    screens::print_wrapped("Revoked identities: ", crate::command::REVOCATIONS_LOST);
+    screens::print_wrapped("Revoked identities: ", crate::cli::backup::REVOCATIONS_LOST);
     screens::print_wrapped(
         "Next: ",
         "give every customer the new node key (authority.vkey); their own keys are unchanged. Give the authority a \
@@ -238,15 +233,4 @@ fn announce(recovered: &Recovered, json: bool) -> Result {
         ("transcript  ", transcript_hash.as_bytes()),
     ]);
     Ok(())
-}
-
-/// The exit code for a recovery error.
-pub(crate) fn exit(error: &RecoverError) -> Exit {
-    match error {
-        RecoverError::Hsm(_) | RecoverError::KHsm(_) => Exit::Hsm,
-        RecoverError::Step(error) => crate::exits::init_exit(error),
-        RecoverError::Ask(error) => crate::exits::ask_exit(error),
-        RecoverError::Memory(_) | RecoverError::LastEpoch => Exit::Failed,
-        _ => Exit::Refused,
-    }
 }

@@ -6,11 +6,13 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, VerifierKey, VerifyOptions};
-use base::files;
+use base::error::{Context, refused};
+use base::{Exit, Result, files};
 use control::logbook::verifier_of_all;
 use state::backup::Backup;
 
-use super::error::RecoverError;
+use crate::found::CANNOT_WRITE;
+use crate::restore::checkpoint_of;
 
 /// The maximum size of a signed note, in bytes.
 pub const LONGEST_NOTE: u64 = 64 * 1024;
@@ -39,12 +41,10 @@ impl LostLog {
         backup: &Backup,
         witnessed: Option<&str>,
         copy: Option<&Path>,
-    ) -> Result<Self, RecoverError> {
+    ) -> Result<Self> {
         let verifier = verifier_of_all(backup.chain(), backup.node_key());
-        let at_backup = Checkpoint::open(backup.checkpoint(), &verifier)
-            .map_err(RecoverError::BackupCheckpoint)?;
-        let given = witnessed.map(|note| Checkpoint::open(note, &verifier));
-        let given = given.transpose().map_err(RecoverError::Checkpoint)?;
+        let at_backup = checkpoint_of(backup)?;
+        let given = witnessed.map(|note| open(note, &verifier)).transpose()?;
         let in_copy = copy
             .map(|copy| read_copy(copy, &verifier, &at_backup, given.as_ref()))
             .transpose()?;
@@ -55,7 +55,13 @@ impl LostLog {
         if let Some(given) = given {
             let (have, theirs) = (known.last.head(), given.head());
             if have.size == theirs.size && have.root != theirs.root {
-                return Err(RecoverError::Forked(have.size));
+                let message = format!(
+                    "the backup's checkpoint and the one you passed are from two different logs, both with {} entries",
+                    have.size
+                );
+                return Err(refused(message).remedy_is(
+                    "stop: one of the two is forged; ask the witnesses, and find out who had access to the node key",
+                ));
             }
             if theirs.size == have.size {
                 known.source = Source::Same;
@@ -103,7 +109,7 @@ fn read_copy(
     verifier: &VerifierKey,
     at_backup: &Checkpoint,
     given: Option<&Checkpoint>,
-) -> Result<Checkpoint, RecoverError> {
+) -> Result<Checkpoint> {
     let mut known = vec![(PathBuf::from("the backup's checkpoint"), at_backup.clone())];
     known.extend(given.map(|given| {
         (
@@ -115,12 +121,23 @@ fn read_copy(
         known,
         ..VerifyOptions::default()
     };
-    let said = |source| RecoverError::Copy {
-        path: copy.to_owned(),
-        source,
-    };
-    audit::verify(copy, verifier, options).map_err(said)?;
-    let note = files::read(&copy.join("checkpoint"), LONGEST_NOTE)
-        .map_err(|error| RecoverError::Step(error.into()))?;
-    Checkpoint::open(&String::from_utf8_lossy(&note), verifier).map_err(RecoverError::Checkpoint)
+    let damaged = format!(
+        "the copy of the lost log in {} is damaged or does not match the known checkpoints",
+        copy.display()
+    );
+    audit::verify(copy, verifier, options)
+        .context(damaged)
+        .with_exit(Exit::Refused)?;
+    let note = files::read(&copy.join("checkpoint"), LONGEST_NOTE).context(CANNOT_WRITE)?;
+    open(&String::from_utf8_lossy(&note), verifier)
+}
+
+fn open(note: &str, verifier: &VerifierKey) -> Result<Checkpoint> {
+    Checkpoint::open(note, verifier).map_err(|fault| {
+        refused("the checkpoint you passed does not belong to this D-TA's audit log")
+            .because(fault)
+            .remedy_is(
+                "pass a signed note from this D-TA's own log, as kept by a customer or a witness",
+            )
+    })
 }

@@ -9,7 +9,6 @@
 //! the backup, the old token or the old log.
 
 pub(crate) mod command;
-mod error;
 mod lost_log;
 mod pins;
 mod script;
@@ -18,13 +17,15 @@ mod verify;
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, Event, TreeHead};
-use base::{Hash, Hex};
-use control::apart::keep_from_recovered;
+use base::error::{Context, failed, refused};
+use base::{Error, Exit, Hash, Hex, Result};
+use control::apart::{ApartError, keep_from_recovered};
 use control::approval::Approved;
-use control::hsms::node_labels;
+use control::change::HOLDER_APPROVES_REMEDY;
+use control::change::hsms::node_labels;
+use control::change::reshare::holder_who_approves;
 use control::logbook::{audit_set, participant, verifier_key};
 use control::plan::Plan;
-use control::reshare::holder_who_approves;
 use control::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
@@ -36,15 +37,17 @@ use quorum::{
 use state::backup::Backup;
 use state::{
     AnchorError, AnchorObject, KHsm, OpenedBackup, Recovery, SealContext, SealingKey, StateDir,
-    open_k_hsm, wrap_k_hsm,
+    wrap_k_hsm,
 };
 
 use self::lost_log::LostLog;
-use crate::found::{Ceremony, Commit, Dealing, Dealt, Founded, Init, ManifestDraft, Purpose, Step};
+use crate::failure::Failure;
+use crate::found::{
+    Ceremony, Commit, Dealing, Dealt, Founded, Init, Purpose, of_own_process, reopen, steps,
+};
 use crate::keys::HolderSecrets;
 use crate::terminal::{self, Prompter};
 
-pub use self::error::{RecoverError, RecoverFailure};
 pub use self::lost_log::LONGEST_NOTE;
 pub use self::pins::{BadPins, LONGEST_PINS, Pin, Pins};
 pub use verify::{RecoveryPapers, verify_recovery};
@@ -107,10 +110,7 @@ pub struct Recovered {
 }
 
 /// Runs the recovery.
-///
-/// # Errors
-/// [`RecoverFailure`]: why, and what is left behind.
-pub fn run(recover: Recover<'_>, prompter: &mut dyn Prompter) -> Result<Recovered, RecoverFailure> {
+pub fn run(recover: Recover<'_>, prompter: &mut dyn Prompter) -> Result<Recovered, Failure> {
     let init = Init {
         plan: recover.plan,
         approved: recover.approved,
@@ -125,13 +125,8 @@ pub fn run(recover: Recover<'_>, prompter: &mut dyn Prompter) -> Result<Recovere
         recover,
         ceremony: Ceremony::new(init, prompter),
     };
-    match run.perform() {
-        Ok(recovered) => Ok(recovered),
-        Err(error) => {
-            let aftermath = run.ceremony.leftovers.remove(recover.hsm);
-            Err(RecoverFailure::new(error, aftermath))
-        }
-    }
+    let outcome = run.perform().map_err(of_own_process);
+    outcome.map_err(|error| run.ceremony.leftovers.remove(recover.hsm, error))
 }
 
 struct Run<'a> {
@@ -146,19 +141,19 @@ struct Quorum {
 }
 
 impl Run<'_> {
-    fn perform(&mut self) -> Result<Recovered, RecoverError> {
+    fn perform(&mut self) -> Result<Recovered> {
         let Recover { plan, backup, .. } = self.recover;
         check_plan(plan, backup.chain().current())?;
-        keep_from_recovered(plan, backup).map_err(crate::admin::AdminError::from)?;
-        self.ceremony.done(Step::Plan);
+        keep_from_recovered(plan, backup).with_exit(Exit::Refused)?;
+        self.ceremony.done(steps::plan(plan));
         self.ceremony.check_approvals()?;
         self.ceremony.prepare_directories()?;
         let log = LostLog::compare(backup, self.recover.checkpoint, self.recover.log)?;
-        self.ceremony.done(Step::Backup {
-            created: &backup.created(),
-            generation: &backup.generation(),
-            sha256: &Hex(backup.sha256()),
-        });
+        self.ceremony.done(steps::backup(
+            backup.created(),
+            backup.generation(),
+            Hex(backup.sha256()),
+        ));
         let info = self.ceremony.find_token()?;
         self.refuse_living_token(&info.serial)?;
         let (domain_key, quorum) = self.collect()?;
@@ -174,33 +169,31 @@ impl Run<'_> {
         let token = self.ceremony.make_keys((set_id, epoch), &info)?;
         self.ceremony.report_keys(&token);
         let set = SetKind::Unlock;
-        self.ceremony.done(Step::Deal {
-            set,
-            set_id: &set_id,
-        });
-        let k_hsm = KHsm::random()?;
+        self.ceremony.done(steps::deal(plan, set, set_id));
+        let k_hsm = KHsm::random().with_exit(Exit::Refused)?;
         let facts = self.ceremony.facts((&set_id, epoch), &token, &k_hsm);
-        let mut draft = dealing.into_recovery(facts, backup.chain())?;
+        let mut draft = dealing
+            .into_recovery(facts, backup.chain())
+            .with_exit(Exit::Refused)?;
         let hash = draft.manifest().hash();
-        self.ceremony.done(Step::Manifest { hash: &hash });
+        self.ceremony.done(steps::manifest(plan, hash));
         let context = SealContext {
             authority: backup.chain().authority_id(),
             set_id,
             epoch,
         };
         let wrap = wrap_k_hsm(self.recover.hsm, &token.key, &context, &k_hsm)?;
-        // Test the wrap now by opening it as the authority will at each unlock.
-        let check = draft.manifest().check_value;
-        let k_hsm = open_k_hsm(self.recover.hsm, &wrap, &context, &check)?;
-        self.ceremony.done(Step::KHsm);
+        let k_hsm =
+            reopen(self.recover.hsm, &wrap, &context, draft.manifest()).with_exit(Exit::Hsm)?;
+        self.ceremony.done(steps::k_hsm());
 
         let present = self.ceremony.hand_out(&mut draft)?;
-        self.authorise(&mut draft, &quorum)?;
+        for key in &quorum.keys {
+            draft.authorise(key).with_exit(Exit::Refused)?;
+        }
         let founded = self.ceremony.finish(draft, &token.node)?;
-        self.ceremony.done(Step::OpenSet { set });
-        self.ceremony.done(Step::Authorise {
-            names: &names(&quorum.holders),
-        });
+        self.ceremony.done(steps::open_set(plan, set));
+        self.ceremony.done(steps::authorise(names(&quorum.holders)));
         let k_quorum = founded.secret.k_quorum(&set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context)?;
 
@@ -229,9 +222,8 @@ impl Run<'_> {
         };
         let make_state = |path: &Path| StateDir::recover(path, recovery);
         commit.perform(&mut self.ceremony.leftovers, make_state)?;
-        self.ceremony.done(Step::Commit {
-            state: &self.recover.state_dir.display(),
-        });
+        self.ceremony
+            .done(steps::commit(plan, self.recover.state_dir.display()));
         Ok(Recovered {
             authority_id: founded.chain.authority_id(),
             manifest_hash: hash,
@@ -258,7 +250,7 @@ impl Run<'_> {
     /// Refuses a token that the D-TA started to use after the backup. Recovery would overwrite its anchor, and the real
     /// disk would then look rolled back. An interrupted recovery also leaves an anchor, but with its own epoch and
     /// without the node of an added HSM.
-    fn refuse_living_token(&self, serial: &str) -> Result<(), RecoverError> {
+    fn refuse_living_token(&self, serial: &str) -> Result {
         let (hsm, chain) = (self.recover.hsm, self.recover.backup.chain());
         let authority = chain.authority_id();
         let bytes = match hsm.get_data(&AnchorObject::label(&authority)) {
@@ -269,14 +261,20 @@ impl Run<'_> {
         let epoch = match compared {
             Ok(_) => return Ok(()),
             Err(AnchorError::RolledBack { token, .. }) => token,
-            Err(source) => {
-                let serial = serial.to_owned();
-                return Err(RecoverError::StrangeAnchor { serial, source });
+            Err(error) => {
+                let message = format!("token {serial} has an unusable anchor for this D-TA");
+                let remedy = "name another token in the plan, and find out who wrote that anchor";
+                return Err(refused(message).because(error).remedy_is(remedy));
             }
         };
         if epoch == chain.current().unlock.epoch() || self.was_added(serial)? {
-            let serial = serial.to_owned();
-            return Err(RecoverError::LaterToken { serial, epoch });
+            let message = format!(
+                "token {serial} belongs to this D-TA: it records a manifest of epoch {epoch} that is not in the backup"
+            );
+            return Err(refused(message).remedy_is(
+                "start the D-TA with that token, or restore onto it from a later backup; to abandon that token, name \
+                 another one in the plan",
+            ));
         }
         Ok(())
     }
@@ -298,78 +296,88 @@ impl Run<'_> {
     }
 
     /// Collects M shares of the domain set. A wrong share is reported and discarded; the others are kept.
-    fn collect(&mut self) -> Result<(DomainSecretKey, Quorum), RecoverError> {
+    fn collect(&mut self) -> Result<(DomainSecretKey, Quorum)> {
         let chain = self.recover.backup.chain();
         let domain = chain.current().domain.as_ref();
-        let domain = domain.ok_or(RecoverError::NoDomainSet)?;
-        let mut collector =
-            Collector::of_kind(chain, SetKind::Domain).ok_or(RecoverError::NoDomainSet)?;
+        let domain = domain.ok_or_else(no_domain_set)?;
+        let mut collector = Collector::of_kind(chain, SetKind::Domain).ok_or_else(no_domain_set)?;
         let keys = terminal::collect(self.ceremony.prompter, &mut collector)?;
         if !collector.is_complete() {
-            return Err(RecoverError::TooFewShares {
-                have: collector.have(),
-                need: domain.set.threshold().m(),
-            });
+            let (have, need) = (collector.have(), domain.set.threshold().m());
+            let message = format!("only {have} of the {need} domain shares needed were entered");
+            let remedy = "call more domain holders; each brings their own share and key";
+            return Err(refused(message).remedy_is(remedy));
         }
-        let key = collector.combine()?.domain_key(&domain.set.set_id());
+        let secret = collector
+            .combine()
+            .map_err(|error| refused("cannot combine the domain shares").because(error))?;
+        let key = secret.domain_key(&domain.set.set_id());
         if key.public() != domain.public_key {
-            return Err(RecoverError::OtherDomainKey);
+            return Err(refused(
+                "the key reconstructed from the domain shares does not match the backup's manifest",
+            ));
         }
         let holders: Vec<_> = collector.accepted().cloned().collect();
-        self.ceremony.done(Step::DomainKey {
-            names: &names(&holders),
-        });
+        self.ceremony.done(steps::domain_key(names(&holders)));
         Ok((key, Quorum { keys, holders }))
     }
 
-    fn open_backup(&mut self, key: &DomainSecretKey) -> Result<OpenedBackup, RecoverError> {
-        let opened = self.recover.backup.open_with_domain(key)?;
-        self.ceremony.done(Step::OpenBackup {
-            keys: &opened.master_keys().count(),
-        });
+    fn open_backup(&mut self, key: &DomainSecretKey) -> Result<OpenedBackup> {
+        let opened = self
+            .recover
+            .backup
+            .open_with_domain(key)
+            .context("cannot open the backup")?;
+        self.ceremony
+            .done(steps::open_backup(opened.master_keys().count()));
         Ok(opened)
     }
 
     /// Checks the opened keys against the commitments that customers have pinned.
-    fn compare(&mut self, opened: &OpenedBackup, log: &LostLog) -> Result<(), RecoverError> {
+    fn compare(&mut self, opened: &OpenedBackup, log: &LostLog) -> Result {
         let Recover { pins, .. } = self.recover;
         let has = |pin: &Pin, served: bool| {
             let mut keys = opened.registry().master_keys();
             keys.any(|key| pin.is_of(key) && (key.is_served() || !served))
         };
         if let Some(pin) = pins.iter().find(|pin| !has(pin, false)) {
-            return Err(RecoverError::UnknownPin(pin.clone()));
+            let message = format!(
+                "the backup has no master key {} with the commitment {} that a customer has pinned",
+                pin.key,
+                hex::encode(pin.commitment)
+            );
+            return Err(refused(message).remedy_is(
+                "use a later backup, or find out why the customer pins a key that this D-TA did not have",
+            ));
         }
         // Commitments are public, so anybody can forge the row of a retired key. One key whose secret was opened
         // vouches for the whole file, because the file's MAC depends on that secret.
         if !pins.is_empty() && !pins.iter().any(|pin| has(pin, true)) {
-            return Err(RecoverError::RetiredPins);
+            let message = "every key that the customers have pinned is retired in the backup, so it has none of their \
+                           secrets";
+            return Err(refused(message).remedy_is(
+                "pass the customer.toml of a customer whose key is in use; if there is none, this backup is forged or \
+                 was made after the keys were retired",
+            ));
         }
         let pinned = match pins.len() {
             0 => "no pins of customers".to_owned(),
             1 => "1 pin of a customer, which it has".to_owned(),
             several => format!("{several} pins of customers, all of which it has"),
         };
-        self.ceremony.done(Step::Compare {
-            with: &format!("{pinned}; {}", log.describe()),
-        });
+        let with = format!("{pinned}; {}", log.describe());
+        self.ceremony.done(steps::compare(with));
         Ok(())
     }
 
-    fn deal(&self) -> Result<(Dealing, Epoch), RecoverError> {
+    fn deal(&self) -> Result<(Dealing, Epoch)> {
         let current = self.recover.backup.chain().current();
         let epoch = current.unlock.epoch().next();
-        let epoch = epoch.ok_or(RecoverError::LastEpoch)?;
+        let epoch =
+            epoch.ok_or_else(|| failed("the limit on the number of epochs has been reached"))?;
         let rng = &mut UnwrapErr(SysRng);
         let dealing = Dealing::deal_anew(&self.recover.plan.unlock, epoch, rng);
         Ok((dealing, epoch))
-    }
-
-    fn authorise(&self, draft: &mut ManifestDraft, quorum: &Quorum) -> Result<(), RecoverError> {
-        for key in &quorum.keys {
-            draft.authorise(key)?;
-        }
-        Ok(())
     }
 
     fn record(
@@ -428,43 +436,58 @@ impl Run<'_> {
 ///
 /// # Errors
 /// The first check that fails.
-pub fn check_plan<'a>(
-    plan: &Plan,
-    current: &'a Manifest,
-) -> Result<&'a SetDescription, RecoverError> {
+pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescription> {
     let hash = current.hash();
-    match plan.succeeds {
-        None => return Err(RecoverError::PlanOfAFounding),
-        Some(planned) if planned != hash => {
-            return Err(RecoverError::OtherManifest {
-                plan: planned,
-                backup: hash,
-            });
-        }
-        Some(_) => {}
+    if plan.succeeds != Some(hash) {
+        let message = match plan.succeeds {
+            None => {
+                "the plan has no `succeeds`, so it is for a founding, not a recovery".to_owned()
+            }
+            Some(planned) => format!(
+                "the plan succeeds manifest {planned}, but the backup's current manifest is {hash}"
+            ),
+        };
+        return Err(refused(message).remedy_is(
+            "set `succeeds` in the plan to the manifest hash that `dta backup inspect` shows, then have the plan \
+             reviewed",
+        ));
     }
     if plan.authority != current.authority {
-        return Err(RecoverError::OtherAuthority {
-            plan: plan.authority.clone(),
-            backup: current.authority.clone(),
-        });
+        let message = format!(
+            "the plan is for {}, but the backup is from {}",
+            plan.authority, current.authority
+        );
+        return Err(refused(message).remedy_is("use a plan and a backup of the same D-TA"));
     }
     if plan.domain.is_some() {
-        return Err(RecoverError::NewDomainSet);
+        let message = "the plan has a [domain] table, but a recovery keeps the domain set";
+        return Err(refused(message).remedy_is(
+            "remove [domain]; afterwards, renew the domain set with a reshare that has [domain] in its plan",
+        ));
     }
     if let Some(both) = holder_who_approves(plan, current) {
-        return Err(RecoverError::HolderApproves(both.to_owned()));
+        let message =
+            format!("{both} is both an approver of this plan and a current holder in the backup");
+        return Err(refused(message).remedy_is(HOLDER_APPROVES_REMEDY));
     }
-    let domain = current
-        .set(SetKind::Domain)
-        .ok_or(RecoverError::NoDomainSet)?;
-    plan.check_apart(SetKind::Unlock, (SetKind::Domain, domain))?;
+    let domain = current.set(SetKind::Domain).ok_or_else(no_domain_set)?;
+    plan.check_apart(SetKind::Unlock, (SetKind::Domain, domain))
+        .map_err(ApartError::from)?;
     let serial = plan.token.serial.as_str();
     let mut keys = current.hsm_keys.iter();
     if keys.any(|key| key.hsm.as_str() == serial) {
-        return Err(RecoverError::SameToken(serial.to_owned()));
+        let message = format!("the D-TA in the backup already uses token {serial}");
+        return Err(refused(message).remedy_is(
+            "if you still have that token, use `dta ceremony restore`; otherwise name another token in the plan. If a \
+             new token's serial number is all zeros, give it its own with `token_serial` in hsm.toml",
+        ));
     }
     Ok(domain)
+}
+
+fn no_domain_set() -> Error {
+    refused("the D-TA in the backup has no domain set: nobody can recover it without its HSM")
+        .remedy_is("use `dta ceremony restore` if you still have the HSM and the unlock set")
 }
 
 /// "alice, bob"

@@ -1,23 +1,24 @@
-//! The script for a recovery. Its steps and lines come from [`found::recovery_sequence`], which the recovery itself
+//! The script for a recovery. Its steps and lines come from [`steps::recovery_sequence`], which the recovery itself
 //! follows.
 
+use base::Result;
 use control::plan::Plan;
 use quorum::{Manifest, SetDescription, SetKind};
 
-use super::{RecoverError, check_plan};
-use crate::found::{self, Step};
+use super::check_plan;
+use crate::found::{screens, steps};
 use crate::script::Script;
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{
-    self, TRANSCRIPT, approval_flags, approvers, people, screens, taken, whoever_comes,
+    self, TRANSCRIPT, approval_flags, approvers, people, taken, whoever_comes,
 };
 
 impl Script {
     /// The script for the recovery in `plan`. `in_backup` is the manifest in the D-TA's backup.
     ///
     /// # Errors
-    /// [`RecoverError`] when this plan cannot recover that D-TA.
-    pub fn of_recovery(plan: &Plan, in_backup: &Manifest) -> Result<Self, RecoverError> {
+    /// When this plan cannot recover that D-TA.
+    pub fn of_recovery(plan: &Plan, in_backup: &Manifest) -> Result<Self> {
         let domain = check_plan(plan, in_backup)?;
         let sections = sections(plan, domain);
         Ok(Self::new("Recovery script", plan, sections))
@@ -89,7 +90,7 @@ fn before(plan: &Plan) -> Section {
 }
 
 fn steps(plan: &Plan, domain: &SetDescription) -> Section {
-    let sequence = found::recovery_sequence(plan);
+    let sequence = steps::recovery_sequence(plan);
     let approvals = approval_flags(plan.approval.as_ref());
     let mut entries = vec![to_do(format!(
         "command: dta ceremony recover plan.toml --backup FILE --state-dir DIR --hsm-config hsm.toml --out DIR --pins FILE ... \
@@ -97,8 +98,8 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
     ))];
     let collected = sequence
         .iter()
-        .position(|step| matches!(step, Step::DomainKey { .. }));
-    let mut shown = screens(plan, &sequence).into_iter();
+        .position(|step| step.name == steps::DOMAIN_KEY);
+    let mut shown = screens(plan, sequence).into_iter();
     entries.extend(shown.by_ref().take(collected.unwrap_or(0)));
     for number in 1..=domain.threshold().m() {
         entries.push(to_do(format!(

@@ -6,7 +6,7 @@ use control::plan::Plan;
 use control::transcript::{CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, clock_note};
 use quorum::{Manifest, ManifestChain, SetDescription, SetKind, SignedManifest};
 
-use crate::found;
+use crate::found::steps;
 use crate::verify::checks::{
     check_approvals, check_manifest, check_plan, check_roster, check_steps, confirmed, names,
     of_this_plan, same, signed_by, signed_by_node,
@@ -57,7 +57,10 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
     }
     let domain = check_authority(record, before, signed)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
-    check_steps(&transcript.steps, &found::recovery_recorded(plan))?;
+    check_steps(
+        &transcript.steps,
+        &steps::recorded(&steps::recovery_sequence(plan)),
+    )?;
     if let Some(verifier) = papers.verifier {
         let own = verifier_key(papers.chain.authority_id(), node);
         if own.to_file() != verifier.to_file() {

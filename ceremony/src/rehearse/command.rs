@@ -3,21 +3,21 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
+use base::Result;
+use base::error::{failed, refused, usage};
 use control::change::ChangePlan;
 use control::plan::Plan;
 use quorum::{Manifest, SetKind};
 use serde_json::json;
 
-use super::founding::Founding;
+use super::Founding;
 use super::stage::Room;
 use super::succession::Succession;
 use super::throw_away::{self, ThrowAway};
 use crate::cli::copy_args::{self, Dealt, ForCopy, Medium};
-use crate::cli::plan_file::PlanFile;
+use crate::cli::papers::read_manifest_in_force;
+use crate::cli::plan_file::{PlanFile, print_notices};
 use crate::cli::share_args::open_keys;
-use crate::command::plan::print_notices;
-use crate::command::verify::read_manifest_in_force;
 use crate::keys::{HolderSecrets, try_key, try_plugins, try_plugins_of_quorum};
 use crate::recover;
 use crate::terminal::interrupt::Interrupt;
@@ -92,7 +92,6 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
     let keys = open_keys(&args.holder_keys, &args.passphrase_files)?;
     let untried = args.try_keys(&plan, in_force.as_ref(), &keys)?;
     say_removed(&throw_away::remove_forgotten());
-    let failed = |error| Error::new(Exit::Failed, error);
     // Signals are handled between steps, and the work so far is undone.
     let interrupt = Interrupt::listen().map_err(failed)?;
     if !args.json {
@@ -154,13 +153,13 @@ impl RehearseArgs {
                 let message =
                     "the plan has no `succeeds`: it founds a D-TA, so there is no current manifest";
                 let remedy = "omit --manifest";
-                Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)))
+                Err(usage(message).remedy_is(remedy))
             }
             (Some(_), None) => {
                 let message = "the plan is for an existing D-TA, so --manifest is needed";
-                Err(Error::new(Exit::Usage, message).with_remedy(Some(
+                Err(usage(message).remedy_is(
                     "pass --manifest with the last manifest.json or manifest-NUMBER.json",
-                )))
+                ))
             }
             (Some(_), Some(path)) => {
                 let in_force = read_manifest_in_force(path)?;
@@ -207,7 +206,7 @@ impl RehearseArgs {
                     key.name()
                 );
                 let remedy = "write the plan again from their `.holder.pub`";
-                return Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)));
+                return Err(refused(what).remedy_is(remedy));
             }
         }
         let untried = plan.holders().filter(|holder| {

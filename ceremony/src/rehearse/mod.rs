@@ -5,7 +5,6 @@
 //! rehearsal, so it proves nothing.
 
 pub(crate) mod command;
-mod founding;
 mod stage;
 mod stand_ins;
 mod succession;
@@ -14,22 +13,27 @@ mod token;
 
 use std::path::{Path, PathBuf};
 
+use base::error::{Context, failed};
+use base::{Error, Result};
 use control::approval::Approved;
 use control::plan::{Plan, PlannedHolder};
+use control::steps::{Step, Steps};
 use control::transcript::StepRecord;
-use hsm::HsmClient;
+use hsm::{HsmClient, LastTry};
 use quorum::{Collector, ManifestChain, QuorumSecret, SetId, SetKind, ShareIndex, Timestamp};
-use state::{SealContext, SealingKey, StateDir, open_k_hsm};
+use state::{SealContext, SealingKey, StateDir};
 
-use crate::found::{self, DraftError, FirstOfficer, Init, InitError, Purpose, Step};
-use crate::keys::hand_over::{Medium, Printed};
+use self::token::Token;
+use crate::found::command::TOOL;
+use crate::found::{self, CANNOT_CREATE_STATE, FirstOfficer, Init, Purpose, steps};
+use crate::keys::HolderSecrets;
+use crate::keys::hand_over::{CANNOT_WRITE_SHARE, Medium, Printed};
 use crate::keys::paper::{self, PAGE_ENDINGS, Page, PageFiles};
 use crate::keys::pin::SharePin;
 use crate::keys::sharefile::{self, OpenedShare};
-use crate::keys::{HolderSecrets, HolderSecretsError};
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::practice::{KeyKind, Practice};
-use crate::terminal::{CopyName, Prompter, PrompterError, Seat};
+use crate::terminal::{CopyName, Prompter, PrompterError, Seat, screens};
 
 /// The inputs for a rehearsal.
 pub struct Rehearsal<'a> {
@@ -66,11 +70,77 @@ pub struct Screen {
     pub page: fn(&PageFiles),
 }
 
+/// The inputs for rehearsing a founding, before a token exists.
+struct Founding<'a> {
+    directory: &'a Path,
+    plan: &'a Plan,
+    keys: Vec<HolderSecrets>,
+    papers: Vec<CopyName>,
+    practice: Option<Practice>,
+    interrupt: &'a Interrupt,
+    json: bool,
+}
+
+impl Founding<'_> {
+    /// Rehearses on a token of its own. Its processes have ended when this returns.
+    fn hold(self) -> Result {
+        let Self {
+            directory,
+            plan,
+            interrupt,
+            ..
+        } = self;
+        let token = Token::make(directory, "softhsm", &plan.token.label)?;
+        let child = token.serve()?;
+        interrupt.check()?;
+        let hsm = child.client();
+        let officer = match plan.admin {
+            Some(_) => Some(token.officer(&hsm)?),
+            None => None,
+        };
+        rehearse(Rehearsal {
+            plan,
+            hsm: &hsm,
+            directory,
+            officer: officer.as_ref().map(|(hsm, pin)| FirstOfficer {
+                hsm,
+                pin,
+                last_try: LastTry::Spare,
+            }),
+            keys: self.keys,
+            papers: self.papers,
+            practice: self.practice,
+            tool: TOOL,
+            interrupt,
+            screen: screen(self.json),
+        })
+    }
+}
+
+fn screen(json: bool) -> Screen {
+    let now = screens::wall_clock;
+    if json {
+        Screen {
+            now,
+            report: |_, _| {},
+            turn: |_| {},
+            page: |_| {},
+        }
+    } else {
+        Screen {
+            now,
+            report: screens::print_rehearsed_step,
+            turn: screens::print_rehearsed_turn,
+            page: screens::print_rehearsed_page,
+        }
+    }
+}
+
 /// Runs every step of the ceremony, then a drill in which M holders open the result.
 ///
 /// # Errors
 /// The error that would have stopped the ceremony, or [`PrompterError::Signalled`] after a signal.
-pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result<(), InitError> {
+pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
     let Rehearsal {
         plan,
         hsm,
@@ -83,7 +153,7 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result<(), InitError> {
     } = rehearsal;
     let own = rehearsal.keys.len();
     let rehearsed = with_keys(plan, &mut rehearsal.keys)?;
-    let total = found::sequence(plan).len() + found::drill(plan).len();
+    let total = steps::sequence(plan).len() + steps::drill(plan).len();
     let mut prompter = RehearsalDesk {
         plan,
         keys: &rehearsal.keys,
@@ -93,7 +163,7 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result<(), InitError> {
         interrupt,
         screen,
         total: u32::try_from(total).unwrap_or(u32::MAX),
-        done: 0,
+        steps: Steps::default(),
     };
     let (state_dir, out_dir) = (directory.join("state"), directory.join("ceremony"));
     let order = Init {
@@ -106,14 +176,15 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result<(), InitError> {
         tool,
         officer,
     };
-    let report = found::run(order, &mut prompter).map_err(found::InitFailure::into_error)?;
+    let report = found::run(order, &mut prompter).map_err(|failure| failure.error)?;
+    prompter.steps = report.steps;
     let made = Made {
         hsm,
         officer,
         state_dir: &state_dir,
         shares: &report.shares,
     };
-    drill(&rehearsed, &mut prompter, &made)
+    drill(&rehearsed, &mut prompter, &made).map_err(found::of_own_process)
 }
 
 /// What the ceremony left for the drill.
@@ -125,7 +196,7 @@ struct Made<'a> {
 }
 
 /// Returns the plan with a usable key for each holder: the holder's own, or a throw-away key that is added to `keys`.
-fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan, HolderSecretsError> {
+fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan> {
     let mut rehearsed = plan.clone();
     let further = [&mut rehearsed.admin, &mut rehearsed.domain];
     let sets = [&mut rehearsed.unlock]
@@ -133,7 +204,7 @@ fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan, HolderS
         .chain(further.into_iter().flatten());
     for holder in sets.flat_map(|set| &mut set.holders) {
         if !keys.iter().any(|key| is_of(key, holder)) {
-            let stand_in = HolderSecrets::generate(&holder.name)?;
+            let stand_in = found::stand_in(&holder.name)?;
             *holder = PlannedHolder::of(stand_in.public());
             keys.push(stand_in);
         }
@@ -147,37 +218,36 @@ fn is_of(key: &HolderSecrets, holder: &PlannedHolder) -> bool {
 
 /// M holders unlock the state directory as after a restart. M holders of each other set open what that set protects:
 /// for example, the admin holders log in with the SO PIN.
-fn drill(plan: &Plan, prompter: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Result<(), InitError> {
+fn drill(plan: &Plan, prompter: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Result {
     let (state_dir, shares) = (made.state_dir, made.shares);
-    let state = StateDir::open(state_dir)?;
+    let state = StateDir::open(state_dir).context(CANNOT_CREATE_STATE)?;
     let chain = state.chain();
     let secret = open_set(plan, prompter, (chain, SetKind::Unlock, shares))?;
-    prompter.drilled(plan, &Step::DrillShares);
+    prompter.drilled(steps::drill_shares(plan));
     let context = SealContext::of(chain);
-    let wrap = state.wraps().first().ok_or(InitError::NoWrap)?;
-    let k_hsm = open_k_hsm(made.hsm, wrap, &context, &chain.current().check_value)?;
+    let wrap = state.wraps().first().ok_or_else(|| {
+        failed("the new state directory has no wrapped copy of the HSM's half of the lock")
+    })?;
+    let k_hsm = found::reopen(made.hsm, wrap, &context, chain.current())?;
     let set_id = chain.current().unlock.set_id();
     let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context)?;
-    state.unlock(&key)?;
-    prompter.drilled(plan, &Step::DrillOpen);
+    state.unlock(&key).context(CANNOT_CREATE_STATE)?;
+    prompter.drilled(steps::drill_open());
     for (set, _) in plan.further() {
         let secret = open_set(plan, prompter, (chain, set, shares))?;
         if let (SetKind::Domain, Some(domain)) = (set, state.domain()) {
-            let key = secret.domain_key(&domain.set.set_id());
-            if key.public() != domain.public_key {
-                return Err(DraftError::OtherDomainKey.into());
-            }
-            state.check_domain_key(&key)?;
+            let key = found::domain_key(&secret, domain)?;
+            state.check_domain_key(&key).context(CANNOT_CREATE_STATE)?;
         }
         if set == SetKind::Admin {
-            let officer = made.officer.ok_or(InitError::NoSoPin)?;
-            let description = chain.current().set(set).ok_or(InitError::NoSet(set))?;
+            let officer = FirstOfficer::needed(made.officer)?;
+            let description = chain.current().set(set).ok_or_else(|| no_set(set))?;
             officer
                 .hsm
                 .borrow_mut()
                 .check_set((&secret, description), officer.last_try)?;
         }
-        prompter.drilled(plan, &Step::DrillSet { set });
+        prompter.drilled(steps::drill_set(plan, set));
     }
     Ok(())
 }
@@ -187,10 +257,10 @@ fn open_set(
     plan: &Plan,
     prompter: &mut RehearsalDesk<'_>,
     (chain, kind, shares): (&ManifestChain, SetKind, &[PathBuf]),
-) -> Result<QuorumSecret, InitError> {
+) -> Result<QuorumSecret> {
     let (Some(planned), Some(mut collector)) = (plan.set(kind), Collector::of_kind(chain, kind))
     else {
-        return Err(InitError::NoSet(kind));
+        return Err(no_set(kind));
     };
     let set_id = collector.set().set_id();
     let threshold = planned.threshold;
@@ -209,21 +279,17 @@ fn open_set(
         let Some(opened) = prompter.open_again(seat, first_copy((set_id, index), shares)?)? else {
             continue;
         };
-        let index = opened.share().index();
-        let verdict = collector.offer(index, opened.encoded());
-        if !verdict.is_accepted() {
-            return Err(DraftError::Refused {
-                index,
-                verdict: verdict.to_string(),
-            }
-            .into());
-        }
+        found::offer(&mut collector, opened.share().index(), opened.encoded())?;
     }
-    Ok(collector.combine().map_err(DraftError::from)?)
+    found::combine(&collector)
+}
+
+fn no_set(kind: SetKind) -> Error {
+    failed(format!("there is no {kind} set"))
 }
 
 /// Finds the first copy of a share among the written files, as a share file or a page.
-fn first_copy((set_id, index): (SetId, ShareIndex), files: &[PathBuf]) -> Result<&Path, InitError> {
+fn first_copy((set_id, index): (SetId, ShareIndex), files: &[PathBuf]) -> Result<&Path> {
     let first = |path: &&PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str());
         name.and_then(paper::copy_of)
@@ -231,24 +297,17 @@ fn first_copy((set_id, index): (SetId, ShareIndex), files: &[PathBuf]) -> Result
     };
     let path = files.iter().find(first);
     path.map(PathBuf::as_path)
-        .ok_or(InitError::NoSuchShare(index))
+        .ok_or_else(|| found::no_such_share(index))
 }
 
 /// Opens a copy that has no PIN.
-fn open_copy(
-    index: ShareIndex,
-    path: &Path,
-    key: &HolderSecrets,
-) -> Result<OpenedShare, InitError> {
+fn open_copy(index: ShareIndex, path: &Path, key: &HolderSecrets) -> Result<OpenedShare> {
     let [page_ending, _] = PAGE_ENDINGS;
     if path.to_string_lossy().ends_with(page_ending) {
         let opened = paper::read(path).and_then(|page| Ok(page.unseal(key)?.without_pin()?));
-        return opened.map_err(|source| InitError::Paper {
-            index,
-            source: Box::new(source),
-        });
+        return opened.context(format!("cannot put share {index} on paper"));
     }
-    Ok(sharefile::open(path, key)?)
+    sharefile::open(path, key).context(CANNOT_WRITE_SHARE)
 }
 
 struct RehearsalDesk<'a> {
@@ -262,7 +321,8 @@ struct RehearsalDesk<'a> {
     interrupt: &'a Interrupt,
     screen: Screen,
     total: u32,
-    done: u32,
+    /// The drill continues the steps of the ceremony.
+    steps: Steps,
 }
 
 impl<'a> RehearsalDesk<'a> {
@@ -282,11 +342,7 @@ impl<'a> RehearsalDesk<'a> {
     }
 
     /// Opens a dealt share for the drill. `None` when its holder does not take part.
-    fn open_again(
-        &mut self,
-        seat: Seat<'_>,
-        file: &Path,
-    ) -> Result<Option<OpenedShare>, InitError> {
+    fn open_again(&mut self, seat: Seat<'_>, file: &Path) -> Result<Option<OpenedShare>> {
         let (key, kind) = self.key_of(seat.holder)?;
         match &mut self.practice {
             Some(practice) => Ok(practice.enter(seat, (key, kind), file)?),
@@ -294,14 +350,9 @@ impl<'a> RehearsalDesk<'a> {
         }
     }
 
-    fn drilled(&mut self, plan: &Plan, step: &Step<'_>) {
-        let record = StepRecord {
-            number: self.done + 1,
-            step: step.name().to_owned(),
-            detail: step.line(plan),
-            time: self.now(),
-        };
-        self.report(&record, self.total);
+    fn drilled(&mut self, step: Step) {
+        let record = self.steps.note(step, (self.screen.now)());
+        (self.screen.report)(record, self.total);
     }
 }
 
@@ -311,7 +362,6 @@ impl Prompter for RehearsalDesk<'_> {
     }
 
     fn report(&mut self, step: &StepRecord, _: u32) {
-        self.done = step.number;
         (self.screen.report)(step, self.total);
     }
 

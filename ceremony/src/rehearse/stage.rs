@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use base::Result;
+use base::error::failed;
 use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
 use hsm::HsmChild;
 use rustix::process::{Pid, Signal, kill_process};
 use service::process::LIFETIME_VARIABLE;
@@ -68,7 +69,7 @@ impl Room<'_> {
         self.interrupt.check()?;
         let said = String::from_utf8_lossy(&output.stderr);
         let message = format!("cannot prepare the rehearsal: {}", said.trim());
-        Err(Error::new(Exit::Failed, message))
+        Err(failed(message))
     }
 
     /// Runs a real ceremony command on screen, and returns whether it succeeded. The arguments in `more` are not shown.
@@ -126,7 +127,7 @@ impl Room<'_> {
                 let said = std::fs::read_to_string(&log).unwrap_or_default();
                 let last = said.lines().last().unwrap_or("it printed nothing");
                 let message = format!("the throw-away authority did not start: {last}");
-                return Err(Error::new(Exit::Failed, message));
+                return Err(failed(message));
             }
             std::thread::sleep(PAUSE);
         }
@@ -184,8 +185,4 @@ impl Drop for Server {
 pub(super) fn within(room: &Path, path: &Path) -> String {
     let inside: PathBuf = path.strip_prefix(room).unwrap_or(path).to_owned();
     inside.display().to_string()
-}
-
-pub(super) fn failed(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-    Error::new(Exit::Failed, error)
 }

@@ -157,8 +157,8 @@ mod tests {
     use crate::change::reshare::testroom::plan_with_domain;
     use crate::testing::Dealt;
     use control::change::ChangePlan;
+    use control::change::reshare::SetChange;
     use control::plan::check;
-    use control::reshare::SetChange;
 
     fn holder(name: &str) -> HolderSecrets {
         HolderSecrets::generate(&name.parse().unwrap()).unwrap()

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use base::error::{failed, refused};
 use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
+use base::{Error, Result};
 use control::approval::SignedApproval;
 use control::operator::{AuthorityState, Op, StatusReport};
 use control::plan::{self, Plan, TokenChoice};
 use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
 
-use super::stage::{Room, failed, within};
+use super::stage::{Room, within};
 use super::stand_ins::StandIns;
 use super::token::Token;
 use crate::change::outputs::first_copy;
+use crate::cli::papers::read_manifest_in_force;
 use crate::cli::socket::manifest_chain;
-use crate::command::verify::read_manifest_in_force;
-use crate::exits::hsm_error;
 use crate::keys::passphrase::Passphrase;
 use crate::keys::{HolderSecrets, key_path};
 use crate::terminal::practice::PASSPHRASE;
@@ -258,7 +258,7 @@ impl Succession<'_> {
         }
         let message = "the drill failed: too few of the new shares were entered";
         let remedy = "rehearse again, until M holders can open it";
-        Err(Error::new(Exit::Refused, message).with_remedy(Some(remedy)))
+        Err(refused(message).remedy_is(remedy))
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> Result {
@@ -324,7 +324,7 @@ fn share_name(set: SetKind, holder: &Holder) -> String {
 
 fn chosen(token: &Token) -> Result<TokenChoice> {
     let child = token.serve()?;
-    let found = child.client().token_info().map_err(hsm_error)?.id();
+    let found = child.client().token_info()?.id();
     Ok(TokenChoice {
         label: found.label,
         serial: found.serial,
@@ -338,9 +338,9 @@ fn words(words: &[&str]) -> Vec<String> {
 
 fn stopped(what: &str) -> Error {
     let message = format!("{what} did not finish");
-    Error::new(Exit::Refused, message).with_remedy(Some(
+    refused(message).remedy_is(
         "the real ceremony would stop here too; fix the cause shown above, then rehearse again",
-    ))
+    )
 }
 
 /// The passphrase protects nothing here, so debug builds, which tests use, skip the slow key derivation. Release builds

@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use base::error::failed;
 use base::{Error, Exit, Result};
 use hsm::harness::SoftHsm;
 use hsm::{HsmChild, HsmClient, LastTry, Pin, PinSource};
 
 use crate::admin::AdminHsm;
 use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
-use crate::exits::hsm_error;
 
 /// The token. It lasts as long as the rehearsal's directory.
 pub(super) struct Token {
@@ -22,11 +22,11 @@ pub(super) struct Token {
 impl Token {
     pub(super) fn make(place: &Path, name: &str, label: &str) -> Result<Self> {
         let directory = place.join(name);
-        std::fs::create_dir(&directory).map_err(|error| Error::new(Exit::Failed, error))?;
+        std::fs::create_dir(&directory).map_err(failed)?;
         SoftHsm::provision(&directory, label).map_err(|error| {
-            Error::new(Exit::Hsm, error).with_remedy(Some(
+            Error::new(Exit::Hsm, error).remedy_is(
                 "install SoftHSM2 (Debian: apt install softhsm2); a rehearsal needs libsofthsm2.so and softhsm2-util",
-            ))
+            )
         })?;
         let place = place.to_owned();
         Ok(Self { place, directory })
@@ -46,18 +46,15 @@ impl Token {
     /// Starts a `dta hsm` for the token.
     pub(super) fn serve(&self) -> Result<HsmChild> {
         let environment = vec![self.environment()];
-        spawn_hsm_in(&self.place, &self.config(), environment, LastTry::Spare).map_err(hsm_error)
+        spawn_hsm_in(&self.place, &self.config(), environment, LastTry::Spare).map_err(Error::from)
     }
 
     /// The token's security officer and its initial SO PIN.
     pub(super) fn officer(&self, hsm: &HsmClient) -> Result<(RefCell<AdminHsm>, Pin)> {
-        let token = hsm.token_info().map_err(hsm_error)?.id();
+        let token = hsm.token_info()?.id();
         let environment = vec![self.environment()];
-        let officer = spawn_officer(&self.config(), &token, environment).map_err(hsm_error)?;
+        let officer = spawn_officer(&self.config(), &token, environment)?;
         let pin = PinSource::File(self.directory.join("so-pin")).read();
-        Ok((
-            RefCell::new(AdminHsm::new(officer)),
-            pin.map_err(hsm_error)?,
-        ))
+        Ok((RefCell::new(AdminHsm::new(officer)), pin?))
     }
 }

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Result};
+use base::Result;
+use control::steps::Steps;
 use serde_json::json;
 use service::owner::GiveBack;
 
-use super::{LaterChanges, LogFate, Restore, RestoreStep, Restored};
+use super::{LaterChanges, LogFate, Restore, Restored, steps};
 use crate::cli::STATE_ENTRIES;
 use crate::cli::backup::read_backup;
 use crate::cli::spawn::spawn_hsm;
@@ -75,16 +76,21 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
             false => LaterChanges::Keep,
         },
     };
-    let mut report = |number: u32, detail: &str| {
+    let mut done = Steps::default();
+    let mut report = |step| {
+        let step = done.note(step, screens::wall_clock());
         if !args.json {
-            screens::print_wrapped(&format!("[{number}/{}] ", RestoreStep::COUNT), detail);
+            screens::print_wrapped(
+                &format!("[{}/{}] ", step.number, steps::COUNT),
+                &step.detail,
+            );
         }
     };
     let restored = restore::run(order, &mut report).map_err(|failure| {
-        for line in failure.aftermath() {
+        for line in failure.aftermath {
             eprintln!("{line}");
         }
-        Error::from(failure.into_error())
+        failure.error
     })?;
     announce(&args, &restored)
 }
@@ -120,7 +126,7 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
 fn revocations(restored: &Restored) -> Option<&'static str> {
     let revoked = |change: &String| change.contains(" identity-revoked ");
     match restored.before {
-        Some(_) => Some(crate::command::REVOCATIONS_LOST),
+        Some(_) => Some(crate::cli::backup::REVOCATIONS_LOST),
         None if restored.lost.iter().any(revoked) => Some(
             "the revocations among the lost changes above still apply. The D-TA recovers them from the audit log \
              when it is unlocked, so you need not repeat them.",

@@ -6,29 +6,34 @@
 //! log and the anchor directory are not changed.
 
 pub(crate) mod command;
-mod error;
 mod script;
-mod steps;
+pub(crate) mod steps;
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use audit::{
-    Checkpoint, Event, Filter, Log, OpenError, Options, TreeHead, VerifierKey, VerifyOptions,
-    anchored_checkpoint, copy_log,
+    AppendError, Checkpoint, CheckpointError, Event, Filter, Log, OpenError, Options, TreeHead,
+    VerifierKey, VerifyOptions, anchored_checkpoint, copy_log,
 };
-use base::Hex;
-use control::hsms::node_on;
+use base::error::{Context, conflict, failed, refused};
+use base::{Error, Hex, Result};
+use control::change::hsms::node_on;
 use control::logbook::{AUDIT_DIR, audit_set, verifier_of_all};
+use control::steps::Step;
 use hsm::{HsmClient, HsmError};
-use quorum::{HsmKey, ManifestChain, Name, NodeKey};
+use quorum::{Epoch, HsmKey, ManifestChain, Name, NodeKey};
 use state::backup::Backup;
 use state::{AnchorError, SealContext, StateDir, checkpoint_label, compare_anchor, open_k_hsm};
 
-use crate::found::{Leftovers, STATE_FILES};
+use crate::failure::{Failure, Leftovers};
 
-pub use self::error::{RestoreError, RestoreFailure};
-pub use self::steps::RestoreStep;
+const NOT_VERIFIED: &str = "the audit log does not verify";
+const CHECK_TOKEN: &str = "check that hsm.toml points to this D-TA's token";
+const FIND_LOG: &str = "find the newest copy of the log; if it is lost, pass `--log-is-lost`";
+// A failed restore removes what it created, so the log's advice for an authority's operator does not apply.
+const FIX_HSM: &str = "fix the HSM, then run this command again";
+const FIX_DISK: &str = "fix the disk that holds the state directory, then run this command again";
 
 /// The inputs of a restore.
 #[derive(Clone, Copy, Debug)]
@@ -74,33 +79,16 @@ pub struct Restored {
     pub before: Option<TreeHead>,
 }
 
-/// Runs the restore. After each of the [`RestoreStep::COUNT`] steps, calls `report` with its number and result.
-///
-/// # Errors
-/// [`RestoreFailure`]: the cause, and what is left behind.
-pub fn run(
-    restore: Restore<'_>,
-    report: &mut dyn FnMut(u32, &str),
-) -> Result<Restored, RestoreFailure> {
-    let mut run = Run {
-        restore,
-        report,
-        step: 0,
-        leftovers: Leftovers::default(),
-    };
-    match run.perform() {
-        Ok(restored) => Ok(restored),
-        Err(error) => {
-            let aftermath = run.leftovers.remove(restore.hsm);
-            Err(RestoreFailure::new(error, aftermath))
-        }
-    }
+/// Runs the restore, and calls `report` after each step.
+pub fn run(restore: Restore<'_>, report: &mut dyn FnMut(Step)) -> Result<Restored, Failure> {
+    let leftovers = Leftovers::default();
+    let mut run = Run { restore, leftovers };
+    let outcome = run.perform(report);
+    outcome.map_err(|error| run.leftovers.remove(restore.hsm, error))
 }
 
 struct Run<'a> {
     restore: Restore<'a>,
-    report: &'a mut dyn FnMut(u32, &str),
-    step: u32,
     leftovers: Leftovers,
 }
 
@@ -123,85 +111,71 @@ struct Signer<'a> {
 }
 
 impl Run<'_> {
-    fn perform(&mut self) -> Result<Restored, RestoreError> {
+    fn perform(&mut self, done: &mut dyn FnMut(Step)) -> Result<Restored> {
         let Restore {
             backup, state_dir, ..
         } = self.restore;
         let chain = backup.chain();
-        // All nodes share one log, whichever of them made the backup or ran since.
-        let verifier = |first| verifier_of_all(chain, first);
-        let at_backup = Checkpoint::open(backup.checkpoint(), &verifier(backup.node_key()))
-            .map_err(RestoreError::BackupCheckpoint)?;
-        self.done(&RestoreStep::Backup {
-            made: &backup.created(),
-            authority: &chain.current().authority,
-            node: backup.node(),
-        });
+        let at_backup = checkpoint_of(backup)?;
+        let authority = &chain.current().authority;
+        done(steps::backup(authority, backup.created(), backup.node()));
         refuse_used(state_dir)?;
-        self.leftovers.make_directory(state_dir)?;
-        let directory = &state_dir.display();
-        self.done(&RestoreStep::NothingInTheWay { directory });
+        self.leftovers
+            .make_directory(state_dir)
+            .context("cannot create a directory")?;
+        done(steps::directory(state_dir.display()));
         let (key, node) = self.check_token(chain)?;
-        self.done(&RestoreStep::Token {
-            label: &key.token_label,
-            serial: &key.hsm,
-        });
+        done(steps::token(&key.token_label, &key.hsm));
         self.check_wrap(key)?;
-        self.done(&RestoreStep::SealKey {
-            key: &key.key_label,
-        });
+        done(steps::seal_key(&key.key_label));
         let own = Signer {
             node: &node.node,
-            verifier: verifier(node),
+            // All nodes share one log, whichever of them made the backup or ran since.
+            verifier: verifier_of_all(chain, node),
         };
-        let (restored, entries) = self.place_log(&own, at_backup)?;
-        self.done(&match restored.before {
-            None => RestoreStep::LogGoesOn { entries: &entries },
-            Some(_) => RestoreStep::LogBegins { entries: &entries },
-        });
+        let (restored, step) = self.place_log(&own, at_backup)?;
+        done(step);
         self.write_state()?;
-        self.done(&RestoreStep::Done {
-            directory,
-            generation: &restored.generation,
-        });
+        done(steps::done(state_dir.display(), restored.generation));
         Ok(restored)
     }
 
     /// Checks that the token is listed in the manifest, records no later manifest, and holds its node's key. That node
     /// need not be the one that made the backup.
-    fn check_token<'c>(
-        &self,
-        chain: &'c ManifestChain,
-    ) -> Result<(&'c HsmKey, &'c NodeKey), RestoreError> {
+    fn check_token<'c>(&self, chain: &'c ManifestChain) -> Result<(&'c HsmKey, &'c NodeKey)> {
         let hsm = self.restore.hsm;
         let token = hsm.token_info()?.id();
+        let other_token = |message: String| refused(message).remedy_is(CHECK_TOKEN);
         let mut keys = chain.current().hsm_keys.iter();
         let key = keys
             .find(|key| key.hsm.as_str() == token.serial)
-            .ok_or(RestoreError::OtherToken(token))?;
+            .ok_or_else(|| {
+                other_token(format!(
+                    "token {token} is not listed in the backup's manifest"
+                ))
+            })?;
         match compare_anchor(hsm, chain, key)? {
             Ok(_) => {}
-            Err(AnchorError::RolledBack { token, disk }) => {
-                return Err(match token == disk {
-                    true => RestoreError::BeforeHsmChange(token),
-                    false => RestoreError::BeforeReshare {
-                        token,
-                        backup: disk,
-                    },
-                });
-            }
+            Err(AnchorError::RolledBack { token, disk }) => return Err(outdated(disk, token)),
             Err(error) => return Err(error.into()),
         }
-        let node = node_on(chain.current(), &key.hsm)
-            .ok_or_else(|| RestoreError::NoNode(key.hsm.clone()))?;
+        let node = node_on(chain.current(), &key.hsm).ok_or_else(|| {
+            other_token(format!(
+                "the backup's manifest lists no node key for the token with serial {}",
+                key.hsm
+            ))
+        })?;
         if hsm.find_node_key(node.node.as_str())?.public_key != node.public_key() {
-            return Err(RestoreError::OtherNodeKey(node.node.clone()));
+            return Err(other_token(format!(
+                "the token's key {} is not the node key listed in the backup's manifest",
+                node.node
+            )));
         }
         Ok((key, node))
     }
 
     /// Tests the wrap by opening it as every unlock will.
-    fn check_wrap(&self, key: &HsmKey) -> Result<(), RestoreError> {
+    fn check_wrap(&self, key: &HsmKey) -> Result {
         let Restore { backup, hsm, .. } = self.restore;
         let mut wraps = backup.wraps().iter();
         let wrap = wraps
@@ -209,59 +183,50 @@ impl Run<'_> {
             .expect("a backup has a wrap for each HSM key of its manifest");
         let chain = backup.chain();
         let check = &chain.current().check_value;
-        open_k_hsm(hsm, wrap, &SealContext::of(chain), check)?;
-        Ok(())
+        open_k_hsm(hsm, wrap, &SealContext::of(chain), check)
+            .map(drop)
+            .context("cannot open the HSM's half of the lock")
     }
 
-    fn write_state(&mut self) -> Result<(), RestoreError> {
+    fn write_state(&mut self) -> Result {
         let Restore {
             backup, state_dir, ..
         } = self.restore;
-        StateDir::restore(state_dir, backup)
-            .map(drop)
-            .map_err(|error| {
-                // After a conflict, the existing files are not ours to clean up.
-                if !error.is_conflict() {
-                    STATE_FILES
-                        .iter()
-                        .for_each(|name| self.leftovers.file(&state_dir.join(name)));
-                }
-                error.into()
-            })
+        let made = StateDir::restore(state_dir, backup).inspect_err(|error| {
+            // After a conflict, the existing files are not ours to clean up.
+            if !error.is_conflict() {
+                self.leftovers.state(state_dir);
+            }
+        });
+        made.map(drop).context("cannot create the state directory")
     }
 
     /// Puts the log in the state directory and records the restore in it.
-    fn place_log(
-        &mut self,
-        own: &Signer<'_>,
-        at_backup: Checkpoint,
-    ) -> Result<(Restored, u64), RestoreError> {
+    fn place_log(&mut self, own: &Signer<'_>, at_backup: Checkpoint) -> Result<(Restored, Step)> {
         let directory = self.restore.state_dir.join(AUDIT_DIR);
         let anchored = match self.restore.anchor_dir {
-            Some(anchor) => anchored_checkpoint(anchor, &own.verifier)?,
+            Some(anchor) => anchored_checkpoint(anchor, &own.verifier).map_err(not_placed)?,
             None => None,
         };
-        let placed = match self.restore.log {
+        match self.restore.log {
             LogFate::Survives(from) => self.take_over(from, &directory, own, at_backup, anchored),
             LogFate::Lost => self.begin_anew(&directory, own, at_backup, anchored),
-        };
-        if !matches!(&placed, Err(RestoreError::Log(OpenError::Exists { .. }))) {
-            self.leftovers.tree(&directory);
         }
-        placed
     }
 
     /// Continues the surviving log. It must be intact and contain the checkpoints from the backup, the anchor and the
     /// token.
     fn take_over(
-        &self,
+        &mut self,
         from: &Path,
         to: &Path,
         own: &Signer<'_>,
         at_backup: Checkpoint,
         anchored: Option<Checkpoint>,
-    ) -> Result<(Restored, u64), RestoreError> {
-        copy_log(from, to)?;
+    ) -> Result<(Restored, Step)> {
+        let copied = copy_log(from, to);
+        self.leftovers.log(to, &copied);
+        copied.map_err(not_placed)?;
         let mut known = vec![(PathBuf::from("the backup's checkpoint"), at_backup)];
         if let Some(anchored) = anchored {
             known.push((PathBuf::from("the copy in the anchor directory"), anchored));
@@ -271,28 +236,34 @@ impl Run<'_> {
             ..VerifyOptions::default()
         };
         let since = options.known[0].1.head().size;
-        let report = audit::verify(to, &own.verifier, options)?;
+        let report = audit::verify(to, &own.verifier, options).context(NOT_VERIFIED)?;
         // Without those entries, anything revoked since the backup would be served again.
         if report.begin > since {
-            return Err(RestoreError::ShardsArchived {
-                from: since,
-                to: report.begin,
-            });
+            let message = format!(
+                "entries {since} to {} of the audit log were written after the backup, but their shards have been \
+                 archived",
+                report.begin - 1
+            );
+            return Err(refused(message).remedy_is(
+                "copy the archived shards back into the log's `shards` folder, or use a later backup",
+            ));
         }
-        let (log, recovered) = Log::open(to, &own.verifier, Options::default())?;
+        let (log, recovered) =
+            Log::open(to, &own.verifier, Options::default()).map_err(not_placed)?;
         let label = checkpoint_label(&self.restore.backup.chain().authority_id());
         match self.restore.hsm.get_data(&label) {
             Err(HsmError::KeyMissing { .. }) => {}
-            kept => log.check_keepsake(&kept?)?,
+            kept => log.check_keepsake(&kept?).map_err(not_placed)?,
         }
-        log.name_unsigned()?;
+        log.name_unsigned().map_err(not_written)?;
         let generation = self.restore.backup.generation();
         let in_log = recovered.registry.latest.unwrap_or(0);
         if in_log < generation {
-            return Err(RestoreError::LogIsOlder {
-                backup: generation,
-                log: in_log,
-            });
+            let message = format!(
+                "the backup is at generation {generation}, but the audit log only reaches {in_log}: this is an older \
+                 copy of the log"
+            );
+            return Err(refused(message).remedy_is(FIND_LOG));
         }
         let lost = changes_after(to, generation, since)?;
         // After an earlier restore, one number can stand for two registries.
@@ -300,11 +271,14 @@ impl Run<'_> {
         let is_other = recovered.registry.root != Some(root) && !lost.is_empty();
         let loses = in_log > generation || is_other;
         if loses && self.restore.later_changes == LaterChanges::Keep {
-            return Err(RestoreError::BackupIsOlder {
-                backup: generation,
-                log: in_log,
-                lost,
-            });
+            let message = format!(
+                "the backup is at generation {generation}, but the audit log is at {in_log}; these later changes \
+                 would be lost:\n  {}",
+                lost.join("\n  ")
+            );
+            return Err(conflict(message).remedy_is(
+                "use a later backup, or accept the loss with `--accept-older` and make the changes again",
+            ));
         }
         let before = Before {
             since: Some(since),
@@ -317,22 +291,24 @@ impl Run<'_> {
             lost,
             before: None,
         };
-        Ok((restored, report.size))
+        Ok((restored, steps::log_goes_on(report.size)))
     }
 
     /// Starts a new log, whose first entry commits to the latest available checkpoint.
     fn begin_anew(
-        &self,
+        &mut self,
         directory: &Path,
         own: &Signer<'_>,
         at_backup: Checkpoint,
         anchored: Option<Checkpoint>,
-    ) -> Result<(Restored, u64), RestoreError> {
+    ) -> Result<(Restored, Step)> {
         let last = anchored
             .filter(|anchored| anchored.head().size >= at_backup.head().size)
             .unwrap_or(at_backup);
         let sign = |bytes: &[u8]| self.sign(own, bytes);
-        let log = Log::create(directory, &own.verifier, Options::default(), sign)?;
+        let log = Log::create(directory, &own.verifier, Options::default(), sign);
+        self.leftovers.log(directory, &log);
+        let log = log.map_err(not_placed)?;
         let before = Before {
             note: Some(last.note().to_owned()),
             ..Before::default()
@@ -344,11 +320,11 @@ impl Run<'_> {
             lost: Vec::new(),
             before: Some(head),
         };
-        Ok((restored, head.size))
+        Ok((restored, steps::log_begins(head.size)))
     }
 
     /// Writes the `restored` entry and a checkpoint over it. The entry does not count without the checkpoint.
-    fn say(&self, own: &Signer<'_>, log: &Log, before: Before) -> Result<(), RestoreError> {
+    fn say(&self, own: &Signer<'_>, log: &Log, before: Before) -> Result {
         let backup = self.restore.backup;
         let manifest = backup.chain().current();
         let unlock = &manifest.unlock;
@@ -362,39 +338,97 @@ impl Run<'_> {
             since: before.since,
             lost: before.lost,
             before: before.note,
-        })?;
-        log.checkpoint(|bytes| self.sign(own, bytes))?;
+        })
+        .map_err(not_written)?;
+        log.checkpoint(|bytes| self.sign(own, bytes))
+            .map_err(not_signed)?;
         Ok(())
     }
 
     fn sign(&self, own: &Signer<'_>, bytes: &[u8]) -> Result<Vec<u8>, HsmError> {
         self.restore.hsm.sign(own.node.as_str(), bytes)
     }
+}
 
-    fn done(&mut self, step: &RestoreStep<'_>) {
-        self.step += 1;
-        (self.report)(self.step, &step.line());
+/// The log's checkpoint from when the backup was made.
+pub(crate) fn checkpoint_of(backup: &Backup) -> Result<Checkpoint> {
+    let verifier = verifier_of_all(backup.chain(), backup.node_key());
+    Checkpoint::open(backup.checkpoint(), &verifier).map_err(|fault| {
+        refused("the backup's checkpoint does not belong to this D-TA's audit log")
+            .because(fault)
+            .remedy_is("do not use this file; use another copy, or an earlier backup")
+    })
+}
+
+/// The token records a later manifest than the backup has.
+fn outdated(backup: Epoch, token: Epoch) -> Error {
+    if backup == token {
+        let message = format!(
+            "the backup and the token are both at epoch {token}, but the token records a later manifest: the backup \
+             was made before an HSM was added or removed"
+        );
+        return refused(message)
+            .remedy_is("use a backup made after the last `dta hsm add` or `dta hsm remove`");
     }
+    let message = format!(
+        "the backup is from epoch {backup}, but the token is at epoch {token}: the backup was made before a reshare, \
+         and its seal key has been destroyed"
+    );
+    refused(message).remedy_is("use a backup made after the last reshare")
+}
+
+fn not_placed(error: OpenError) -> Error {
+    let remedy = match error {
+        OpenError::Shorter { .. } | OpenError::Differs { .. } => Some(FIND_LOG),
+        OpenError::FirstCheckpoint(CheckpointError::Signer(_)) => Some(FIX_HSM),
+        OpenError::Append(AppendError::Blocked { .. }) => Some(FIX_DISK),
+        _ => error.remedy(),
+    };
+    Error::from(error)
+        .context("cannot put the audit log in place")
+        .with_remedy(remedy)
+}
+
+fn not_written(error: AppendError) -> Error {
+    let remedy = match error {
+        AppendError::Blocked { .. } => Some(FIX_DISK),
+        _ => error.remedy(),
+    };
+    failed("cannot write the audit entry")
+        .because(error)
+        .with_remedy(remedy)
+}
+
+fn not_signed(error: CheckpointError) -> Error {
+    let remedy = match error {
+        CheckpointError::Signer(_) => Some(FIX_HSM),
+        _ => error.remedy(),
+    };
+    Error::from(error)
+        .context("cannot create the checkpoint over the audit entry")
+        .with_remedy(remedy)
 }
 
 /// Refuses a directory that is not empty. A missing directory is fine.
-fn refuse_used(directory: &Path) -> Result<(), RestoreError> {
-    match std::fs::read_dir(directory) {
+fn refuse_used(directory: &Path) -> Result {
+    let shown = directory.display();
+    match std::fs::read_dir(directory).map(|mut entries| entries.next()) {
+        Ok(None) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(source) => Err(RestoreError::Directory {
-            path: directory.to_owned(),
-            source,
-        }),
-        Ok(mut entries) => match entries.next() {
-            None => Ok(()),
-            Some(_) => Err(RestoreError::Used(directory.to_owned())),
-        },
+        Err(error) => Err(failed(format!("cannot read {shown}")).because(error)),
+        Ok(Some(_)) => {
+            let message = format!("{shown} is not empty, and a restore never overwrites anything");
+            Err(conflict(message).remedy_is(
+                "name a directory that is missing or empty; an interrupted restore leaves one without state.db, which \
+                 you can delete",
+            ))
+        }
     }
 }
 
 /// The registry changes that a backup lacks, one per line. The backup is at `generation` and was made when the log had
 /// `since` entries.
-fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>, RestoreError> {
+fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>> {
     let (mut changes, mut renumbered) = (Vec::new(), false);
     audit::show(log, &Filter::default(), |entry| {
         renumbered |= entry.event == "restored" && entry.index >= since;
@@ -418,6 +452,7 @@ fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>,
             _ => {}
         }
         ControlFlow::Continue(())
-    })?;
+    })
+    .context(NOT_VERIFIED)?;
     Ok(changes)
 }

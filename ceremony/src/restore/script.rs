@@ -1,8 +1,8 @@
-//! The script for a restore. Its lines come from [`RestoreStep`], as the command's output does.
+//! The script for a restore. Its lines come from its steps, as the command's output does.
 
 use quorum::Manifest;
 
-use super::RestoreStep;
+use super::steps;
 use crate::script::Script;
 use crate::script::page::{Section, to_do};
 use crate::script::parts::{self, numbered, whoever_comes};
@@ -73,12 +73,12 @@ fn before() -> Section {
 }
 
 fn steps(in_backup: &Manifest) -> Section {
-    let sequence = RestoreStep::sequence(in_backup);
+    let sequence = steps::sequence(in_backup);
     let mut entries = vec![to_do(
         "command: dta ceremony restore --backup FILE --state-dir DIR --hsm-config hsm.toml --audit DIR --anchor-dir \
          DIR (if the log is lost, pass --log-is-lost instead of --audit; step 5 then reports a new log)",
     )];
-    entries.extend(numbered(sequence.iter().map(|step| (None, step.line()))));
+    entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
     Section {
         title: "The restore: each line as the screen shows it",
         entries,

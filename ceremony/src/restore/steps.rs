@@ -1,108 +1,69 @@
-//! The on-screen steps of a restore. The command and the printed script share this definition.
+//! The steps of a restore.
 
 use std::fmt::Display;
 
+use control::steps::Step;
 use quorum::Manifest;
 
 use crate::words::BLANK;
 
-/// A completed step, with the facts that it established.
-#[derive(Clone, Copy)]
-pub enum RestoreStep<'a> {
-    /// The backup's signature verifies.
-    Backup {
-        made: &'a dyn Display,
-        authority: &'a dyn Display,
-        node: &'a dyn Display,
-    },
-    /// The state directory is missing or empty.
-    NothingInTheWay { directory: &'a dyn Display },
-    /// The token matches the manifest.
-    Token {
-        label: &'a dyn Display,
-        /// Its serial number.
-        serial: &'a dyn Display,
-    },
-    /// The seal key opens the backup's wrap.
-    SealKey {
-        /// Its label.
-        key: &'a dyn Display,
-    },
-    /// The surviving log is continued.
-    LogGoesOn { entries: &'a dyn Display },
-    /// A new log replaces the lost one.
-    LogBegins {
-        /// How many entries the lost log had at its last known checkpoint.
-        entries: &'a dyn Display,
-    },
-    /// `state.db` was created.
-    Done {
-        directory: &'a dyn Display,
-        /// The registry's generation.
-        generation: &'a dyn Display,
-    },
+pub(crate) const COUNT: usize = 6;
+
+/// Every step of a restore with a surviving log, in order. Facts known only during the restore are blank.
+pub(crate) fn sequence(in_backup: &Manifest) -> [Step; COUNT] {
+    // With several HSMs any one of them will do.
+    let [label, serial, key] = match &in_backup.hsm_keys[..] {
+        [only] => [&only.token_label, &only.hsm, &only.key_label].map(|name| name.as_str()),
+        _ => [BLANK; 3],
+    };
+    let node = match &in_backup.node_keys[..] {
+        [only] => only.node.as_str(),
+        _ => BLANK,
+    };
+    [
+        backup(&in_backup.authority, BLANK, node),
+        directory(BLANK),
+        token(label, serial),
+        seal_key(key),
+        log_goes_on(BLANK),
+        done(BLANK, BLANK),
+    ]
 }
 
-impl RestoreStep<'_> {
-    pub const COUNT: u32 = 6;
-
-    /// The line shown when the step is done.
-    #[must_use]
-    pub fn line(&self) -> String {
-        match self {
-            Self::Backup {
-                made,
-                authority,
-                node,
-            } => format!("backup of {authority} from {made} is intact and signed by {node}"),
-            Self::NothingInTheWay { directory } => format!("{directory} is empty or new"),
-            Self::Token { label, serial } => {
-                format!("token {label}, serial {serial}, has the node key and no later manifest")
-            }
-            Self::SealKey { key } => format!("seal key {key} opens the HSM's half of the lock"),
-            Self::LogGoesOn { entries } => format!(
-                "continued the audit log ({entries} valid entries) with a signed `restored` entry"
-            ),
-            Self::LogBegins { entries } => format!(
-                "started a new audit log; its first entry, `restored`, names the lost log's last known checkpoint: \
-                 {entries} entries"
-            ),
-            Self::Done {
-                directory,
-                generation,
-            } => format!("restored the D-TA in {directory} at generation {generation}, sealed"),
-        }
-    }
+pub(super) fn backup(authority: impl Display, made: impl Display, node: impl Display) -> Step {
+    let line = format!("backup of {authority} from {made} is intact and signed by {node}");
+    Step::new("backup", line)
 }
 
-impl<'a> RestoreStep<'a> {
-    /// Every step of a restore with a surviving log, in order. Facts known only during the restore are blank.
-    #[must_use]
-    pub fn sequence(in_backup: &'a Manifest) -> Vec<Self> {
-        // With several HSMs any one of them will do.
-        let (label, serial, key): (&dyn Display, &dyn Display, &dyn Display) =
-            match &in_backup.hsm_keys[..] {
-                [only] => (&only.token_label, &only.hsm, &only.key_label),
-                _ => (&BLANK, &BLANK, &BLANK),
-            };
-        let node: &dyn Display = match &in_backup.node_keys[..] {
-            [only] => &only.node,
-            _ => &BLANK,
-        };
-        vec![
-            Self::Backup {
-                made: &BLANK,
-                authority: &in_backup.authority,
-                node,
-            },
-            Self::NothingInTheWay { directory: &BLANK },
-            Self::Token { label, serial },
-            Self::SealKey { key },
-            Self::LogGoesOn { entries: &BLANK },
-            Self::Done {
-                directory: &BLANK,
-                generation: &BLANK,
-            },
-        ]
-    }
+pub(super) fn directory(directory: impl Display) -> Step {
+    Step::new("directory", format!("{directory} is empty or new"))
+}
+
+pub(super) fn token(label: impl Display, serial: impl Display) -> Step {
+    let line = format!("token {label}, serial {serial}, has the node key and no later manifest");
+    Step::new("token", line)
+}
+
+pub(super) fn seal_key(key: impl Display) -> Step {
+    let line = format!("seal key {key} opens the HSM's half of the lock");
+    Step::new("seal-key", line)
+}
+
+pub(super) fn log_goes_on(entries: impl Display) -> Step {
+    let line =
+        format!("continued the audit log ({entries} valid entries) with a signed `restored` entry");
+    Step::new("log", line)
+}
+
+pub(super) fn log_begins(entries: u64) -> Step {
+    let line = format!(
+        "started a new audit log; its first entry, `restored`, names the lost log's last known checkpoint: {entries} \
+         entries"
+    );
+    Step::new("log", line)
+}
+
+pub(super) fn done(directory: impl Display, generation: impl Display) -> Step {
+    let line = format!("restored the D-TA in {directory} at generation {generation}, sealed");
+    Step::new("done", line)
 }

@@ -38,6 +38,8 @@ pub enum NoScript {
     NoAdminTable,
 }
 
+base::into_error!(NoScript => |_| base::Exit::Refused);
+
 impl NoScript {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {

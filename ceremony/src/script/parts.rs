@@ -1,10 +1,9 @@
 //! The parts that all scripts share: the attendees, the first checks, numbered screens, and troubleshooting sheets.
 
-use control::plan::{ApprovalPlan, Plan, SetPlan};
+use control::plan::{ApprovalPlan, SetPlan};
 use quorum::{SetDescription, SetKind};
 
 use super::page::{Entry, Section, exception_sheets, tick, to_do};
-use crate::found::Step;
 
 /// The operator and the witnesses.
 fn crew() -> [Entry; 3] {
@@ -193,25 +192,8 @@ pub(crate) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) 
     exception_sheets(&sheets)
 }
 
-/// The screens of a founding or a recovery. Each share is preceded by who comes to the keyboard.
-pub(crate) fn screens(plan: &Plan, sequence: &[Step<'_>]) -> Vec<Entry> {
-    numbered(sequence.iter().map(|step| {
-        let holder = match step {
-            Step::Share { set, index } => {
-                let holders = plan.set(*set).map_or(&[][..], |set| &set.holders);
-                let holder = holders.get(usize::from(index.get()) - 1);
-                Some(to_the_keyboard(
-                    holder.map_or("", |holder| holder.name.as_str()),
-                ))
-            }
-            _ => None,
-        };
-        (holder, step.line(plan))
-    }))
-}
-
 /// The holder's turn.
-pub(super) fn to_the_keyboard(name: &str) -> Entry {
+pub(crate) fn to_the_keyboard(name: &str) -> Entry {
     tick(
         "",
         format!(

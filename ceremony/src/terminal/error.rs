@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base::Exit;
 use control::holder::HolderName;
 
 use super::needed::Needed;
@@ -64,7 +65,20 @@ pub enum PrompterError {
     Terminal(#[from] std::io::Error),
 }
 
+base::into_error!(PrompterError => PrompterError::exit);
+
 impl PrompterError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::Key { source, .. } => source.exit(),
+            Self::Passphrase { source, .. } => source.exit(),
+            Self::Page { source, .. } => source.exit(),
+            Self::Absent(_) | Self::NoTerminal(_) | Self::MayNotAsk(_) => Exit::Usage,
+            Self::OtherKey { .. } | Self::NotAwaited { .. } => Exit::Refused,
+            _ => Exit::Failed,
+        }
+    }
+
     /// Whether prompting is now impossible for every holder, not just this one.
     #[must_use]
     pub fn leaves_nobody_to_ask(&self) -> bool {
@@ -121,7 +135,19 @@ pub enum AskError {
     Prompter(#[from] PrompterError),
 }
 
+base::into_error!(AskError => AskError::exit);
+
 impl AskError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::Share(error) => error.exit(),
+            Self::Page(error) => error.exit(),
+            Self::Pin(error) => error.exit(),
+            Self::Prompter(error) => error.exit(),
+            Self::Differ => Exit::Refused,
+        }
+    }
+
     /// Converts this into the error for a page that `holder` failed to read back.
     pub(crate) fn of_page(self, holder: &HolderName, copy: u8) -> PrompterError {
         match self {

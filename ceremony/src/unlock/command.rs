@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Result, files};
 use clap::builder::Resettable;
 use control::operator::{AuthorityState, ShareReply};
 use control::session::{Envelope, SessionPurpose, SessionRequest};
@@ -16,7 +16,6 @@ use wire::Problem;
 use super::answering::{Outbox, ShareHolder, describe, notes};
 use super::watch::{self, WaitArgs};
 use super::{Answerable, SeenFile, asking};
-use crate::change::outputs::refuse_existing;
 use crate::cli::share_args::ShareArgs;
 use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
 use crate::keys::sharefile::{ShareFileError, ShareFileName};
@@ -142,7 +141,7 @@ impl Giver<'_> {
         // Nobody should type a passphrase and only then learn that it was for nothing.
         if self.passphrase_file.is_none() {
             source.look_at().map_err(unusable)?;
-            refuse_existing(self.outbox.file.map(Path::to_owned))?;
+            self.outbox.file.map(files::refuse_existing).transpose()?;
             if let Asker::Socket(socket) = self.asker
                 && console::can_ask()
             {

@@ -59,6 +59,8 @@ pub enum AnswerError {
     CannotSeal,
 }
 
+base::into_error!(AnswerError => |_| base::Exit::Refused);
+
 impl AnswerError {
     /// What the holder can do about it.
     #[must_use]

@@ -61,6 +61,8 @@ pub enum SeenError {
     Damaged(#[from] serde_json::Error),
 }
 
+base::into_error!(SeenError => |_| base::Exit::Failed);
+
 impl SeenError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {

@@ -101,6 +101,8 @@ pub enum Misfit {
     Verifier,
 }
 
+base::into_error!(Misfit => |_| base::Exit::Refused);
+
 impl Misfit {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {

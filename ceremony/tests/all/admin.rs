@@ -1,7 +1,7 @@
 //! The admin set on SoftHSM2: who holds the SO PIN, how it is used and renewed, and what a crash leaves.
 
-use ceremony::admin::{AdminError, AdminUse};
-use ceremony::found::InitError;
+use base::Exit;
+use ceremony::admin::AdminUse;
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
 use control::apart::{keep_from_admin, keep_from_approvers};
@@ -12,6 +12,7 @@ use quorum::Threshold;
 use zeroize::Zeroizing;
 
 use crate::admin_room::{self, Room};
+use crate::exits::assert_is;
 use crate::machine;
 
 #[test]
@@ -45,17 +46,11 @@ fn a_wrong_so_pin_stops_a_founding_before_anything_is_dealt() {
     std::fs::write(hsm.so_pin_path(), "00000000").unwrap();
     let mut prompter = KeysAtHand::new(room.machine.keys(), wall_clock, |_, _| {});
     let failure = room.machine.run_at(&mut prompter, "dta").unwrap_err();
-    assert!(
-        failure
-            .error()
-            .to_string()
-            .contains("refused the security officer's PIN"),
-        "{failure}"
+    assert_is(
+        &failure.error,
+        Exit::Hsm,
+        "refused the security officer's PIN",
     );
-    assert!(matches!(
-        failure.error(),
-        InitError::Admin(_) | InitError::Hsm(_)
-    ));
     room.machine.assert_clean(&failure, "dta");
 }
 
@@ -64,10 +59,10 @@ fn a_plan_with_an_admin_set_is_not_carried_out_without_the_so_pin() {
     let room = Room::unfounded();
     let failure = room.found_without_officer().unwrap_err();
     assert_eq!(
-        failure.error().to_string(),
+        failure.error.to_string(),
         "the plan has an admin set, but the token's current SO PIN was not given"
     );
-    assert!(failure.error().remedy().unwrap().contains("--so-pin-file"));
+    assert!(failure.error.remedy().unwrap().contains("--so-pin-file"));
     room.machine.assert_clean(&failure, "dta");
 }
 
@@ -129,7 +124,11 @@ fn a_holder_of_another_set_is_told_that_the_key_is_not_of_this_one() {
     let mut room = Room::new();
     let unlock = room.share_of("uma", "dta");
     let error = room.use_files(&["uma"], &[unlock], "two").unwrap_err();
-    assert!(matches!(error, AdminError::TooFewShares { have: 0, .. }));
+    assert_is(
+        &error,
+        Exit::Refused,
+        "only 0 of the 2 shares needed for admin set 1 were entered; no PIN was sent to any HSM",
+    );
     assert_eq!(
         room.judged(),
         ["the key of uma does not belong to any holder of this admin set"]
@@ -164,12 +163,12 @@ fn the_user_pin_is_reset_without_knowing_the_old_one_and_the_set_is_renewed() {
 fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
     let mut room = Room::new();
     let error = room.renew_to_strangers("two").unwrap_err();
-    let AdminError::NotRenewed {
-        number: 1, source, ..
-    } = &error
-    else {
-        panic!("{error}");
-    };
+    assert_is(
+        &error,
+        Exit::Refused,
+        "the SO PIN of admin set 1 was reconstructed, but no new set was dealt",
+    );
+    let source = std::error::Error::source(&error).unwrap();
     assert_eq!(
         source.to_string(),
         "only 0 holders of the new admin set opened their shares; 2 are needed"
@@ -196,9 +195,10 @@ fn a_so_pin_changed_by_other_means_is_found_out_with_one_try_and_nothing_is_deal
     drop(session);
     let error = room.renew(&["ann", "bea"], "two").unwrap_err();
     assert!(
-        matches!(error, AdminError::Hsm(HsmError::WrongSoPin { .. })),
+        matches!(error.downcast_ref(), Some(HsmError::WrongSoPin { .. })),
         "{error}"
     );
+    assert_is(&error, Exit::Hsm, "refused the security officer's PIN");
     assert_eq!(std::fs::read_dir(room.path("two")).unwrap().count(), 0);
 }
 
@@ -209,7 +209,11 @@ fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_
     // Simulate a disk that missed the change.
     room.forget_on_disk(1);
     let error = room.renew(&["ann", "bea"], "three").unwrap_err();
-    assert!(matches!(error, AdminError::Unsettled { .. }), "{error}");
+    assert_is(
+        &error,
+        Exit::Conflict,
+        "is not settled: a change of the admin set was interrupted",
+    );
     assert!(
         error
             .remedy()
@@ -237,7 +241,11 @@ fn an_interrupted_founding_is_finished_with_the_first_so_pin() {
     let room = Room::new();
     room.put_back_first();
     let error = room.finish(&["ann", "bea"], &["dta"]).unwrap_err();
-    assert!(matches!(error, AdminError::NoFirstPin), "{error}");
+    assert_is(
+        &error,
+        Exit::Usage,
+        "the first admin set never took effect, and the original SO PIN was not given",
+    );
     room.finish_with_first(&["ann", "bea"], &["dta"]).unwrap();
     assert_eq!(room.in_force(), 1);
 }
@@ -286,7 +294,11 @@ fn one_set_serves_two_hsms_each_with_a_pin_of_its_own() {
     let error = room
         .renew_without_first(&second, &["ann", "bea"], "four")
         .unwrap_err();
-    assert!(matches!(error, AdminError::Forgotten { .. }), "{error}");
+    assert_is(
+        &error,
+        Exit::Conflict,
+        "belongs to this D-TA but was not passed",
+    );
     assert!(error.remedy().unwrap().contains("--leave-behind"));
 }
 

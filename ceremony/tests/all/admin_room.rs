@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use audit::{Log, Options, VerifierKey};
 use ceremony::admin::{
-    AdminError, AdminHsm, AdminReport, AdminUse, Finish, Order, PlannedSet, finish, perform,
-    standing,
+    AdminHsm, AdminReport, AdminUse, Finish, Order, PlannedSet, finish, perform, standing,
 };
-use ceremony::found::{self, FirstOfficer, Init, InitError, InitFailure, Purpose, Report};
+use ceremony::failure::Failure;
+use ceremony::found::{self, FirstOfficer, Init, Purpose, Report};
 use ceremony::keys::HolderSecrets;
 use ceremony::keys::sharefile::{self, ShareFileName};
 use ceremony::rehearse::{Rehearsal, Screen, rehearse};
@@ -55,7 +55,7 @@ impl Room {
         room
     }
 
-    pub fn found_without_officer(&self) -> Result<Report, InitFailure> {
+    pub fn found_without_officer(&self) -> Result<Report, Failure> {
         let init = Init {
             plan: &self.machine.plan,
             approved: &Approved::by_nobody(),
@@ -71,7 +71,7 @@ impl Room {
     }
 
     /// Rehearses on this token with the holders' own keys. Keeps the state and shares, as a founding would.
-    pub fn rehearse(&self) -> Result<(), InitError> {
+    pub fn rehearse(&self) -> base::Result {
         let (hsm, pin) = (RefCell::new(self.admin_hsm()), self.machine.hsm.so_pin());
         let rehearsal = Rehearsal {
             plan: &self.machine.plan,
@@ -186,7 +186,7 @@ impl Room {
         REPORTED.with_borrow(Clone::clone)
     }
 
-    pub fn renew(&mut self, people: &[&str], out: &str) -> Result<AdminReport, AdminError> {
+    pub fn renew(&mut self, people: &[&str], out: &str) -> base::Result<AdminReport> {
         let from = self.newest.clone();
         self.renew_from(people, &from, out)
     }
@@ -196,7 +196,7 @@ impl Room {
         people: &[&str],
         from: &str,
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         let report = self.use_pin(AdminUse::Renew, people, from, out)?;
         self.newest = out.to_owned();
         Ok(report)
@@ -207,7 +207,7 @@ impl Room {
         people: &[&str],
         from: &str,
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         self.use_pin(AdminUse::Renew, people, from, out)
     }
 
@@ -217,7 +217,7 @@ impl Room {
         people: &[&str],
         from: &str,
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         let shares: Vec<_> = people
             .iter()
             .map(|name| self.share_of(name, from))
@@ -230,11 +230,11 @@ impl Room {
         people: &[&str],
         shares: &[PathBuf],
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         self.perform((AdminUse::Renew, None), people, shares, out)
     }
 
-    pub fn renew_to_strangers(&mut self, out: &str) -> Result<AdminReport, AdminError> {
+    pub fn renew_to_strangers(&mut self, out: &str) -> base::Result<AdminReport> {
         let strangers = ["xena", "yves"].map(holder);
         self.renew_to(2, &[&strangers[0], &strangers[1]], out)
     }
@@ -245,7 +245,7 @@ impl Room {
         m: u8,
         holders: &[&HolderSecrets],
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         let next = SetPlan {
             threshold: Threshold::new(m, u8::try_from(holders.len()).unwrap()).unwrap(),
             holders: holders
@@ -276,12 +276,7 @@ impl Room {
     }
 
     /// Brings an HSM that is new to the D-TA under the newest set.
-    pub fn take_in(
-        &self,
-        hsm: &SoftHsm,
-        people: &[&str],
-        dir: &str,
-    ) -> Result<Vec<String>, AdminError> {
+    pub fn take_in(&self, hsm: &SoftHsm, people: &[&str], dir: &str) -> base::Result<Vec<String>> {
         let shares: Vec<_> = people.iter().map(|name| self.share_of(name, dir)).collect();
         let mut state = self.state();
         let order = Finish {
@@ -299,7 +294,7 @@ impl Room {
         second: &SoftHsm,
         people: &[&str],
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         let hsms = vec![self.admin_hsm(), AdminHsm::new(second.officer())];
         let from = self.newest.clone();
         let shares: Vec<_> = people
@@ -316,7 +311,7 @@ impl Room {
         second: &SoftHsm,
         people: &[&str],
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         let hsms = vec![AdminHsm::new(second.officer())];
         let shares: Vec<_> = people
             .iter()
@@ -331,7 +326,7 @@ impl Room {
         people: &[&str],
         shares: &[PathBuf],
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         self.perform_on(vec![self.admin_hsm()], order, (people, shares), out)
     }
 
@@ -341,7 +336,7 @@ impl Room {
         (action, plan): (AdminUse, Option<&Plan>),
         (people, shares): (&[&str], &[PathBuf]),
         out: &str,
-    ) -> Result<AdminReport, AdminError> {
+    ) -> base::Result<AdminReport> {
         let out_dir = self.path(out);
         std::fs::create_dir_all(&out_dir).unwrap();
         let mut state = self.state();
@@ -363,15 +358,11 @@ impl Room {
         perform(order, &mut self.prompter(people, shares))
     }
 
-    pub fn finish(&self, people: &[&str], dirs: &[&str]) -> Result<Vec<String>, AdminError> {
+    pub fn finish(&self, people: &[&str], dirs: &[&str]) -> base::Result<Vec<String>> {
         self.finish_with(people, dirs, None)
     }
 
-    pub fn finish_with_first(
-        &self,
-        people: &[&str],
-        dirs: &[&str],
-    ) -> Result<Vec<String>, AdminError> {
+    pub fn finish_with_first(&self, people: &[&str], dirs: &[&str]) -> base::Result<Vec<String>> {
         self.finish_with(people, dirs, Some(self.machine.hsm.so_pin()))
     }
 
@@ -380,7 +371,7 @@ impl Room {
         people: &[&str],
         dirs: &[&str],
         first_pin: Option<Pin>,
-    ) -> Result<Vec<String>, AdminError> {
+    ) -> base::Result<Vec<String>> {
         let mut shares = Vec::new();
         for dir in dirs {
             shares.extend(people.iter().map(|name| self.share_of(name, dir)));
@@ -457,7 +448,7 @@ impl Room {
     }
 
     /// A renewal on a disk that refuses the record from the first step onwards.
-    pub fn renew_on_a_failing_disk(&self, out: &str) -> Result<AdminReport, AdminError> {
+    pub fn renew_on_a_failing_disk(&self, out: &str) -> base::Result<AdminReport> {
         REFUSING.set(Some(self.path("dta-state/state.db")));
         let people = ["ann", "bea"];
         let shares = people.map(|name| self.share_of(name, &self.newest));

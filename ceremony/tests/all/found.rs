@@ -119,7 +119,10 @@ fn files_have_their_modes_names_and_signatures() {
         "open-set",
     ];
     assert_eq!(steps, expected);
-    assert_eq!(steps, found::recorded(&machine.plan));
+    assert_eq!(
+        steps,
+        found::steps::recorded(&found::steps::sequence(&machine.plan))
+    );
     let mut changed = signed.clone();
     changed.transcript.steps[2].detail.push('x');
     assert!(!changed.is_signed_by(&chain.current().node_keys[0]));
@@ -170,11 +173,11 @@ fn a_second_run_into_the_same_directories_is_refused_and_changes_nothing() {
         "{failure}"
     );
     assert!(
-        failure.error().remedy().unwrap().contains(
+        failure.error.remedy().unwrap().contains(
             "if the founding of this one was killed at its last step, the D-TA is complete"
         )
     );
-    assert!(failure.aftermath().is_empty());
+    assert!(failure.aftermath.is_empty());
     assert_eq!(
         fs::read(machine.path("a-state").join("state.db")).unwrap(),
         before
@@ -182,10 +185,11 @@ fn a_second_run_into_the_same_directories_is_refused_and_changes_nothing() {
     assert!(report.shares.iter().all(|path| path.exists()));
     // It also refuses another ceremony's output directory.
     fs::rename(machine.path("a-out"), machine.path("b-out")).unwrap();
-    assert!(matches!(
-        machine.run("b").unwrap_err().error(),
-        found::InitError::Exists(_)
-    ));
+    crate::exits::assert_is(
+        &machine.run("b").unwrap_err().error,
+        base::Exit::Conflict,
+        "already exists, and a ceremony never overwrites anything",
+    );
     assert!(!machine.path("b-state").exists());
 }
 

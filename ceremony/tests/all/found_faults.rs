@@ -27,7 +27,7 @@ fn a_missing_holder_ends_the_ceremony_and_everything_is_taken_back() {
     assert_eq!(absent.to_string(), "no key was passed for holder-2");
     let failure = machine.run_at(&mut prompter, "a").unwrap_err();
     assert_eq!(failure.to_string(), absent.to_string());
-    let aftermath = failure.aftermath();
+    let aftermath = &failure.aftermath;
     assert!(
         aftermath.iter().all(|line| line.starts_with("removed: ")),
         "{aftermath:#?}"
@@ -59,7 +59,7 @@ fn a_share_that_does_not_read_back_ends_the_ceremony() {
         failure.to_string(),
         "share 2 was written, but does not open when read back"
     );
-    let cause = std::error::Error::source(failure.error())
+    let cause = std::error::Error::source(&failure.error)
         .unwrap()
         .to_string();
     assert!(
@@ -107,15 +107,16 @@ fn an_hsm_that_dies_half_way_is_named_and_what_is_left_on_it_too() {
     };
     let failure = found::run(init, &mut prompter).unwrap_err();
     assert!(
-        matches!(failure.error(), found::InitError::Hsm(_)),
+        failure.error.downcast_ref::<hsm::HsmError>().is_some(),
         "{failure}"
     );
+    assert_eq!(failure.error.exit(), base::Exit::Hsm);
     let left: Vec<_> = failure
-        .aftermath()
+        .aftermath
         .iter()
         .filter(|line| line.starts_with("left: key dta-"))
         .collect();
-    assert_eq!(left.len(), 2, "{:#?}", failure.aftermath());
+    assert_eq!(left.len(), 2, "{:#?}", failure.aftermath);
     machine.hsm.restart();
     machine.run("b").unwrap();
 }
@@ -237,11 +238,8 @@ fn killed_at_any_step_there_is_no_d_ta_or_a_whole_one_and_a_fresh_run_works() {
                 LAST => "dta ceremony admin status",
                 _ => "killed halfway",
             };
-            let error = again.unwrap_err();
-            assert!(
-                error.error().remedy().unwrap().contains(expected),
-                "{error}"
-            );
+            let error = again.unwrap_err().error;
+            assert!(error.remedy().unwrap().contains(expected), "{error}");
         }
     }
     machine.run("fresh").unwrap();

@@ -11,14 +11,15 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use ceremony::found::{self, Init, InitError, Purpose};
+use base::{Error, Exit};
+use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::{HolderSecrets, Passphrase, key_path, sharefile};
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat};
 use control::approval::Approved;
 use control::plan;
 use control::transcript::StepRecord;
-use hsm::HsmClient;
+use hsm::{HsmClient, HsmError};
 use quorum::{Collector, Timestamp};
 use state::{SealContext, SealingKey, StateDir, StateError, open_k_hsm};
 
@@ -62,8 +63,8 @@ fn a_ceremony_in_a_process_of_its_own() {
     if let Err(failure) = found::run(init, &mut prompter) {
         println!(
             "> {failure}; try: {:?}; {:#?}",
-            failure.error().remedy(),
-            failure.aftermath()
+            failure.error.remedy(),
+            failure.aftermath
         );
         std::process::exit(1);
     }
@@ -259,7 +260,7 @@ impl<F: FnMut()> Prompter for Unplugging<F> {
 fn the_hsm_lost_after_any_step_leaves_no_d_ta_and_the_next_run_works() {
     let mut place = Place::new();
     let plan = place.machine.plan.clone();
-    let steps = u32::try_from(found::sequence(&plan).len()).unwrap();
+    let steps = u32::try_from(found::steps::sequence(&plan).len()).unwrap();
     for at in 1..=steps {
         let directory = place.attempt();
         let (hsm, keys) = (place.machine.hsm.client(), place.machine.keys());
@@ -287,26 +288,30 @@ fn the_hsm_lost_after_any_step_leaves_no_d_ta_and_the_next_run_works() {
                 assert!(place.is_founded(directory.path()));
             }
             Err(failure) => {
-                let error = match failure.error() {
-                    InitError::DryPass(error) => error,
-                    error => error,
+                let mut error = &failure.error;
+                if error.to_string().starts_with("the dry pass failed") {
+                    let cause = std::error::Error::source(error).unwrap();
+                    error = cause.downcast_ref::<Error>().unwrap();
+                }
+                let named = match failure.error.exit() {
+                    Exit::Hsm => error.downcast_ref::<HsmError>().is_some(),
+                    Exit::Failed => [
+                        "cannot reopen the HSM's half of the lock",
+                        "cannot create the audit log",
+                        "cannot create the audit log's first checkpoint",
+                    ]
+                    .contains(&error.to_string().as_str()),
+                    _ => false,
                 };
-                let named = matches!(
-                    error,
-                    InitError::Hsm(_)
-                        | InitError::KHsm(_)
-                        | InitError::AuditOpen(_)
-                        | InitError::AuditCheckpoint(_)
-                );
                 assert!(named, "step {at}: {failure}");
                 assert!(!place.is_founded(directory.path()), "step {at}");
                 assert!(!directory.path().join("state").exists(), "step {at}");
                 // The failure lists what could not be removed from the token.
                 let left = failure
-                    .aftermath()
+                    .aftermath
                     .iter()
                     .filter(|line| line.starts_with("left: key "));
-                assert!(left.count() <= 2, "step {at}: {:#?}", failure.aftermath());
+                assert!(left.count() <= 2, "step {at}: {:#?}", failure.aftermath);
             }
         }
     }

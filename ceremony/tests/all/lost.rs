@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ceremony::failure::Failure;
 use ceremony::found::Report;
 use ceremony::keys::{HolderSecrets, sharefile};
-use ceremony::recover::{self, Pins, Recover, RecoverFailure, Recovered};
+use ceremony::recover::{self, Pins, Recover, Recovered};
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
 use control::approval::Approved;
@@ -109,7 +110,7 @@ impl Lost {
         prompter
     }
 
-    pub fn recover(&self, name: &str) -> Result<Recovered, RecoverFailure> {
+    pub fn recover(&self, name: &str) -> Result<Recovered, Failure> {
         self.recover_with(name, &mut self.prompter(&[0, 2]), |_| {})
     }
 
@@ -118,7 +119,7 @@ impl Lost {
         name: &str,
         prompter: &mut KeysAtHand<fn() -> Timestamp>,
         change: impl FnOnce(&mut Recover<'_>),
-    ) -> Result<Recovered, RecoverFailure> {
+    ) -> Result<Recovered, Failure> {
         let (hsm, approved, pins) = (self.spare.client(), Approved::by_nobody(), Pins::default());
         let (state_dir, out_dir) = (
             self.path(&format!("{name}-state")),

@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 
 use ceremony::admin::AdminHsm;
-use ceremony::found::{self, FirstOfficer, Init, InitFailure, Purpose, Report};
+use ceremony::failure::Failure;
+use ceremony::found::{self, FirstOfficer, Init, Purpose, Report};
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat};
@@ -101,14 +102,14 @@ impl Machine {
         self.holders.iter().map(same_key).collect()
     }
 
-    pub fn run(&self, name: &str) -> Result<Report, InitFailure> {
+    pub fn run(&self, name: &str) -> Result<Report, Failure> {
         self.run_at(
             &mut KeysAtHand::new(self.keys(), wall_clock, |_, _| {}),
             name,
         )
     }
 
-    pub fn run_at(&self, prompter: &mut dyn Prompter, name: &str) -> Result<Report, InitFailure> {
+    pub fn run_at(&self, prompter: &mut dyn Prompter, name: &str) -> Result<Report, Failure> {
         self.run_plan(&self.plan, prompter, name)
     }
 
@@ -117,7 +118,7 @@ impl Machine {
         plan: &Plan,
         prompter: &mut dyn Prompter,
         name: &str,
-    ) -> Result<Report, InitFailure> {
+    ) -> Result<Report, Failure> {
         let hsm = self.hsm.client();
         let (state_dir, out_dir) = (
             self.path(&format!("{name}-state")),
@@ -141,18 +142,18 @@ impl Machine {
     }
 
     /// Asserts that a failed run left nothing behind: no files, and none of the seal keys it reported.
-    pub fn assert_clean(&self, failure: &InitFailure, name: &str) {
+    pub fn assert_clean(&self, failure: &Failure, name: &str) {
         assert!(
             !self.path(&format!("{name}-state")).exists(),
             "{:#?}",
-            failure.aftermath()
+            failure.aftermath
         );
         assert!(
             !self.path(&format!("{name}-out")).exists(),
             "{:#?}",
-            failure.aftermath()
+            failure.aftermath
         );
-        for line in failure.aftermath() {
+        for line in &failure.aftermath {
             if let Some(key) = line.strip_prefix("removed: key ") {
                 let label = key.split(' ').next().unwrap();
                 assert!(!self.hsm.client().seal_key_exists(label).unwrap(), "{line}");

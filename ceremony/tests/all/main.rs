@@ -5,6 +5,7 @@ mod admin;
 mod admin_kills;
 mod admin_room;
 mod drill;
+mod exits;
 mod found;
 mod found_faults;
 mod found_moments;

@@ -6,11 +6,12 @@ use std::process::Command;
 
 use audit::{Checkpoint, VerifierKey};
 use base::Hex;
-use ceremony::recover::{Pins, RecoverFailure, RecoveryPapers, check_plan, verify_recovery};
+use ceremony::failure::Failure;
+use ceremony::recover::{Pins, RecoveryPapers, check_plan, verify_recovery};
 use ceremony::terminal::Judgement;
 use control::change::ChangePlan;
+use control::change::hsms::node_name;
 use control::holder::HolderName;
-use control::hsms::node_name;
 use control::plan::{self, HOLDERS_APPROVE, Plan, SOME_HOLD_TWO};
 use control::transcript::{Account, SignedTranscript, StepRecord, Transcript};
 use quorum::SetKind;
@@ -503,8 +504,8 @@ fn the_hsm_lost_after_any_step_leaves_no_d_ta_or_a_whole_one_and_the_next_run_wo
                 break;
             }
             Err(failure) => {
-                assert!(failure.error().remedy().is_some(), "step {at}: {failure}");
-                assert!(!state.exists(), "step {at}: {:#?}", failure.aftermath());
+                assert!(failure.error.remedy().is_some(), "step {at}: {failure}");
+                assert!(!state.exists(), "step {at}: {:#?}", failure.aftermath);
                 not_done += 1;
             }
         }
@@ -517,13 +518,13 @@ fn the_hsm_lost_after_any_step_leaves_no_d_ta_or_a_whole_one_and_the_next_run_wo
     assert_eq!(lost.opened("b"), lost.commitments);
 }
 
-pub(crate) fn assert_taken_back(lost: &Lost, failure: &RecoverFailure) {
-    assert!(failure.error().remedy().is_some(), "{failure}");
+pub(crate) fn assert_taken_back(lost: &Lost, failure: &Failure) {
+    assert!(failure.error.remedy().is_some(), "{failure}");
     for name in ["b-state", "b-out"] {
-        assert!(!lost.path(name).exists(), "{:#?}", failure.aftermath());
+        assert!(!lost.path(name).exists(), "{:#?}", failure.aftermath);
     }
     let left: Vec<_> = failure
-        .aftermath()
+        .aftermath
         .iter()
         .filter(|line| line.starts_with("left: "))
         .collect();

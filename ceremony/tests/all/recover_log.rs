@@ -5,7 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use audit::{Checkpoint, Event, Log, Options, VerifierKey};
-use ceremony::recover::{RecoverFailure, Recovered};
+use ceremony::failure::Failure;
+use ceremony::recover::Recovered;
 use ceremony::script::Script;
 
 use crate::lost::Lost;
@@ -36,7 +37,7 @@ fn recover(
     name: &str,
     note: Option<&str>,
     copy: Option<&Path>,
-) -> Result<Recovered, RecoverFailure> {
+) -> Result<Recovered, Failure> {
     lost.recover_with(name, &mut lost.prompter(&[0, 1]), |order| {
         // Leak the inputs, so that they outlive the order in every test.
         order.checkpoint = note.map(|note| &*Box::leak(note.to_owned().into_boxed_str()));
@@ -107,7 +108,7 @@ fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy
     let failure = recover(&lost, "b", Some(&made_up), Some(&directory)).unwrap_err();
     let said = format!(
         "{failure}: {}",
-        std::error::Error::source(&failure).unwrap()
+        std::error::Error::source(&failure.error).unwrap()
     );
     assert!(
         said.ends_with(
@@ -121,7 +122,9 @@ fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy
     grow(&lost, &log, 4, "bank");
     drop(log);
     let failure = recover(&lost, "b", Some(&made_up), Some(&directory)).unwrap_err();
-    let why = std::error::Error::source(&failure).unwrap().to_string();
+    let why = std::error::Error::source(&failure.error)
+        .unwrap()
+        .to_string();
     assert!(
         why.starts_with("entries 0 to 2 are well formed but do not match"),
         "{why}"

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Exit;
+
 use crate::checkpoint::CheckpointFault;
 use crate::note::NoteError;
 use crate::pipeline::Unreadable;
@@ -59,6 +61,8 @@ pub enum AppendError {
     Closed,
 }
 
+base::into_error!(AppendError => |_| Exit::AuditBlocked);
+
 impl AppendError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -110,7 +114,16 @@ pub enum CheckpointError {
     AnchorChanged { path: PathBuf },
 }
 
+base::into_error!(CheckpointError => CheckpointError::exit);
+
 impl CheckpointError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::Signer(_) => Exit::Hsm,
+            _ => Exit::Failed,
+        }
+    }
+
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Signer(_) => Some("check the HSM with `dta status`"),
@@ -241,7 +254,18 @@ pub enum OpenError {
 pub(crate) const MISNAMED_REMEDY: &str = "a shard's folder must be named after the index of its first entry, in 12 \
  digits; move any other copy out of `shards`, and compare it with the one that remains";
 
+base::into_error!(OpenError => OpenError::exit);
+
 impl OpenError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::InUse { .. } => Exit::Conflict,
+            Self::FirstCheckpoint(error) => error.exit(),
+            Self::Io { .. } | Self::Append(_) => Exit::Failed,
+            _ => Exit::Refused,
+        }
+    }
+
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Exists { .. } => Some("choose another directory; a log is never overwritten"),

@@ -4,6 +4,8 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use base::Exit;
+
 use crate::checkpoint::{CheckpointFault, ReadCheckpointError};
 use crate::error::MISNAMED_REMEDY;
 use crate::note::NoteError;
@@ -141,7 +143,16 @@ pub enum VerifyError {
     },
 }
 
+base::into_error!(VerifyError => VerifyError::exit);
+
 impl VerifyError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::Io { .. } => Exit::Failed,
+            _ => Exit::Refused,
+        }
+    }
+
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Io { .. }

@@ -35,22 +35,54 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// What went wrong, why, and what to do next. Its message and its causes are those of the error that it wraps.
+/// A message, or an error of any type.
+type Any = Box<dyn StdError + Send + Sync>;
+
+/// What went wrong, why, and what to do next.
 #[derive(Debug)]
 pub struct Error {
     exit: Exit,
-    inner: Box<dyn StdError + Send + Sync>,
+    inner: Any,
+    /// Without one, the causes are those of `inner`.
+    cause: Option<Any>,
     remedy: Option<String>,
 }
 
 impl Error {
     /// Wraps an error or a message.
-    pub fn new(exit: Exit, error: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+    pub fn new(exit: Exit, error: impl Into<Any>) -> Self {
         Self {
             exit,
             inner: error.into(),
+            cause: None,
             remedy: None,
         }
+    }
+
+    /// Sets the line `caused by: ...`.
+    #[must_use]
+    pub fn because(mut self, cause: impl Into<Any>) -> Self {
+        self.cause = Some(cause.into());
+        self
+    }
+
+    /// Puts a message in front, so that this error becomes the cause. Exit code and remedy stay.
+    #[must_use]
+    pub fn context(mut self, message: impl Into<Any>) -> Self {
+        Self::new(self.exit, message)
+            .with_remedy(self.remedy.take())
+            .because(self)
+    }
+
+    #[must_use]
+    pub fn with_exit(self, exit: Exit) -> Self {
+        Self { exit, ..self }
+    }
+
+    /// Sets the line `try: ...`.
+    #[must_use]
+    pub fn remedy_is(self, remedy: impl Display) -> Self {
+        self.with_remedy(Some(remedy))
     }
 
     /// Sets the line `try: ...`; `None` leaves it out.
@@ -68,7 +100,7 @@ impl Error {
         self.remedy.as_deref()
     }
 
-    /// The error that was wrapped, if it is of this type.
+    /// The error that was wrapped, if it is of this type. Causes do not count.
     pub fn downcast_ref<T: StdError + 'static>(&self) -> Option<&T> {
         self.inner.downcast_ref()
     }
@@ -82,13 +114,47 @@ impl Display for Error {
 
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        self.inner.source()
+        match &self.cause {
+            Some(cause) => Some(cause.as_ref()),
+            None => self.inner.source(),
+        }
     }
 }
 
 /// An error with exit code 1.
-pub fn failed(error: impl Into<Box<dyn StdError + Send + Sync>>) -> Error {
+pub fn failed(error: impl Into<Any>) -> Error {
     Error::new(Exit::Failed, error)
+}
+
+/// An error with exit code 2.
+pub fn usage(error: impl Into<Any>) -> Error {
+    Error::new(Exit::Usage, error)
+}
+
+/// An error with exit code 4.
+pub fn refused(error: impl Into<Any>) -> Error {
+    Error::new(Exit::Refused, error)
+}
+
+/// An error with exit code 6.
+pub fn conflict(error: impl Into<Any>) -> Error {
+    Error::new(Exit::Conflict, error)
+}
+
+/// [`Error::context`] and [`Error::with_exit`] for a result.
+pub trait Context<T> {
+    fn context(self, message: impl Into<Any>) -> Result<T>;
+    fn with_exit(self, exit: Exit) -> Result<T>;
+}
+
+impl<T, E: Into<Error>> Context<T> for Result<T, E> {
+    fn context(self, message: impl Into<Any>) -> Result<T> {
+        self.map_err(|error| error.into().context(message))
+    }
+
+    fn with_exit(self, exit: Exit) -> Result<T> {
+        self.map_err(|error| error.into().with_exit(exit))
+    }
 }
 
 /// Lets `?` convert each type to an [`Error`]. The function picks the exit code, and the type's own method `remedy`
@@ -118,4 +184,37 @@ pub fn causes(error: &dyn StdError) -> String {
         cause = error.source();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_in_front_keeps_exit_code_remedy_and_causes() {
+        let error = conflict("it is locked")
+            .because(fmt::Error)
+            .remedy_is("wait")
+            .context("cannot open it");
+        assert_eq!(
+            (error.exit(), error.remedy()),
+            (Exit::Conflict, Some("wait"))
+        );
+        assert_eq!(
+            causes(&error),
+            format!("cannot open it: it is locked: {}", fmt::Error)
+        );
+    }
+
+    #[test]
+    fn code_decides_by_the_outermost_error_only() {
+        let error = failed(fmt::Error);
+        assert!(error.downcast_ref::<fmt::Error>().is_some());
+        assert!(
+            error
+                .context("cannot print")
+                .downcast_ref::<fmt::Error>()
+                .is_none()
+        );
+    }
 }

@@ -3,6 +3,7 @@
 //! Nobody may hold M shares of both. A person who can unlock and is also the security officer can take the HSM's keys
 //! and use them.
 
+use base::Exit;
 use quorum::{AdminChain, AdminChainError, Holder, Name, SetDescription, SetKind};
 use state::backup::Backup;
 use state::{StateDir, StateError};
@@ -190,7 +191,17 @@ pub enum ApartError {
     State(#[from] StateError),
 }
 
+base::into_error!(ApartError => ApartError::exit);
+
 impl ApartError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::State(error) => error.exit(),
+            Self::Roster { .. } => Exit::Failed,
+            _ => Exit::Refused,
+        }
+    }
+
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

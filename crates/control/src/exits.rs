@@ -4,10 +4,10 @@ use base::Exit;
 
 use crate::approval::{CannotApprove, NotApproved};
 use crate::change::ExamineError;
+use crate::change::hsms::HsmAnswerFault;
+use crate::change::reshare::{AnswerFault, OtherPlan, RequestFault};
 use crate::drill::DrillError;
 use crate::holder::HolderPublicError;
-use crate::hsms::HsmAnswerFault;
-use crate::reshare::{AnswerFault, OtherPlan, RequestFault};
 use crate::session::{AnswerTextError, RequestError};
 
 base::into_error! {

@@ -3,7 +3,7 @@
 use base::Hex;
 use quorum::{ManifestChain, ManifestHash, NodeKey, SetId};
 
-use crate::reshare::ReshareTranscript;
+use crate::change::reshare::ReshareTranscript;
 use crate::transcript::{Account, BadTranscript, CeremonyKind, Signed, SignedTranscript};
 
 /// The plan that a ceremony followed, and the hash that identifies its transcript in the audit log.

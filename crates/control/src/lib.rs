@@ -25,13 +25,11 @@ pub mod drill;
 mod exits;
 pub mod held_by;
 pub mod holder;
-pub mod hsms;
 pub mod logbook;
 pub mod operator;
 #[cfg(test)]
 mod person;
 pub mod plan;
-pub mod reshare;
 pub mod session;
 pub mod steps;
 pub mod transcript;

@@ -32,11 +32,11 @@ pub enum CeremonyKind {
     Init,
     /// A founding was rehearsed; there is no D-TA.
     Rehearsal,
-    /// A D-TA got new holders; its transcript is a [`crate::reshare::ReshareTranscript`].
+    /// A D-TA got new holders; its transcript is a [`crate::change::reshare::ReshareTranscript`].
     Reshare,
     /// A D-TA that had lost its HSM moved to another.
     Recovery,
-    /// An HSM was added. The transcript is a [`crate::hsms::HsmTranscript`].
+    /// An HSM was added. The transcript is a [`crate::change::hsms::HsmTranscript`].
     HsmAdd,
     /// An HSM was removed. The transcript has the same type as for adding one.
     HsmRemove,

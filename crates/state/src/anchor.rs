@@ -157,6 +157,8 @@ pub enum AnchorError {
     RolledBack { token: Epoch, disk: Epoch },
 }
 
+base::into_error!(AnchorError => |_| base::Exit::Refused);
+
 impl AnchorError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {

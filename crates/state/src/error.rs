@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use base::Exit;
 use mpin::Suite;
 use quorum::{AdminChainError, ChainError};
 
@@ -103,7 +104,17 @@ pub enum StateError {
     Seal(#[from] SealError),
 }
 
+base::into_error!(StateError => StateError::exit);
+
 impl StateError {
+    pub fn exit(&self) -> Exit {
+        match self.exit_code() {
+            6 => Exit::Conflict,
+            4 => Exit::Refused,
+            _ => Exit::Failed,
+        }
+    }
+
     /// What the operator can do about it; printed after `try:`.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {

@@ -123,6 +123,8 @@ pub enum OpenKHsmError {
     WrongKey,
 }
 
+base::into_error!(OpenKHsmError => |_| base::Exit::Hsm);
+
 impl OpenKHsmError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

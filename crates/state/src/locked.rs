@@ -60,6 +60,13 @@ pub fn try_locking(keys: usize) -> Result<(), LockMemoryError> {
 #[error("cannot lock memory for the sealing key: {0}")]
 pub struct LockMemoryError(String);
 
+impl From<LockMemoryError> for base::Error {
+    fn from(error: LockMemoryError) -> Self {
+        let remedy = error.remedy();
+        base::error::failed(error).remedy_is(remedy)
+    }
+}
+
 impl LockMemoryError {
     pub fn remedy(&self) -> &'static str {
         "raise the locked-memory limit (LimitMEMLOCK=1M in the systemd unit, ulimit -l in a shell)"

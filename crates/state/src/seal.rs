@@ -310,6 +310,8 @@ pub enum SealError {
     Random,
 }
 
+base::into_error!(SealError => |_| base::Exit::Failed);
+
 impl SealError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

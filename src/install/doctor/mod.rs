@@ -18,7 +18,6 @@ use base::error::causes;
 use base::time::unix_seconds;
 use ceremony::cli::installed::{installed, logins};
 use ceremony::cli::socket::SocketArgs;
-use ceremony::exits::hsm_error;
 use ceremony::terminal::print_json;
 use control::operator::{Hindrance, StatusReport};
 use hsm::{HsmChild, HsmClient, HsmError};
@@ -155,7 +154,9 @@ struct Visit<'a> {
 
 impl Visit<'_> {
     fn run(&mut self) {
-        let hsm = self.read("hsm", |path| hsm::Config::read(path).map_err(hsm_error));
+        let hsm = self.read("hsm", |path| {
+            hsm::Config::read(path).map_err(base::Error::from)
+        });
         let authority = self.read("authority", |path| Ok(load::<authority::Config>(path)?));
         let proxy = self.read("proxy", |path| Ok(load::<proxy::Config>(path)?));
         self.login_service();
@@ -315,7 +316,7 @@ impl Visit<'_> {
             }
             running => running.and_then(ask),
         };
-        if let Some(token) = self.attempt("hsm", token.map_err(hsm_error)) {
+        if let Some(token) = self.attempt("hsm", token.map_err(base::Error::from)) {
             self.ok("hsm", format!("logged in to token {}", token.id()));
         }
     }

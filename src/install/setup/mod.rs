@@ -11,7 +11,6 @@ use std::process::Command;
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use ceremony::cli::installed::{installed, logins};
-use ceremony::exits::hsm_error;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -352,15 +351,13 @@ impl Site {
                 user,
             )?;
         }
-        let so_pin = hsm::PinSource::File(self.etc("so-pin"))
-            .read()
-            .map_err(hsm_error)?;
+        let so_pin = hsm::PinSource::File(self.etc("so-pin")).read()?;
         hsm::make_software_token(
             &std::env::current_exe().map_err(failed)?,
             &self.etc("hsm.toml"),
             &so_pin,
         )
-        .map_err(hsm_error)
+        .map_err(Error::from)
     }
 
     /// Creates a certificate that is valid for two years. The CA's key is discarded, so trusting the CA means trusting

@@ -2,8 +2,8 @@
 #![no_main]
 
 use control::armour::Armoured;
-use control::hsms::HsmAnswer;
-use control::reshare::{ChangeRequest, ReshareAnswer};
+use control::change::hsms::HsmAnswer;
+use control::change::reshare::{ChangeRequest, ReshareAnswer};
 use control::session::{Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
 

@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use std::sync::LazyLock;
 
 use control::change::SignedProposal;
-use control::reshare::{Confirmation, SignedOneTimeKey, Waiver, split_new_share};
+use control::change::reshare::{Confirmation, SignedOneTimeKey, Waiver, split_new_share};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 use serde::Serialize;

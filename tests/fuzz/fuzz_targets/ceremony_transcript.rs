@@ -1,8 +1,8 @@
 //! Any transcript that parses (founding, reshare or change of HSMs) is the canonical JSON of its content.
 #![no_main]
 
-use control::hsms::HsmTranscript;
-use control::reshare::ReshareTranscript;
+use control::change::hsms::HsmTranscript;
+use control::change::reshare::ReshareTranscript;
 use control::transcript::{Account, CeremonyKind, Signed, Transcript};
 use libfuzzer_sys::fuzz_target;
 

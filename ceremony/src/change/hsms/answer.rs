@@ -1,19 +1,17 @@
 //! A holder answers a change of HSMs remotely. This needs only the request, the reviewed plan and the holder's key: no
 //! share, no socket and no network.
 
-use std::path::Path;
 
-use base::Result;
+use base::{Result, files};
+use control::change::hsms::HsmAnswer;
+use control::change::reshare::ChangeRequest;
 use control::change::{Examined, examine};
-use control::hsms::HsmAnswer;
 use control::plan::{HsmPlan, PlannedChange};
-use control::reshare::ChangeRequest;
 use quorum::Version1;
 use serde_json::json;
 
 use super::command::{described, read_plan_of};
 use crate::change::driver::candidate;
-use crate::change::outputs::refuse_existing;
 use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::open_keys;
 use crate::keys::HolderSecrets;
@@ -31,7 +29,7 @@ pub(crate) fn run(args: &Answering<'_>, change: PlannedChange, request: ChangeRe
         args.outbox.json,
     )?;
     request.compare_plan(&text)?;
-    refuse_existing(args.outbox.file.map(Path::to_owned))?;
+    args.outbox.file.map(files::refuse_existing).transpose()?;
     let path = args.key_file()?;
     let opened = open_keys(args.given.holder_keys, args.given.passphrase_files)?;
     let holder = &opened[0];

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use base::{Error, Exit, Result};
 use control::armour::Armoured;
 use control::change::Examined;
-use control::hsms::{HsmAnswer, HsmTranscript, SignedHsmTranscript};
+use control::change::hsms::{HsmAnswer, HsmTranscript, SignedHsmTranscript};
+use control::change::reshare::ChangeRequest;
 use control::operator::{HsmListReply, HsmProgress, Op};
 use control::plan::{HsmPlan, PlannedChange};
-use control::reshare::ChangeRequest;
 use quorum::{Holder, ManifestChain};
 
 use super::outputs::{commit, finish};
@@ -19,10 +19,9 @@ use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
 use crate::change::outputs::PaperKind;
 use crate::cli::copy_args::ForCopies;
 use crate::cli::hsm_check;
-use crate::cli::plan_file::PlanFile;
+use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::share_args::Given;
 use crate::cli::socket::SocketArgs;
-use crate::command::plan::read_approvals;
 use crate::terminal::{console, print_json, screens};
 use crate::unlock::answering::{Answering, Outbox};
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
 use control::change::ChangePlan;
-use control::hsms::HsmAnswer;
+use control::change::hsms::HsmAnswer;
+use control::change::reshare::ChangeRequest;
 use control::operator::HsmProgress;
 use control::plan::HsmPlan;
-use control::reshare::ChangeRequest;
 use quorum::{HolderKey, ManifestChain, SetDescription, Version1};
 use serde_json::json;
 
@@ -21,9 +21,9 @@ use super::steps;
 use crate::change::board::StepPrinter;
 use crate::change::driver::{Change, Start, abandon};
 use crate::change::outputs::{PaperKind, make_directory};
+use crate::cli::plan_file::print_notices;
 use crate::cli::share_args::open_keys;
 use crate::cli::socket::manifest_chain;
-use crate::command::plan::print_notices;
 use crate::keys::HolderSecrets;
 use crate::terminal::console::{self, Quiet};
 use crate::terminal::keyboard::{Keyboard, ask_for_key_that};

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use base::{Error, Exit, Result};
+use control::change::reshare::ChangeRequest;
 use control::operator::{DestroyedKey, HsmFinished, Op};
-use control::reshare::ChangeRequest;
 use serde_json::json;
 
 use super::command::{ChangeArgs, HsmChange};
 use crate::change::completion::Completion;
-use crate::change::outputs::{BACKUP_NEXT, remember};
+use crate::change::outputs::remember;
+use crate::cli::backup::BACKUP_NEXT;
 use crate::terminal::{print_json, screens};
 
 /// Checks that the papers can be written, has the authority commit, verifies its reply, and writes the papers. Records

@@ -8,9 +8,8 @@ use hsm::fitness::Fitness;
 use hsm::{HsmClient, Timeouts};
 
 use crate::cli::hsm_check;
+use crate::cli::plan_file::read_people;
 use crate::cli::socket::{SocketArgs, manifest_chain};
-use crate::command::plan::read_people;
-use crate::exits::hsm_error;
 
 /// Print a plan for adding or removing an HSM.
 ///
@@ -57,7 +56,7 @@ pub(super) fn run(args: &PlanArgs) -> Result {
         }
         (None, Some(socket)) => {
             let client = HsmClient::new(socket, Timeouts::default());
-            let found = client.token_info().map_err(hsm_error)?;
+            let found = client.token_info()?;
             let fitness = Fitness::of(&client, &found, None);
             let token = hsm_check::choose(found, &fitness)?;
             (PlannedChange::Add, token)

@@ -6,7 +6,7 @@ use control::steps::Step;
 
 use crate::words::BLANK;
 
-pub(super) use control::hsms::steps::signature;
+pub(super) use control::change::hsms::steps::signature;
 
 /// All steps for this many holders, in order, with blanks for values known only during the ceremony.
 pub(super) fn sequence(plan: &HsmPlan, holders: usize) -> Vec<Step> {

@@ -5,13 +5,13 @@ use std::time::Instant;
 use base::Hex;
 use control::approval::{Approved, SignedApproval};
 use control::armour::Armoured;
+use control::change::hsms::*;
+use control::change::reshare::ChangeRequest;
 use control::change::{
     self, Candidate, ChangePlan, ExamineError, Proposal, SignedProposal, examine,
 };
 use control::holder::HolderPublic;
-use control::hsms::*;
 use control::plan::{HsmPlan, HsmTemplate, PlannedChange, TokenChoice, check_hsm, hsm_template};
-use control::reshare::ChangeRequest;
 use control::session::SignedSession;
 use control::steps::Steps;
 use control::transcript::{Account, TranscriptToken};

@@ -4,7 +4,7 @@
 //! node of the previous manifest signed the transcript.
 
 use audit::VerifierKey;
-use control::hsms::{HsmChange, HsmTranscript, SignedHsmTranscript, change_between, steps};
+use control::change::hsms::{HsmChange, HsmTranscript, SignedHsmTranscript, change_between, steps};
 use control::plan::{HsmPlan, PlannedChange};
 use control::transcript::clock_note;
 use quorum::{Holder, ManifestChain, NodeKey};

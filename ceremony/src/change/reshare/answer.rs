@@ -6,9 +6,9 @@
 
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Result, files};
+use control::change::reshare::{ChangeRequest, Consent, ReshareAnswer, awaits_key, check_waivable};
 use control::plan::Plan;
-use control::reshare::{ChangeRequest, Consent, ReshareAnswer, awaits_key, check_waivable};
 use control::session::SessionPurpose;
 use quorum::{Holder, SetDescription, SetKind};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
 use super::{Reviewed, examine};
 use crate::change::driver::candidate;
-use crate::change::outputs::{make_directory, refuse_existing};
+use crate::change::outputs::make_directory;
 use crate::cli::copy_args::{NewCopies, NewSlot};
 use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::Table;
@@ -34,7 +34,7 @@ pub(crate) fn run(args: &Answering<'_>, request: ChangeRequest) -> Result {
     let file = PlanFile::read(args.plan)?.like_request(&request.plan);
     let plan = file.plan(args.outbox.json)?;
     request.compare_plan(&file.text)?;
-    refuse_existing(args.outbox.file.map(PathBuf::from))?;
+    args.outbox.file.map(files::refuse_existing).transpose()?;
     // If the answer goes to standard output, nothing else may.
     if args.outbox.file.is_none() {
         console::stand_aside();

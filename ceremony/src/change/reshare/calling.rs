@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use base::Result;
+use control::change::reshare::SetChange;
 use control::operator::ReshareProgress;
 use control::plan::Plan;
-use control::reshare::SetChange;
 use quorum::{Collector, Holder, HolderKey, ManifestChain};
 
 use super::command::PeopleArgs;

@@ -1,8 +1,8 @@
 //! What a reshare changes in each set.
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::unwrap_used)]
+use control::change::reshare::*;
 use control::plan;
-use control::reshare::*;
 
 use super::testroom::{plan_text, plan_with_domain};
 use crate::keys::HolderSecrets;

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
 use control::armour::Armoured;
+use control::change::reshare::{
+    ChangeRequest, ReshareAnswer, ReshareTranscript, SignedReshareTranscript,
+};
 use control::operator::{Op, ReshareProgress};
 use control::plan::Plan;
-use control::reshare::{ChangeRequest, ReshareAnswer, ReshareTranscript, SignedReshareTranscript};
 use quorum::ManifestChain;
 
 use super::progress::say_progress;
@@ -15,9 +17,8 @@ use crate::change::completion::Completion;
 use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
 use crate::change::outputs::PaperKind;
 use crate::cli::copy_args::{ForCopy, Medium};
-use crate::cli::plan_file::PlanFile;
+use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::socket::SocketArgs;
-use crate::command::plan::read_approvals;
 use crate::unlock::answering::{Answering, Outbox};
 
 /// Change the holders, M or N of a running, unlocked authority.

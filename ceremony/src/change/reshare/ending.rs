@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit};
-use control::reshare::ChangeRequest;
+use control::change::reshare::ChangeRequest;
 use wire::{Problem, ProblemType};
 
 use super::command::ReshareArgs;

@@ -10,8 +10,8 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use control::change::SignedProposal;
-use control::reshare::machine::{Beginning, Slot};
-use control::reshare::*;
+use control::change::reshare::machine::{Beginning, Slot};
+use control::change::reshare::*;
 use control::session::Envelope;
 use quorum::{HolderSignature, ManifestSignature, NodeSignature, ShareIndex};
 use stateright::{Checker, Model, Property};

@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
+use control::change::reshare::{Confirmation, ReshareAnswer};
 use control::confirmation::SetConfirmation;
 use control::plan::Plan;
-use control::reshare::{Confirmation, ReshareAnswer};
 use quorum::SetKind;
 
 use super::{Reviewed, open_new_share};

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use age::secrecy::ExposeSecret;
+use control::change::reshare::{OneTimeKey, split_new_share};
 use control::holder::ShareRecipient;
-use control::reshare::{OneTimeKey, split_new_share};
 use quorum::{ManifestHash, Version1};
 
 use crate::keys::HolderSecrets;

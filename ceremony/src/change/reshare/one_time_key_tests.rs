@@ -1,8 +1,8 @@
 //! The authority's side. No plugin is installed here, so a key file's X25519 key stands in for the hardware.
 #![allow(clippy::unwrap_used)]
 
-use control::reshare::papers::slot_of;
-use control::reshare::{
+use control::change::reshare::papers::slot_of;
+use control::change::reshare::{
     CONFIRMATION, Confirmation, LONGEST_SEALED_KEY, SignedOneTimeKey, WAIVER, Waiver, awaits_key,
 };
 

@@ -1,7 +1,7 @@
 //! Who has answered in an open reshare, and who is missing.
 
+use control::change::reshare::{ChangeRequest, SetChange, dealt};
 use control::operator::ReshareProgress;
-use control::reshare::{ChangeRequest, SetChange, dealt};
 use quorum::{Holder, SetKind};
 
 use super::people::has_confirmed;

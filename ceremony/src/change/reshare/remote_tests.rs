@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 use control::armour::Armoured;
+use control::change::reshare::*;
 use control::change::{Candidate, ExamineError};
-use control::reshare::*;
 use control::session::SessionPurpose;
 use proptest::prelude::*;
 use quorum::ManifestHash;

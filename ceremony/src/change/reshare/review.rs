@@ -2,14 +2,14 @@
 //! shares.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use control::change::reshare::papers::slot_of;
+use control::change::reshare::{
+    CONFIRMATION, Confirmation, SetChange, SignedOneTimeKey, WAIVER, Waiver, check_waivable, dealt,
+};
 use control::change::{self, Candidate, ExamineError, Examined};
 use control::confirmation::SetConfirmation;
 use control::holder::ShareRecipient;
 use control::plan::Plan;
-use control::reshare::papers::slot_of;
-use control::reshare::{
-    CONFIRMATION, Confirmation, SetChange, SignedOneTimeKey, WAIVER, Waiver, check_waivable, dealt,
-};
 use quorum::{Holder, Manifest, ManifestSignature, NotAHolder, SetDescription, SetKind, Version1};
 
 use super::one_time_key;
@@ -171,6 +171,8 @@ pub struct NotMyShare {
     holder: String,
     what: &'static str,
 }
+
+base::into_error!(NotMyShare => |_| base::Exit::Refused);
 
 impl NotMyShare {
     #[must_use]

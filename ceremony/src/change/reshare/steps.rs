@@ -3,15 +3,15 @@
 
 use std::fmt::Display;
 
+use control::change::reshare::SetChange;
 use control::plan::Plan;
-use control::reshare::SetChange;
 use control::steps::Step;
 use quorum::{Manifest, Name, SetKind, ShareIndex};
 
 use super::people::of_set;
 use crate::words::BLANK;
 
-pub(super) use control::reshare::steps::consent;
+pub(super) use control::change::reshare::steps::consent;
 
 /// Every step if all holders attend, in order, with blanks for values known only during the ceremony.
 pub(crate) fn sequence(plan: &Plan, in_force: &Manifest) -> Vec<Step> {

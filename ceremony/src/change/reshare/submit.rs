@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::files::{self, FileError, Privacy};
+use control::change::reshare::{ChangeRequest, ReshareAnswer, ReshareTranscript};
 use control::operator::{Op, ReshareProgress};
-use control::reshare::{ChangeRequest, ReshareAnswer, ReshareTranscript};
 use quorum::{Holder, Manifest, SetKind};
 use serde_json::json;
 
 use crate::change::completion::Done;
-use crate::change::outputs::{self, BACKUP_NEXT, DRILL_NEXT};
+use crate::change::outputs;
+use crate::cli::backup::{BACKUP_NEXT, DRILL_NEXT};
 use crate::cli::socket::SocketArgs;
 use crate::keys::paper;
 use crate::terminal::{print_json, screens};

@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use control::approval::Approved;
+use control::change::reshare::steps;
+use control::change::reshare::*;
 use control::change::{self, Candidate, ChangePlan};
 use control::plan::{self, Plan, TemplateInput, TokenChoice};
-use control::reshare::steps;
-use control::reshare::*;
 use control::session::{Envelope, Opening, QuorumSession, SessionPurpose};
 use control::steps::Steps;
 use control::transcript::{Account, TranscriptToken};

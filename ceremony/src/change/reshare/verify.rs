@@ -5,11 +5,11 @@
 //! - the node key signed the transcript.
 
 use audit::VerifierKey;
-use control::plan::Plan;
-use control::reshare::{
+use control::change::reshare::{
     ReshareTranscript, SetChange, SignedReshareTranscript, check_waivable, dealt, differs_from,
     steps,
 };
+use control::plan::Plan;
 use control::transcript::{CeremonyKind, clock_note};
 use quorum::{Holder, ManifestChain, NodeKey, SetDescription, SetKind};
 

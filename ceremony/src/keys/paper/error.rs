@@ -1,5 +1,7 @@
 //! Errors from creating or reading a page.
 
+use base::Exit;
+
 use crate::keys::pin::PinError;
 use crate::keys::sharefile::ShareFileError;
 
@@ -53,7 +55,18 @@ pub enum PaperError {
     Share(#[from] ShareFileError),
 }
 
+base::into_error!(PaperError => PaperError::exit);
+
 impl PaperError {
+    pub(crate) fn exit(&self) -> Exit {
+        match self {
+            Self::Share(error) => error.exit(),
+            Self::Pin(error) => error.exit(),
+            Self::CannotMake(_) => Exit::Failed,
+            _ => Exit::Refused,
+        }
+    }
+
     /// The one-word verdict, if the error refuses the share itself.
     #[must_use]
     pub fn verdict(&self) -> Option<&'static str> {

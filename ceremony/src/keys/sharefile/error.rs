@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base::Exit;
 use base::files::FileError;
 use quorum::ShareError;
 
@@ -64,7 +65,16 @@ pub enum ShareFileError {
     },
 }
 
+base::into_error!(ShareFileError => ShareFileError::exit);
+
 impl ShareFileError {
+    pub(crate) fn exit(&self) -> Exit {
+        match self {
+            Self::File(error) => error.exit(),
+            _ => Exit::Refused,
+        }
+    }
+
     /// The one-word verdict, if the error refuses the share rather than its file.
     #[must_use]
     pub fn verdict(&self) -> Option<&'static str> {

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use audit::Event;
-use control::hsms::node_on;
+use control::change::hsms::node_on;
 use control::operator::OwedKey;
 use quorum::{HsmKey, Manifest, ManifestChain, SetKind};
 

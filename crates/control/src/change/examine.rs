@@ -4,8 +4,8 @@ use quorum::{HolderSigningKey, Manifest, ManifestChain, ManifestSignature, NotAH
 
 use super::{ChangePlan, SignedProposal};
 use crate::approval::{Approved, NotApproved, SignedApproval};
+use crate::change::reshare::NotWaivable;
 use crate::plan::HoldsTwo;
-use crate::reshare::NotWaivable;
 use crate::session::SignedSession;
 
 /// What a holder was shown.

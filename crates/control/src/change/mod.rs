@@ -1,11 +1,13 @@
-//! A change of the manifest: a [reshare](crate::reshare), or an [HSM more or less](crate::hsms).
+//! A change of the manifest: a [reshare](crate::change::reshare), or an [HSM more or less](crate::change::hsms).
 //!
 //! Both go the same way. The authority checks a reviewed plan and its approvals, opens a session, and signs a
 //! [`Proposal`]. Each holder's tool [`examine`]s it against the plan. M holders sign the manifest, and the authority
 //! switches to it in one transaction. [`ChangePlan`] is where the two differ.
 
-mod examine;
+pub mod examine;
+pub mod hsms;
 mod proposal;
+pub mod reshare;
 pub mod steps;
 
 use quorum::Manifest;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{AcceptedShare, ChangeDone, ChangeReply, DestroyedKey, Papers, SessionReport};
-use crate::hsms::HsmTranscript;
+use crate::change::hsms::HsmTranscript;
 
 /// The reply to `hsm-gone`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

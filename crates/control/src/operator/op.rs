@@ -6,8 +6,8 @@ use state::Policy;
 use wire::api::{IdentityHex, KeyVersion, RecipientHex, Role, Suite};
 
 use crate::approval::SignedApproval;
+use crate::change::reshare::{Confirmation, SignedOneTimeKey, Waiver};
 use crate::confirmation::SetConfirmation;
-use crate::reshare::{Confirmation, SignedOneTimeKey, Waiver};
 use crate::session::{Envelope, SignedSession};
 
 /// What an operator can ask for.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{AcceptedShare, ChangeDone, ChangeReply, Papers, SessionReport};
-use crate::reshare::ReshareTranscript;
+use crate::change::reshare::ReshareTranscript;
 
 /// The reply to `reshare-open` and `reshare-get`.
 pub type ReshareReply = ChangeReply<ReshareProgress>;

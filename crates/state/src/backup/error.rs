@@ -58,6 +58,8 @@ pub enum BackupError {
     Seal(#[from] SealError),
 }
 
+base::into_error!(BackupError => |_| base::Exit::Refused);
+
 impl BackupError {
     /// What the operator can do about it; printed after `try:`.
     pub fn remedy(&self) -> Option<&'static str> {

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use base::Exit;
+
 use super::{Backup, BackupError};
 use crate::admin::insert_admin;
 use crate::dir::{StateDir, insert_chain, insert_sealed, insert_wraps};
@@ -39,7 +41,16 @@ pub enum RestoreError {
     State(#[from] StateError),
 }
 
+base::into_error!(RestoreError => RestoreError::exit);
+
 impl RestoreError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::Backup(_) => Exit::Refused,
+            Self::State(error) => error.exit(),
+        }
+    }
+
     /// Whether something that already existed is in the way.
     pub fn is_conflict(&self) -> bool {
         let Self::State(error) = self else {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use control::hsms::{HsmRecord, HsmTranscript, change_between, steps};
+use control::change::hsms::{HsmRecord, HsmTranscript, change_between, steps};
 use control::logbook::verifier_of_all;
 use control::operator::{HsmDone, HsmFinished, HsmPapersReply};
 use control::steps::Steps;

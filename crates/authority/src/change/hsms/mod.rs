@@ -30,7 +30,7 @@ use audit::{Event, HsmEvent, Participant, Roots};
 use base::Hex;
 use control::apart::{ApartError, keep_from_approvers};
 use control::change::SignedProposal;
-use control::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
+use control::change::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
 use control::operator::{
     AcceptedShare, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op,
 };

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use control::change::hsms::{node_name, node_on, steps};
 use control::change::{self, SignedProposal};
-use control::hsms::{node_name, node_on, steps};
 use control::plan::{HsmPlan, PlannedChange};
 use control::transcript::TranscriptToken;
 use hsm::fitness::Fitness;

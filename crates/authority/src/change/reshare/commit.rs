@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use control::change::reshare::{ReshareRecord, ReshareTranscript, Successor, steps};
 use control::operator::ReshareDone;
-use control::reshare::{ReshareRecord, ReshareTranscript, Successor, steps};
 use quorum::HsmKey;
 use state::{SealContext, SealingKey, Wrap, open_k_hsm};
 use wire::{Problem, ProblemType};

@@ -20,14 +20,14 @@ use std::time::Instant;
 use audit::{Event, Participant, Roots};
 use base::Hex;
 use control::apart::{ApartError, keep_people_apart};
+use control::change::reshare::{
+    Confirmation, Missing, Reshare, ReshareError, ReshareTranscript, SignedOneTimeKey,
+    SignedReshareTranscript, Taken, Waiver, awaits_key, steps,
+};
 use control::confirmation::SetConfirmation;
 use control::logbook::{audit_set, participant};
 use control::operator::{AcceptedShare, Answer, Op, ReshareProgress, ReshareReply, WaiverReport};
 use control::plan::Plan;
-use control::reshare::{
-    Confirmation, Missing, Reshare, ReshareError, ReshareTranscript, SignedOneTimeKey,
-    SignedReshareTranscript, Taken, Waiver, awaits_key, steps,
-};
 use control::session::{Envelope, SessionId};
 use control::steps::Step;
 use control::transcript::{CeremonyKind, TranscriptToken};

@@ -1,9 +1,9 @@
 //! Starts a reshare: deals a new set, and makes a seal key for it.
 
 use control::change;
+use control::change::reshare::{Dealing, Facts, steps};
 use control::operator::ReshareReply;
 use control::plan::Plan;
-use control::reshare::{Dealing, Facts, steps};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::{HsmError, SealKey};

@@ -7,7 +7,7 @@
 //! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest`]) and send
 //! back an [`HsmAnswer`]. The node key signs an [`HsmTranscript`] of the change.
 //!
-//! [`ChangeRequest`]: crate::reshare::ChangeRequest
+//! [`ChangeRequest`]: super::reshare::ChangeRequest
 
 mod remote;
 pub mod steps;
@@ -15,7 +15,7 @@ mod transcript;
 
 use quorum::{AuthorityId, HsmKey, Manifest, Name, NodeKey};
 
-use crate::change::{ChangePlan, ExamineError, Examined};
+use super::{ChangePlan, ExamineError, Examined};
 use crate::plan::{HsmPlan, Mistakes, PlannedChange, TokenChoice, check_hsm};
 use crate::session::SessionPurpose;
 use crate::steps::Step;

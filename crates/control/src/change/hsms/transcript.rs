@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::HsmChange;
 use crate::approval::{Approved, SignedApproval};
+use crate::change::reshare::Consenting;
 use crate::plan::HsmPlan;
-use crate::reshare::Consenting;
 use crate::session::SessionId;
 use crate::steps::Steps;
 use crate::transcript::{Account, CeremonyKind, Signed, StepRecord, TranscriptToken};

@@ -1,7 +1,7 @@
 //! Reshare: gives an existing D-TA new holders. The customers' secrets stay, and everything that protects them is
 //! replaced.
 //!
-//! 1. The running, unlocked authority deals a new set. Its node key signs a [proposal](crate::change::Proposal), bound to an unlock
+//! 1. The running, unlocked authority deals a new set. Its node key signs a [proposal](super::Proposal), bound to an unlock
 //!    session with the purpose `reshare`.
 //! 2. M old holders examine the proposal and sign the successor manifest. They prove that they still have their
 //!    shares by sealing them to the session.

@@ -1,0 +1,42 @@
+//! The exit codes of errors that several ceremonies meet.
+
+use base::files::FileError;
+use base::{Error, Exit};
+use ceremony::keys::HolderSecretsError;
+use ceremony::keys::sharefile::ShareFileError;
+use ceremony::terminal::PrompterError;
+use hsm::HsmError;
+
+#[track_caller]
+pub fn assert_is(error: &Error, exit: Exit, message: &str) {
+    assert!(error.to_string().contains(message), "{error}");
+    assert_eq!(error.exit(), exit, "{error}");
+}
+
+fn exit(error: impl Into<Error>) -> Exit {
+    error.into().exit()
+}
+
+#[test]
+fn what_exists_is_a_conflict_wherever_it_is_met() {
+    let exists = || FileError::Exists("x".into());
+    assert_eq!(exit(exists()), Exit::Conflict);
+    assert_eq!(exit(HolderSecretsError::File(exists())), Exit::Conflict);
+    assert_eq!(exit(ShareFileError::File(exists())), Exit::Conflict);
+}
+
+#[test]
+fn a_wrong_passphrase_is_a_refusal_and_a_missing_key_a_usage_error() {
+    let wrong = || HolderSecretsError::WrongPassphrase("alice.holder".into());
+    assert_eq!(exit(wrong()), Exit::Refused);
+    let (holder, source) = ("alice".into(), wrong());
+    assert_eq!(exit(PrompterError::Key { holder, source }), Exit::Refused);
+    let absent = PrompterError::Absent("bob".parse().unwrap());
+    assert_eq!(exit(absent), Exit::Usage);
+}
+
+#[test]
+fn the_hsm_has_its_own_code() {
+    let (what, label) = ("seal key".into(), "x".into());
+    assert_eq!(exit(HsmError::KeyMissing { what, label }), Exit::Hsm);
+}
