@@ -8,12 +8,10 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use authority;
 use base::Result;
 use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::print_json;
 use login_server::{portal, verifier};
-use proxy;
 use service::config::load;
 
 use super::failed;

@@ -1,4 +1,5 @@
 //! Opens what is needed to use the SO PIN: the state directory, the log, and an officer's process for each HSM.
+#![allow(clippy::print_stderr)]
 
 use std::path::{Path, PathBuf};
 

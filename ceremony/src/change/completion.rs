@@ -1,4 +1,5 @@
 //! The end of a change: the authority commits, and the tool verifies its reply and writes the papers.
+#![allow(clippy::print_stderr)]
 
 use std::path::PathBuf;
 

@@ -1,5 +1,4 @@
 //! The commands of this crate, and those of them that belong to no single ceremony.
-#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod answer;
 mod approve;

@@ -14,10 +14,10 @@ use quorum::{Name, SetKind};
 use serde_json::json;
 
 use crate::cli::hsm_check::{self, Trial};
+use crate::cli::last_try;
 use crate::cli::papers::read_manifest_in_force;
 use crate::cli::plan_file::{PlanFile, print_notices, read_people};
 use crate::cli::socket::SocketArgs;
-use crate::cli::last_try;
 use crate::keys::{paper, try_plugin};
 use crate::terminal::{console, print_json, screens};
 use crate::words;
@@ -276,7 +276,6 @@ fn print_approvers(approval: Option<&ApprovalPlan>) {
 fn print_person(number: usize, name: &HolderName, key: &quorum::HolderKey) {
     println!("  {number:>2}  {name}\n      {key}");
 }
-
 
 fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
     let config = hsm::Config::read(&args.hsm_config)?;

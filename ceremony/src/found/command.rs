@@ -1,4 +1,5 @@
 //! `dta ceremony run`: the ceremony, with its own `dta hsm` child.
+#![allow(clippy::print_stdout)]
 
 use std::cell::RefCell;
 use std::path::PathBuf;

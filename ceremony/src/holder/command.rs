@@ -1,4 +1,5 @@
 //! `dta holder new` and `dta holder inspect`.
+#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

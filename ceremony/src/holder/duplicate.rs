@@ -1,4 +1,5 @@
 //! `dta holder duplicate`: a holder makes another copy of their share.
+#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
 //! `dta holder passphrase`.
+#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

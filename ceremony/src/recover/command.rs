@@ -1,4 +1,5 @@
 //! `dta ceremony recover`: recovers a D-TA on another HSM, using its own `dta hsm` child.
+#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

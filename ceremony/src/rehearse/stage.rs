@@ -1,4 +1,5 @@
 //! Rehearses changes to an existing D-TA with the real commands and processes, in a temporary directory.
+#![allow(clippy::print_stdout)]
 
 use std::fs::File;
 use std::os::unix::fs::symlink;

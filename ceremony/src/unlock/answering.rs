@@ -1,4 +1,5 @@
 //! The parts that all holders' answers share: the holder's inputs, what the holder sees, and the reply.
+#![allow(clippy::print_stdout)]
 
 use std::fmt::Display;
 use std::path::Path;

@@ -1,4 +1,5 @@
 //! `dta session`: the operator's side of unlock sessions, including requests to remote holders and their answers.
+#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

@@ -105,7 +105,7 @@ mod tests {
     fn a_reply_leaves_in_small_pieces_and_whole() {
         let bytes: Vec<u8> = (0..5_000_u32).map(|n| n as u8).collect();
         let body = Either::Left(Full::new(Bytes::from(bytes.clone())));
-        let mut sent = Sent::new(body, Arc::new(Activity::new()), None);
+        let mut sent = Sent::new(body, Arc::new(Activity::default()), None);
         let mut left = Vec::new();
         while !sent.is_end_stream() {
             assert_eq!(sent.size_hint().exact(), Some((5_000 - left.len()) as u64));

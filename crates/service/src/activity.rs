@@ -28,8 +28,8 @@ struct Doing {
     since: Instant,
 }
 
-impl Activity {
-    pub fn new() -> Self {
+impl Default for Activity {
+    fn default() -> Self {
         Self(Mutex::new(Doing {
             requests: 0,
             spoken: false,
@@ -38,7 +38,9 @@ impl Activity {
             since: Instant::now(),
         }))
     }
+}
 
+impl Activity {
     /// Resolves if no first request arrives within `opening`, or no further one within `idle`.
     pub async fn ends(&self, opening: Duration, idle: Duration) {
         loop {
@@ -134,7 +136,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_ends_when_it_is_idle_and_not_while_a_request_is_in_work() {
-        let activity = Arc::new(Activity::new());
+        let activity = Arc::new(Activity::default());
         assert!(!ended(&activity, LONG, SHORT).await);
         assert!(ended(&activity, SHORT, LONG).await);
         let (first, second) = (Work::begin(&activity), Work::begin(&activity));

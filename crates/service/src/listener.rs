@@ -220,7 +220,7 @@ impl<H: Host> Connection<H> {
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         protocol: auto::Builder<TokioExecutor>,
     ) {
-        let activity = Arc::new(Activity::new());
+        let activity = Arc::new(Activity::default());
         let visitor = Arc::new(Visitor {
             from: self.from,
             place: self.place,

@@ -12,7 +12,6 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use authority;
 use base::Result;
 use base::error::causes;
 use base::time::unix_seconds;
@@ -21,7 +20,6 @@ use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::print_json;
 use control::operator::{Hindrance, StatusReport};
 use hsm::{HsmChild, HsmClient, HsmError};
-use proxy;
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use service::certificates::Certificate;

@@ -1,7 +1,6 @@
 //! A holder answers a change of HSMs remotely. This needs only the request, the reviewed plan and the holder's key: no
 //! share, no socket and no network.
 
-
 use base::{Result, files};
 use control::change::hsms::HsmAnswer;
 use control::change::reshare::ChangeRequest;

@@ -1,4 +1,5 @@
 //! `dta hsm gone`: declares that a removed HSM will never return.
+#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
 //! `dta hsm plan`: the plan of a change of HSMs, for those who review and approve it.
+#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

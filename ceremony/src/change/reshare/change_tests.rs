@@ -1,6 +1,5 @@
 //! What a reshare changes in each set.
 #![allow(clippy::unwrap_used)]
-#![allow(clippy::unwrap_used)]
 use control::change::reshare::*;
 use control::plan;
 

@@ -2,6 +2,7 @@
 //!
 //! If no reshare is open, this opens one and either commits or aborts it. If one is open, the holders present add their
 //! answers to the remote ones. It is committed once none is missing.
+#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

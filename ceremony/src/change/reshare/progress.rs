@@ -1,4 +1,5 @@
 //! Who has answered in an open reshare, and who is missing.
+#![allow(clippy::print_stdout)]
 
 use control::change::reshare::{ChangeRequest, SetChange, dealt};
 use control::operator::ReshareProgress;

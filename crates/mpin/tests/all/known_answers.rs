@@ -100,8 +100,8 @@ fn every_milagro_record_is_met_byte_for_byte<C: Curve>() {
         .join("milagro_bls381.json");
     if named.is_none() && !path.exists() {
         // The harness captures `eprintln!`, and this line must be seen.
-        let skipped = "SKIPPED Apache Milagro's records: set DTA_OUTSIDE_VECTORS to the folder of milagro_bls381.json";
-        return writeln!(std::io::stderr(), "{skipped}").unwrap();
+        let skipped = "SKIPPED Apache Milagro's records: set DTA_OUTSIDE_VECTORS to the folder of milagro_bls381.json\n";
+        return std::io::stderr().write_all(skipped.as_bytes()).unwrap();
     }
     check_milagro_records::<C>(&records_in(&path), 50);
 }
