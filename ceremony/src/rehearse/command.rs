@@ -12,7 +12,7 @@ use quorum::{Manifest, SetKind};
 use serde_json::json;
 
 use super::Founding;
-use super::stage::Room;
+use super::stage::Stage;
 use super::succession::Succession;
 use super::throw_away::{self, ThrowAway};
 use crate::cli::copy_args::{self, Dealt, ForCopy, Medium};
@@ -230,7 +230,7 @@ impl RehearseArgs {
         practise: bool,
     ) -> Result {
         let succession = Succession {
-            room: Room {
+            stage: Stage {
                 directory,
                 interrupt,
                 shows: !self.json,

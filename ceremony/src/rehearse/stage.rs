@@ -31,7 +31,7 @@ const COURTESY: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The rehearsal's directory and its interrupt handler.
-pub(super) struct Room<'a> {
+pub(super) struct Stage<'a> {
     pub(super) directory: &'a Path,
     pub(super) interrupt: &'a Interrupt,
     /// Whether to show screens.
@@ -44,7 +44,7 @@ pub(super) struct Server {
     _hsm: HsmChild,
 }
 
-impl Room<'_> {
+impl Stage<'_> {
     /// Prints a remark that the real ceremony does not show.
     pub(super) fn say(&self, text: &str) {
         if self.shows {
@@ -182,8 +182,8 @@ impl Drop for Server {
     }
 }
 
-/// A path inside the room, as seen by a command that runs there.
-pub(super) fn within(room: &Path, path: &Path) -> String {
-    let inside: PathBuf = path.strip_prefix(room).unwrap_or(path).to_owned();
+/// A path inside the stage, as seen by a command that runs there.
+pub(super) fn within(stage: &Path, path: &Path) -> String {
+    let inside: PathBuf = path.strip_prefix(stage).unwrap_or(path).to_owned();
     inside.display().to_string()
 }

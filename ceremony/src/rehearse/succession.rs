@@ -12,7 +12,7 @@ use control::operator::{AuthorityState, Op, StatusReport};
 use control::plan::{self, Plan, TokenChoice};
 use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
 
-use super::stage::{Room, within};
+use super::stage::{Stage, within};
 use super::stand_ins::StandIns;
 use super::token::Token;
 use crate::change::outputs::first_copy;
@@ -30,7 +30,7 @@ const PASSPHRASE_FILE: &str = "passphrase";
 
 /// The reshare or recovery to rehearse.
 pub(super) struct Succession<'a> {
-    pub(super) room: Room<'a>,
+    pub(super) stage: Stage<'a>,
     /// The plan, already checked against the current manifest, and its text.
     pub(super) plan: &'a Plan,
     pub(super) text: &'a str,
@@ -59,7 +59,7 @@ impl Succession<'_> {
         let authority = self.open(&twin)?;
         let more = self.prepare_the_day(&twin, &twin.token, SetKind::Unlock)?;
         let words = words(&["ceremony", "reshare", PLAN, "--out", "reshare"]);
-        if !self.room.show(&twin.token, &words, &more)? {
+        if !self.stage.show(&twin.token, &words, &more)? {
             return Err(stopped("the reshare"));
         }
         drop(authority);
@@ -70,7 +70,7 @@ impl Succession<'_> {
     pub(super) fn recover(&self) -> Result {
         let twin = self.found()?;
         let authority = self.open(&twin)?;
-        let prepare = |said: &[&str]| self.room.prepare(&twin.token, &words(said));
+        let prepare = |said: &[&str]| self.stage.prepare(&twin.token, &words(said));
         // Add a customer, so that there is a key to recover and a pin that vouches for it.
         prepare(&["request", "new-key", "--out", "acme.key"])?;
         let pins = prepare(&["customer", "add", "acme", "--key", "acme.pub"])?;
@@ -78,7 +78,7 @@ impl Succession<'_> {
         prepare(&["backup", "--out", "the.backup"])?;
         drop(authority);
         let label = &self.plan.token.label;
-        let token = Token::make(self.room.directory, "other-hsm", label)?;
+        let token = Token::make(self.stage.directory, "other-hsm", label)?;
         let more = self.prepare_the_day(&twin, &token, SetKind::Domain)?;
         let words = words(&[
             "ceremony",
@@ -89,13 +89,13 @@ impl Succession<'_> {
             "--state-dir",
             "recovered",
             "--hsm-config",
-            &within(self.room.directory, &token.config()),
+            &within(self.stage.directory, &token.config()),
             "--out",
             "recovery",
             "--pins",
             "acme.toml",
         ]);
-        if !self.room.show(&token, &words, &more)? {
+        if !self.stage.show(&token, &words, &more)? {
             return Err(stopped("the recovery"));
         }
         self.drill(&twin, (&token, "recovered", "recovery"))
@@ -106,11 +106,11 @@ impl Succession<'_> {
         let people = self.write_keys()?;
         let label = self.in_force.hsm_keys.first();
         let label = label.map_or("rehearsal", |key| key.token_label.as_str());
-        let token = Token::make(self.room.directory, "hsm", label)?;
+        let token = Token::make(self.stage.directory, "hsm", label)?;
         let founding = people.stand_ins.founding(self.in_force, &chosen(&token)?);
         let founding = founding.map_err(failed)?;
         self.write("in-force.toml", founding.as_bytes())?;
-        let config = within(self.room.directory, &token.config());
+        let config = within(self.stage.directory, &token.config());
         let mut words = words(&[
             "ceremony",
             "run",
@@ -125,13 +125,13 @@ impl Succession<'_> {
         let founding = plan::check(&founding).map_err(failed)?;
         let holders = founding.sets().flat_map(|(_, set)| &set.holders);
         words.extend(people.keys_of(holders.map(|holder| holder.sign_key))?);
-        self.room.prepare(&token, &words)?;
-        let papers = self.room.directory.join("in-force");
+        self.stage.prepare(&token, &words)?;
+        let papers = self.stage.directory.join("in-force");
         let manifest = read_manifest_in_force(&papers.join("manifest.json"))?;
         for (kind, set) in manifest.sets() {
             for holder in set.roster() {
                 let share = papers.join(first_copy(&manifest.authority, kind, set, holder));
-                let here = self.room.directory.join(share_name(kind, holder));
+                let here = self.stage.directory.join(share_name(kind, holder));
                 std::fs::rename(share, here).map_err(failed)?;
             }
         }
@@ -143,33 +143,33 @@ impl Succession<'_> {
     }
 
     fn write_keys(&self) -> Result<People> {
-        let room = self.room.directory;
+        let stage = self.stage.directory;
         self.write(PASSPHRASE_FILE, PASSPHRASE.as_bytes())?;
-        let passphrase = Passphrase::from_file(&room.join(PASSPHRASE_FILE))?;
+        let passphrase = Passphrase::from_file(&stage.join(PASSPHRASE_FILE))?;
         let stand_ins = StandIns::of(self.plan, self.in_force)?;
         let mut files = BTreeMap::new();
         for key in stand_ins.keys() {
             // A holder who changes keys has both here, the new one in a separate directory.
-            let mut place = room.to_owned();
+            let mut place = stage.to_owned();
             while key_path(&place, key.name()).exists() {
                 place.push("new");
             }
             files::make_directories(&place)?;
             let file = write_key(key, &place, &passphrase)?;
-            files.insert(key.public().sign_key, within(room, &file));
+            files.insert(key.public().sign_key, within(stage, &file));
         }
         Ok(People { stand_ins, files })
     }
 
     /// Starts the stand-in D-TA and unlocks it with M holders.
     fn open(&self, twin: &Twin) -> Result<super::stage::Server> {
-        let authority = self.room.serve(&twin.token, STATE)?;
+        let authority = self.stage.serve(&twin.token, STATE)?;
         let set = &twin.manifest.unlock;
         for holder in first(set) {
             let share = share_name(SetKind::Unlock, holder);
             let mut words = words(&["unlock", "--share", &share]);
             words.extend(twin.people.keys_of([holder.sign_key])?);
-            self.room.prepare(&twin.token, &words)?;
+            self.stage.prepare(&twin.token, &words)?;
         }
         Ok(authority)
     }
@@ -207,18 +207,18 @@ impl Succession<'_> {
             SetKind::Domain => ".domain",
             SetKind::Unlock | SetKind::Admin => "",
         };
-        self.room.say(
+        self.stage.say(
             "a throw-away D-TA stands in for yours, with the same names and the same M of N, but different keys. The \
              real commands now run against it. The plan names those keys, so its hash differs too.",
         );
         let hsms = self.in_force.hsm_keys.len();
         if hsms > 1 && old == SetKind::Unlock {
-            self.room.say(&format!(
+            self.stage.say(&format!(
                 "your D-TA has {hsms} HSMs, and this one has one: the real ceremony has an extra step for each."
             ));
         }
         if self.practise {
-            self.room.say(&format!(
+            self.stage.say(&format!(
                 "you need none of your own files. When prompted, your key file is NAME.holder and your old share is \
                  NAME{of_set}.share. The passphrase of every key is the word {PASSPHRASE}. Choose a throw-away PIN.",
             ));
@@ -228,13 +228,13 @@ impl Succession<'_> {
     /// M holders of the new unlock set open the result, as after a restart. It starts from the last holder: always
     /// using the first ones would leave the others untested.
     fn drill(&self, twin: &Twin, (token, state, out): (&Token, &str, &str)) -> Result {
-        let _authority = self.room.serve(token, state)?;
-        if self.room.shows {
+        let _authority = self.stage.serve(token, state)?;
+        if self.stage.shows {
             println!();
         }
-        self.room
+        self.stage
             .say("drill, as after a restart: the new shares unlock the D-TA.");
-        let socket = self.room.socket();
+        let socket = self.stage.socket();
         let chain = manifest_chain(&socket)?;
         let set = &chain.current().unlock;
         for holder in set.roster().iter().rev() {
@@ -248,8 +248,8 @@ impl Succession<'_> {
             if !self.practise {
                 more.extend(["--passphrase-file", PASSPHRASE_FILE].map(String::from));
             }
-            if !self.room.show(token, &words, &more)? {
-                self.room
+            if !self.stage.show(token, &words, &more)? {
+                self.stage
                     .say("another holder now steps in, as in the real ceremony.");
             }
             let status: StatusReport = socket.call(Op::Status {})?;
@@ -264,7 +264,7 @@ impl Succession<'_> {
 
     fn write(&self, name: &str, bytes: &[u8]) -> Result {
         Ok(files::create(
-            &self.room.directory.join(name),
+            &self.stage.directory.join(name),
             bytes,
             Privacy::Secret,
         )?)
@@ -315,7 +315,7 @@ fn first(set: &SetDescription) -> &[Holder] {
     &set.roster()[..usize::from(set.threshold().m())]
 }
 
-/// A name for an old share in the room that is easy to type.
+/// A name for an old share in the stage that is easy to type.
 fn share_name(set: SetKind, holder: &Holder) -> String {
     match set {
         SetKind::Unlock => format!("{}.share", holder.name),

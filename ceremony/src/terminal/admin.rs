@@ -19,7 +19,7 @@ use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
 use crate::keys::pin::SharePin;
 
-/// A prompter that prompts the admin holders at the terminal.
+/// Asks the admin holders at the terminal.
 #[derive(Debug)]
 pub struct AdminTerminal {
     keyboard: Keyboard,

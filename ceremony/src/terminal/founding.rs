@@ -26,7 +26,7 @@ use crate::keys::pin::SharePin;
 const TAKE_IT: &str = "Copy it onto your own medium, or take the printout. Check with `dta holder inspect` that your \
  copy opens. Only then have it deleted here.";
 
-/// A prompter that prompts the holders at the terminal.
+/// Asks the holders at the terminal.
 #[derive(Debug)]
 pub struct Terminal {
     pub(super) keyboard: Keyboard,

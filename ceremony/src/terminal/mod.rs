@@ -1,4 +1,4 @@
-//! The room where a ceremony is held: people at a terminal, or files passed on the command line.
+//! Where a ceremony gets its answers: from people at a terminal, or from files on the command line.
 //!
 //! A ceremony sees only a [`Prompter`]. Nothing here depends on a particular ceremony.
 //!

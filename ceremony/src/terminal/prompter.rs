@@ -14,7 +14,7 @@ use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
 use crate::keys::pin::SharePin;
 
-/// What a ceremony needs from the room where it is held.
+/// What a ceremony asks of the people present.
 pub trait Prompter {
     /// The machine's clock.
     fn now(&self) -> Timestamp;

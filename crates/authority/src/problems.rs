@@ -10,7 +10,7 @@ use crate::hsm::token::with_remedy;
 
 /// An operation that cannot be logged is refused.
 pub(crate) fn audit_unavailable(error: AppendError) -> Problem {
-    // Tasks reports a blocked log once, so do not repeat it here.
+    // A periodic task reports a blocked log once, so do not repeat it here.
     if matches!(
         error,
         AppendError::TooLong { .. } | AppendError::NotRepresentable

@@ -11,7 +11,7 @@
 //! | `pin` | whether the PIN is right, and how many tries are left |
 //! | `sessions` | who is logged in at a browser |
 //! | [`oidc`] | what applications learn about the user |
-//! | [`stock`] | the same for MIRACL's browser client |
+//! | [`miracl`] | the same for MIRACL's browser client |
 //! | [`outbox`] | which mail goes out next |
 //! | `budgets` | how much one user or stranger can use up |
 #![forbid(unsafe_code)]

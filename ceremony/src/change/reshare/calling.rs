@@ -20,8 +20,8 @@ use crate::terminal::console::{self, complain};
 use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
 use crate::terminal::{Judgement, Needed, PrompterError, prompts, screens};
 
-/// The reshare that the holders present take part in.
-pub(super) struct Room<'a> {
+/// Calls the holders of one reshare.
+pub(super) struct Calling<'a> {
     pub(super) people: &'a PeopleArgs,
     pub(super) plan: &'a Plan,
     pub(super) chain: &'a ManifestChain,
@@ -29,7 +29,7 @@ pub(super) struct Room<'a> {
     pub(super) before: Option<&'a ReshareProgress>,
 }
 
-impl Room<'_> {
+impl Calling<'_> {
     /// Shows the plan's changes before holders consent. The authority's proposal is checked against the plan.
     pub(super) fn say_changes(&self) {
         screens::print_wrapped("", "By presenting an old share, you consent to this:");

@@ -15,7 +15,7 @@ use control::session::SessionPurpose;
 use quorum::{Holder, HolderKey, SetKind};
 use serde_json::json;
 
-use super::calling::Room;
+use super::calling::Calling;
 use super::command::ReshareArgs;
 use super::ending::{Failed, Opened};
 use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
@@ -64,7 +64,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     }
     let asks = args.asks();
     let mut copies = NewCopies::read(args.people.for_copies(), &plan, asks)?;
-    let room = Room {
+    let calling = Calling {
         people: &args.people,
         plan: &plan,
         chain: &chain,
@@ -72,7 +72,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     };
     let called = args.people.nobody_is_named() && asks;
     let table = if called {
-        room.call_in(&mut copies).inspect_err(|_| {
+        calling.call_in(&mut copies).inspect_err(|_| {
             let text = match before {
                 None => "Nothing was opened or changed: the old set is still current.",
                 Some(_) => {
@@ -83,7 +83,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         })?
     } else {
         if args.shows() {
-            room.say_changes();
+            calling.say_changes();
         }
         args.people.gather_for(&chain)?
     };
@@ -91,7 +91,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         table.suffices(&args.people, &plan, &chain)?;
     }
     if asks && !called {
-        room.call_for_pins(&table, &mut copies)?;
+        calling.call_for_pins(&table, &mut copies)?;
     }
     let directory = (!out.exists()).then_some(out);
     make_directory(out)?;

@@ -116,7 +116,7 @@ impl OperatorSocket {
         let may_act = self.operators.has(uid);
         let work = tokio::task::spawn_blocking(move || match op {
             Op::Status {} => Ok(issuer.status().report().into()),
-            // Reload the nonces now, so that the very next request is served. If this fails, tasks retries and logs
+            // Reload the nonces now, so that the very next request is served. If this fails, a periodic task retries and logs
             // the cause.
             Op::ClockConfirm {} if may_act => controller
                 .perform(op, uid)

@@ -55,10 +55,10 @@ async fn route(call: &Call) -> Result<Reply> {
         "/jwks" => json!(settings.id_tokens.published()),
         "/token" => {
             let app = oidc::caller(settings, authorization, &form)?;
-            call.turn.decide(|login| login.token(app, &form)).await?
+            call.context.decide(|login| login.token(app, &form)).await?
         }
         "/userinfo" => {
-            call.turn
+            call.context
                 .decide(|login| login.userinfo(authorization, &form))
                 .await?
         }
@@ -106,7 +106,7 @@ async fn verification(call: &Call) -> Result<Value> {
         })?,
     };
     let invitation = call
-        .turn
+        .context
         .decide(|login| login.invite_verified(app, &verified))
         .await?;
     Ok(json!({ "verificationURL": invitation.url, "sub": invitation.user.id }))
@@ -127,7 +127,7 @@ async fn radius(call: &Call, form: &Form) -> Result<Reply> {
         "expected User-Name and User-Password",
     ))?;
     match call
-        .turn
+        .context
         .decide(|login| login.redeem_password(app, name, &Secret(password.to_owned())))
         .await
     {

@@ -23,14 +23,14 @@ const CLEARED_FOR: &str = "Max-Age=34560000";
 const MOST_MARKS: usize = 32;
 
 pub(super) struct Call {
-    pub(super) turn: Context,
+    pub(super) context: Context,
     pub(super) head: Parts,
     pub(super) body: Bytes,
 }
 
 impl Call {
     pub(super) fn settings(&self) -> &Settings {
-        &self.turn.loaded.settings
+        &self.context.loaded.settings
     }
 
     pub(super) fn route(&self) -> (&str, &str) {

@@ -27,14 +27,14 @@ pub(super) const MAILERS: [Duty; 4] = [
 pub(super) async fn work(verifier: Arc<Verifier>, duty: Duty) {
     let mut post = verifier.post.subscribe();
     loop {
-        let turn = verifier.turn("mailer");
+        let context = verifier.context("mailer");
         // The store logs its own failures, and the letter comes again.
-        let Ok(Some((letter, mail))) = turn.on_store(|login| login.next_mail(duty)).await else {
+        let Ok(Some((letter, mail))) = context.on_store(|login| login.next_mail(duty)).await else {
             let _ = tokio::time::timeout(LOOK_EVERY, post.changed()).await;
             continue;
         };
-        if turn.send(&mail).await {
-            let _ = turn.on_store(|login| login.mailed(&[letter])).await;
+        if context.send(&mail).await {
+            let _ = context.on_store(|login| login.mailed(&[letter])).await;
         }
     }
 }

@@ -62,10 +62,10 @@ async fn route(call: &Call) -> Result<Value> {
         .header("x-miracl-cid")
         .and_then(|id| call.settings().stock_apps().find(|app| app.id == id))
         .ok_or(Refusal::UnknownApplication)?;
-    let (turn, body) = (&call.turn, Members(call.json()?));
+    let (context, body) = (&call.context, Members(call.json()?));
     Ok(match call.route().1 {
         "/verification/confirmation" => {
-            let token = turn
+            let token = context
                 .decide(|login| login.stock_confirm(body.text("userId")?, &body.secret("code")?))
                 .await?;
             json!({ "actToken": token, "projectId": app.id })
@@ -76,7 +76,7 @@ async fn route(call: &Call) -> Result<Value> {
                 mpin_id: body.id("mpin_id")?,
                 public_key: body.bytes("publicKey")?,
             };
-            let y = turn
+            let y = context
                 .decide(|login| {
                     login.stock_pass1(device, &body.bytes("U")?, body.0["scope"][0] == "reg-code")
                 })
@@ -84,30 +84,30 @@ async fn route(call: &Call) -> Result<Value> {
             json!({ "y": hex::encode(y) })
         }
         "/rps/v2/pass2" => {
-            let ticket = turn
+            let ticket = context
                 .decide(|login| login.stock_pass2(&body.id("mpin_id")?, body.bytes("V")?))
                 .await?;
             json!({ "authOTT": ticket })
         }
         "/rps/v2/authenticate" => {
-            let outcome = turn
+            let outcome = context
                 .decide(|login| login.stock_authenticate(app, &body.id("authOTT")?))
                 .await;
-            turn.count_login(&outcome);
+            context.count_login(&outcome);
             match outcome? {
                 Authenticated::RegisterAgain(token) => {
                     json!({ "dvsRegister": { "token": token, "curve": "BLS381" } })
                 }
                 Authenticated::Token(token, is_new) => {
                     if is_new {
-                        turn.verifier.wake_up();
+                        context.verifier.wake_up();
                     }
                     json!({ "jwt": token })
                 }
             }
         }
         "/verification/quickcode" => {
-            let (code, life) = turn
+            let (code, life) = context
                 .decide(|login| login.stock_quick_code(&body.secret("jwt")?))
                 .await?;
             json!({ "code": code, "ttlSeconds": life, "expireTime": (now() + life) * 1_000 })
@@ -123,7 +123,7 @@ async fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
         body.bytes("publicKey")?,
     );
     let made = call
-        .turn
+        .context
         .decide(|login| {
             login.stock_register(
                 name,
@@ -157,12 +157,12 @@ async fn share(call: &Call) -> Result<Value> {
         return Ok(json!({ "dvsClientSecret": NO_SHARE }));
     };
     let (device, user) = call
-        .turn
+        .context
         .decide(|login| login.stock_shares(voucher))
         .await?;
-    let _place = call.turn.place_for_shares(user).await?;
+    let _place = call.context.place_for_shares(user).await?;
     let client = call
-        .turn
+        .context
         .loaded
         .stock_client
         .as_ref()

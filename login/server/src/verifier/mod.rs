@@ -67,7 +67,7 @@ async fn serve(
     mut hangups: watch::Receiver<()>,
 ) -> Result {
     let shutdown = Shutdown::on_signals().map_err(failed)?;
-    let first = verifier.turn("d-ta");
+    let first = verifier.context("d-ta");
     let config = &first.loaded.config;
     tokio::spawn(monitor::serve(
         inherited,
@@ -129,7 +129,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
 }
 
 async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream) {
-    match AllowedUsers::own_and(&verifier.turn("").loaded.config.portal_users).admit(&stream) {
+    match AllowedUsers::own_and(&verifier.context("").loaded.config.portal_users).admit(&stream) {
         Ok(_) => {
             serve_one(stream, LONGEST_BODY, |head, body| {
                 answer(&verifier, head, body)
@@ -142,9 +142,9 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream) {
 
 async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
     if let Ok(uid) = AllowedUsers::own_and(&[]).admit(&stream) {
-        let turn = &verifier.turn(&format!("uid {uid}"));
+        let context = &verifier.context(&format!("uid {uid}"));
         serve_one(stream, operator::LONGEST_ORDER, |_, body| async move {
-            operator_reply(operator::answer(turn, &body).await)
+            operator_reply(operator::answer(context, &body).await)
         })
         .await;
     }
@@ -176,7 +176,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
         .and_then(|field| field.to_str().ok())
         .filter(|text| text.parse::<std::net::IpAddr>().is_ok());
     let call = Call {
-        turn: verifier.turn(peer.unwrap_or_default()),
+        context: verifier.context(peer.unwrap_or_default()),
         head,
         body,
     };
@@ -190,7 +190,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
             &Site {
                 issuer: settings.issuer.clone(),
                 page: settings.page.clone(),
-                health: call.turn.health().await,
+                health: call.context.health().await,
             },
         ),
         _ => refusal_reply(Refusal::NotFound),
@@ -209,17 +209,17 @@ impl Chore {
     async fn repeat(self, verifier: Arc<Verifier>) {
         let mut wake = verifier.wake.subscribe();
         loop {
-            let turn = verifier.turn("d-ta");
+            let context = verifier.context("d-ta");
             let is_known = || verifier.knows_revocations.load(Ordering::Relaxed);
             // Each step logs its own failure, and is retried in the next round.
             let _ = match self {
-                Self::Revocations => turn
+                Self::Revocations => context
                     .pay_revocations()
                     .await
-                    .and(turn.read_revocations(true).await),
-                Self::Permits if is_known() => turn.stock_up_permits().await,
+                    .and(context.read_revocations(true).await),
+                Self::Permits if is_known() => context.stock_up_permits().await,
                 Self::Permits => Ok(()),
-                Self::Sweep => turn.on_store(|login| login.sweep()).await,
+                Self::Sweep => context.on_store(|login| login.sweep()).await,
             };
             let may_rest = is_known() || matches!(self, Self::Sweep);
             tokio::time::sleep(CHORES_SOON).await;

@@ -103,62 +103,68 @@ pub(super) enum Answer {
     Backup(File, u64),
 }
 
-pub(super) async fn answer(turn: &Context, body: &[u8]) -> Result<Answer> {
+pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
     let order = serde_json::from_slice(body).map_err(|_| {
         Error::Broken(
             "the verifier does not recognise this command; restart it after an upgrade".to_owned(),
         )
     })?;
     Ok(match order {
-        Order::Status => Answer::Status(turn.status().await?),
-        Order::Resume => Answer::Status(resume(turn).await?),
+        Order::Status => Answer::Status(context.status().await?),
+        Order::Resume => Answer::Status(resume(context).await?),
         Order::Reload => {
-            turn.verifier.reload().await.map_err(Error::Mistake)?;
+            context.verifier.reload().await.map_err(Error::Mistake)?;
             Answer::Nothing
         }
         Order::Backup => {
-            let backup = turn.on_store(|login| login.backup()).await?;
+            let backup = context.on_store(|login| login.backup()).await?;
             let (file, length) =
-                tokio::task::block_in_place(|| backup.finish(&turn.loaded.settings))?;
+                tokio::task::block_in_place(|| backup.finish(&context.loaded.settings))?;
             Answer::Backup(file, length)
         }
         Order::List => Answer::Owners(
-            turn.on_store(|login| {
-                login
-                    .users()?
-                    .into_iter()
-                    .map(|user| owner(login, user))
-                    .collect()
-            })
-            .await?,
+            context
+                .on_store(|login| {
+                    login
+                        .users()?
+                        .into_iter()
+                        .map(|user| owner(login, user))
+                        .collect()
+                })
+                .await?,
         ),
-        Order::Show(name) => change(turn, &name, |_, _| Ok(())).await?,
+        Order::Show(name) => change(context, &name, |_, _| Ok(())).await?,
         Order::Change(person) => {
-            change(turn, &person.name, |login, _| login.save(&person).map(drop)).await?
+            change(context, &person.name, |login, _| {
+                login.save(&person).map(drop)
+            })
+            .await?
         }
-        Order::Disable(name) => change(turn, &name, |login, user| login.disable(user.id)).await?,
-        Order::Enable(name) => change(turn, &name, |login, user| login.enable(user.id)).await?,
+        Order::Disable(name) => {
+            change(context, &name, |login, user| login.disable(user.id)).await?
+        }
+        Order::Enable(name) => change(context, &name, |login, user| login.enable(user.id)).await?,
         Order::Revoke {
             name,
             devices,
             lost,
         } => {
             let ending = if lost { Ending::Lost } else { Ending::Replaced };
-            change(turn, &name, |login, user| {
+            change(context, &name, |login, user| {
                 login.revoke(user, &devices, ending)
             })
             .await?;
-            turn.pay_revocations().await?;
-            change(turn, &name, |_, _| Ok(())).await?
+            context.pay_revocations().await?;
+            change(context, &name, |_, _| Ok(())).await?
         }
         Order::Clean { from, to, dry_run } => {
-            let ended = turn
+            let ended = context
                 .on_store(|login| match dry_run {
                     true => login.on_trial(|| login.clean(from, to)),
                     false => login.clean(from, to),
                 })
                 .await?;
-            turn.verifier.wake_up();
+            context.verifier.wake_up();
             let with_one = |(user, device)| Owner {
                 user,
                 devices: vec![device],
@@ -166,7 +172,7 @@ pub(super) async fn answer(turn: &Context, body: &[u8]) -> Result<Answer> {
             Answer::Owners(ended.into_iter().map(with_one).collect())
         }
         Order::Add(person, delivery) => {
-            invite(turn, |login| {
+            invite(context, |login| {
                 if let Some(user) = login.find_user(&person.name)? {
                     return Err(Error::Mistake(format!(
                         "{} already exists; use `dta user invite` for a new invitation",
@@ -184,7 +190,7 @@ pub(super) async fn answer(turn: &Context, body: &[u8]) -> Result<Answer> {
             .await?
         }
         Order::Invite(name, delivery) => {
-            invite(turn, |login| {
+            invite(context, |login| {
                 let invitation =
                     login.invite(login.named(&name)?, delivery.life, delivery.by_mail)?;
                 Ok((Changes::default(), vec![invitation]))
@@ -196,7 +202,7 @@ pub(super) async fn answer(turn: &Context, body: &[u8]) -> Result<Answer> {
             dry_run: true,
             ..
         } => Answer::Outcome(Outcome {
-            changes: turn
+            changes: context
                 .on_store(|login| login.on_trial(|| login.import(&people, true)))
                 .await?,
             invitations: Vec::new(),
@@ -207,7 +213,7 @@ pub(super) async fn answer(turn: &Context, body: &[u8]) -> Result<Answer> {
             force,
             ..
         } => {
-            invite(turn, |login| {
+            invite(context, |login| {
                 Ok((
                     login.import(&people, force)?,
                     login.invite_newcomers(delivery.life, delivery.by_mail)?,
@@ -216,17 +222,18 @@ pub(super) async fn answer(turn: &Context, body: &[u8]) -> Result<Answer> {
             .await?
         }
         Order::Events { name, most } => Answer::Events(
-            turn.on_store(|login| {
-                let user = name.map(|name| login.named(&name)).transpose()?;
-                login.events(user.map(|user| user.id), most)
-            })
-            .await?,
+            context
+                .on_store(|login| {
+                    let user = name.map(|name| login.named(&name)).transpose()?;
+                    login.events(user.map(|user| user.id), most)
+                })
+                .await?,
         ),
     })
 }
 
-async fn resume(turn: &Context) -> Result<Status> {
-    let unheard = turn.on_store(|login| login.stop_waiting()).await?;
+async fn resume(context: &Context) -> Result<Status> {
+    let unheard = context.on_store(|login| login.stop_waiting()).await?;
     if unheard.is_empty() {
         return Err(Error::Mistake(
             "no restore is waiting for a D-TA; see `dta user status`".to_owned(),
@@ -234,13 +241,14 @@ async fn resume(turn: &Context) -> Result<Status> {
     }
     tracing::warn!(
         ?unheard,
-        by = turn.address,
+        by = context.address,
         "logins go on without these D-TAs' revocations"
     );
-    turn.verifier
+    context
+        .verifier
         .knows_revocations
         .store(true, Ordering::Relaxed);
-    turn.status().await
+    context.status().await
 }
 
 fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
@@ -252,23 +260,24 @@ fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
 
 /// Runs `work` on an existing user, and returns the user as they are then.
 async fn change(
-    turn: &Context,
+    context: &Context,
     name: &str,
     work: impl FnOnce(&Login<'_>, &User) -> Result<()>,
 ) -> Result<Answer> {
-    turn.on_store(|login| {
-        work(login, &login.named(name)?)?;
-        owner(login, login.named(name)?).map(Answer::Owner)
-    })
-    .await
+    context
+        .on_store(|login| {
+            work(login, &login.named(name)?)?;
+            owner(login, login.named(name)?).map(Answer::Owner)
+        })
+        .await
 }
 
 /// Runs `work` in one transaction, then mails the invitations that it made. The operator gets those that were not sent.
 async fn invite(
-    turn: &Context,
+    context: &Context,
     work: impl FnOnce(&Login<'_>) -> Result<(Changes, Vec<Invitation>)>,
 ) -> Result<Answer> {
-    let (changes, made) = turn
+    let (changes, made) = context
         .on_store(|login| login.atomically(|| work(login)))
         .await?;
     let (mut invitations, mut unsent, mut failures) = (Vec::new(), Vec::new(), 0);
@@ -281,13 +290,13 @@ async fn invite(
     {
         let mut is_sent = false;
         if let Some(letter) = letter {
-            let mail = Mail::invitation(&user, &url, expires, &turn.loaded.settings.page);
+            let mail = Mail::invitation(&user, &url, expires, &context.loaded.settings.page);
             if let Some(mail) = mail.filter(|_| failures < MAIL_PATIENCE) {
-                is_sent = turn.send(&mail).await;
+                is_sent = context.send(&mail).await;
                 failures = if is_sent { 0 } else { failures + 1 };
             }
             match is_sent {
-                true => turn.on_store(|login| login.mailed(&[letter])).await?,
+                true => context.on_store(|login| login.mailed(&[letter])).await?,
                 false => unsent.push(letter),
             }
         }
@@ -299,7 +308,7 @@ async fn invite(
             mail_failed: letter.is_some() && !is_sent,
         });
     }
-    turn.on_store(|login| login.mailed(&unsent)).await?;
+    context.on_store(|login| login.mailed(&unsent)).await?;
     Ok(Answer::Outcome(Outcome {
         changes,
         invitations,

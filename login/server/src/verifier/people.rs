@@ -28,7 +28,7 @@ pub(super) async fn answer(call: &Call, part: Part) -> Reply {
         _ => api(call).await,
     };
     let reply = reply.unwrap_or_else(|error| refusal_reply(error.refusal()));
-    match call.turn.on_store(|login| login.epoch()).await {
+    match call.context.on_store(|login| login.epoch()).await {
         Ok(Some(epoch)) => call.clear_cache_once(reply, epoch),
         _ => reply,
     }
@@ -55,7 +55,7 @@ async fn navigate(call: &Call) -> Result<Reply> {
         }
         ("GET", "/logout") => Ok(see_other(
             &call
-                .turn
+                .context
                 .decide(|login| login.logout(&form, &browser))
                 .await?
                 .0,
@@ -65,7 +65,7 @@ async fn navigate(call: &Call) -> Result<Reply> {
             browser.marks.extend(new_mark.clone());
             let reply = see_other(
                 &call
-                    .turn
+                    .context
                     .decide(|login| login.authorize(&form, &browser))
                     .await?
                     .0,
@@ -92,28 +92,30 @@ async fn api(call: &Call) -> Result<Reply> {
     let (("POST", path), true) = (call.route(), is_own) else {
         return Err(Refusal::Malformed.into());
     };
-    let (turn, browser) = (&call.turn, call.browser());
+    let (context, browser) = (&call.context, call.browser());
     let answer = match path {
-        "/api/context" => context(call).await?,
+        "/api/context" => page_context(call).await?,
         "/api/invitation" => {
             let Code { code } = call.json()?;
-            json!(turn.decide(|login| login.invited(&code)).await?)
+            json!(context.decide(|login| login.invited(&code)).await?)
         }
-        "/api/enrol" => json!(turn.enrol(&call.json()?).await?),
-        "/api/permit" => json!(turn.permit(&call.json()?).await?),
+        "/api/enrol" => json!(context.enrol(&call.json()?).await?),
+        "/api/permit" => json!(context.permit(&call.json()?).await?),
         "/api/begin" => {
             let begin = call.json()?;
-            json!(turn.decide(|login| login.begin(begin, &browser)).await?)
+            json!(context.decide(|login| login.begin(begin, &browser)).await?)
         }
         "/api/finish" => return finish(call, &call.json()?).await,
         "/api/onward" => {
             let Said { onward, .. } = call.json()?;
-            let next = turn.decide(|login| login.onward(&onward, &browser)).await?;
+            let next = context
+                .decide(|login| login.onward(&onward, &browser))
+                .await?;
             json!({ "redirect": next })
         }
         "/api/sign-out" => {
             let Said { logout, .. } = call.json()?;
-            let next = turn
+            let next = context
                 .decide(|login| {
                     login.sign_out(&browser)?;
                     Ok(logout.and_then(|packed| login.after_logout(&packed)))
@@ -125,7 +127,7 @@ async fn api(call: &Call) -> Result<Reply> {
                 None,
             ));
         }
-        "/api/mail" if !turn.loaded.config.mail_command.is_empty() => {
+        "/api/mail" if !context.loaded.config.mail_command.is_empty() => {
             mail(call, call.json()?);
             json!({})
         }
@@ -134,10 +136,10 @@ async fn api(call: &Call) -> Result<Reply> {
     Ok(json_reply(200, &answer))
 }
 
-async fn context(call: &Call) -> Result<Value> {
+async fn page_context(call: &Call) -> Result<Value> {
     let (Said { request, .. }, browser) = (call.json()?, call.browser());
     let (asked, account) = call
-        .turn
+        .context
         .decide(|login| {
             Ok((
                 request
@@ -147,7 +149,7 @@ async fn context(call: &Call) -> Result<Value> {
             ))
         })
         .await?;
-    let config = &call.turn.loaded.config;
+    let config = &call.context.loaded.config;
     Ok(json!({
         "asked": asked,
         "account": account,
@@ -160,13 +162,13 @@ async fn context(call: &Call) -> Result<Value> {
 
 async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
     let finished = call
-        .turn
+        .context
         .decide(|login| login.finish(finish, &call.browser()))
         .await;
-    call.turn.count_login(&finished);
+    call.context.count_login(&finished);
     let finished = finished?;
     if finished.devices_changed {
-        call.turn.verifier.wake_up();
+        call.context.verifier.wake_up();
     }
     let mut answer = json!(finished.accepted);
     if let Some(code) = finished
@@ -191,16 +193,16 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
 
 /// Runs after the reply, so timing does not reveal whether the user exists.
 fn mail(call: &Call, Said { name, language, .. }: Said) {
-    let turn = call.turn.clone();
-    let network = turn
+    let context = call.context.clone();
+    let network = context
         .address
         .parse()
         .map(|address: std::net::IpAddr| Network::from(address).to_string());
     tokio::spawn(async move {
-        let asked = turn
+        let asked = context
             .decide(|login| login.invite_by_mail(&name, language, &network.unwrap_or_default()));
         if let Ok(true) = asked.await {
-            turn.verifier.post.send_replace(());
+            context.verifier.post.send_replace(());
         }
     });
 }

@@ -107,7 +107,7 @@ impl Verifier {
     }
 
     /// `address` is what events record as their origin.
-    pub(super) fn turn(self: &Arc<Self>, address: &str) -> Context {
+    pub(super) fn context(self: &Arc<Self>, address: &str) -> Context {
         Context {
             verifier: Arc::clone(self),
             loaded: Arc::clone(&lock(&self.loaded)),
@@ -238,14 +238,14 @@ impl Monitored for Verifier {
     const ROLE: &str = "verifier";
 
     async fn health(self: &Arc<Self>) -> Health {
-        self.turn("").health().await
+        self.context("").health().await
     }
 
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
         scrape.add(&self.logins);
         scrape.add(&self.mails);
         measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
-        let Ok(Status { counts, dtas, .. }) = self.turn("").status().await else {
+        let Ok(Status { counts, dtas, .. }) = self.context("").status().await else {
             return;
         };
         scrape.gauge(
