@@ -52,7 +52,7 @@ impl Wanted {
                     Exit::Usage,
                     format!("--not-after {end} {why}: the key would never be valid"),
                 )
-                .with_remedy(Some("pass a later date, or omit --not-after"))
+                .remedy_is("pass a later date, or omit --not-after")
             };
             if end.unix_seconds() <= created {
                 return Err(never("is in the past"));
@@ -120,7 +120,7 @@ impl From<KeyFileError> for Error {
                     .replace("FILE", &base::paths::shell_word(path)),
             ),
         };
-        Self::new(exit, error).with_remedy(Some(remedy))
+        Self::new(exit, error).remedy_is(remedy)
     }
 }
 

@@ -74,7 +74,7 @@ pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> Result) -> ExitCode {
                 let what = format!("cannot write to standard output: {error}");
                 let remedy = "check what the command already did before repeating it, and send its output to a \
                  terminal or a disk with free space";
-                finish(Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy))))
+                finish(Err(Error::new(Exit::Failed, what).remedy_is(remedy)))
             }
             None => panic::resume_unwind(payload),
         },

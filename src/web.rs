@@ -131,7 +131,7 @@ impl Agent {
                 "no answer from {origin}: {}",
                 base::error::causes(&*error)
             ))
-            .with_remedy(Some("check the address; for a private CA, pass --ca-file"))
+            .remedy_is("check the address; for a private CA, pass --ca-file")
         })?;
         for (name, value) in reply
             .headers()

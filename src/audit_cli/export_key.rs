@@ -109,6 +109,6 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> Result {
             Exit::Usage,
             format!("the D-TA is called {name:?}, not {given:?}: nothing was exported"),
         )
-        .with_remedy(Some("enter the name of the D-TA whose log key you want"))),
+        .remedy_is("enter the name of the D-TA whose log key you want")),
     }
 }

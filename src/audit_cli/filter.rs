@@ -41,9 +41,7 @@ impl FilterArgs {
             && since >= until
         {
             let what = format!("the range from {since} to {until} is empty");
-            return Err(
-                Error::new(Exit::Usage, what).with_remedy(Some("pass the earlier time to --since"))
-            );
+            return Err(Error::new(Exit::Usage, what).remedy_is("pass the earlier time to --since"));
         }
         Ok(Filter {
             events: self.event.clone(),

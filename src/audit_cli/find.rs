@@ -64,9 +64,8 @@ pub(super) fn find(args: FindArgs) -> Result {
             file.origin,
             vkey.origin()
         );
-        return Err(Error::new(Exit::Refused, what).with_remedy(Some(
-            "pass a log key and a verifier key from the same authority",
-        )));
+        return Err(Error::new(Exit::Refused, what)
+            .remedy_is("pass a log key and a verifier key from the same authority"));
     }
     let identity = identity(&args)?;
     let tags = Suite::ALL.map(|suite| {
@@ -134,7 +133,7 @@ impl Commitment {
             path.display()
         );
         let remedy = "export the log key again: dta audit export-key";
-        Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)))
+        Err(Error::new(Exit::Refused, what).remedy_is(remedy))
     }
 
     fn said(&self) -> String {
@@ -270,8 +269,7 @@ fn read_log_key(path: &Path) -> Result<LogKeyFile> {
 
     LogKeyFile::parse(&text).map_err(|error| {
         let what = format!("{} is not a log key: {error}", path.display());
-        Error::new(Exit::Failed, what)
-            .with_remedy(Some("pass the file that `dta audit export-key` wrote"))
+        Error::new(Exit::Failed, what).remedy_is("pass the file that `dta audit export-key` wrote")
     })
 }
 
@@ -282,9 +280,8 @@ fn identity(args: &FindArgs) -> Result<Identity> {
         (None, None) => Zeroizing::new(console::ask("identity (64 digits): ", IDENTITY)?),
     };
     Identity::from_hex(text.trim()).map_err(|error| {
-        Error::new(Exit::Usage, format!("this is not an identity: {error}")).with_remedy(Some(
-            "enter the SHA-256 of the mpin_id, as 64 hexadecimal digits",
-        ))
+        Error::new(Exit::Usage, format!("this is not an identity: {error}"))
+            .remedy_is("enter the SHA-256 of the mpin_id, as 64 hexadecimal digits")
     })
 }
 

@@ -47,7 +47,7 @@ impl Kind {
     /// The error for a file that is not of this kind.
     pub(super) fn refuse(&self, path: &Path, why: impl std::fmt::Display) -> Error {
         let what = format!("{} is not a valid {}: {why}", path.display(), self.what);
-        Error::new(Exit::Failed, what).with_remedy(Some(self.remedy))
+        Error::new(Exit::Failed, what).remedy_is(self.remedy)
     }
 
     /// Reads a text file of this kind.
@@ -66,7 +66,7 @@ impl Kind {
 
 fn unreadable(path: &Path, error: &io::Error) -> Error {
     let what = format!("cannot read {}: {error}", path.display());
-    Error::new(Exit::Failed, what).with_remedy(Some("check the path and the permissions"))
+    Error::new(Exit::Failed, what).remedy_is("check the path and the permissions")
 }
 
 /// The authority's verifier key.
@@ -91,7 +91,7 @@ pub(super) fn log(directory: &Path) -> Result {
     };
     let what = format!("{} contains no audit log: {why}", directory.display());
     let remedy = "pass the directory that contains `journal` and `checkpoint`";
-    Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Failed, what).remedy_is(remedy))
 }
 
 /// Checks the directories of a log and its archived shards. The shards must belong to that log.
@@ -109,7 +109,7 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> Result {
                 directory.display()
             );
             let remedy = "the log was not checked: pass shards that belong to it";
-            return Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy)));
+            return Err(Error::new(Exit::Failed, what).remedy_is(remedy));
         }
     }
     Ok(())
@@ -136,7 +136,7 @@ pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> Result<Checkpoi
                 path.display()
             );
             let remedy = "the log was not checked: pass the checkpoint exactly as you saved it, and the same authority's verifier key";
-            Error::new(Exit::Failed, what).with_remedy(Some(remedy))
+            Error::new(Exit::Failed, what).remedy_is(remedy)
         }
     })
 }
@@ -149,7 +149,7 @@ pub(super) fn judged_checkpoint(path: &Path, key: &VerifierKey) -> Result<Checkp
             let what = format!("the checkpoint {} is invalid: {fault}", path.display());
             let remedy =
                 "check that the checkpoint and the verifier key belong to the same authority";
-            Error::new(Exit::Refused, what).with_remedy(Some(remedy))
+            Error::new(Exit::Refused, what).remedy_is(remedy)
         }
     })
 }

@@ -52,7 +52,7 @@ pub(super) fn finish(outcome: Result) -> Result {
 pub(super) fn not_written(error: &io::Error) -> Error {
     let what = format!("cannot write to standard output: {error}");
     let remedy = "the command did its work, but could not report it: send the output to a terminal, or to a disk with free space";
-    Error::new(Exit::Failed, what).with_remedy(Some(remedy))
+    Error::new(Exit::Failed, what).remedy_is(remedy)
 }
 
 /// A path for JSON, with invalid text replaced.

@@ -188,7 +188,7 @@ fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
         true => "keep both as evidence: one key signed two different logs of the same size",
         false => "create the proof for your checkpoint: dta audit prove --checkpoint FILE",
     };
-    Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Refused, what).remedy_is(remedy))
 }
 
 /// Maps a failure to create a proof.

@@ -81,7 +81,7 @@ pub(super) fn signed_entries(
             words::entries(checkpoint.head().size)
         );
         let remedy = "pass the earlier shards with --shard, or check that checkpoint with `dta audit verify`, which uses the tiles";
-        return Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy)));
+        return Err(Error::new(Exit::Failed, what).remedy_is(remedy));
     }
     Ok(entries.with_seen(seen))
 }
@@ -196,5 +196,5 @@ pub(super) fn refuse_impossible(count: u64) -> Result {
     );
     let remedy = "keep these files as evidence, and have the operators lock the D-TA: somebody else wrote these \
      entries, or a different program ran";
-    Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Refused, what).remedy_is(remedy))
 }

@@ -37,7 +37,7 @@ fn remembered(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
     let failed = |why: String| {
         let remedy =
             "the log was not checked: pass the file of a holder who has answered this authority";
-        Error::new(Exit::Failed, format!("{} {why}", path.display())).with_remedy(Some(remedy))
+        Error::new(Exit::Failed, format!("{} {why}", path.display())).remedy_is(remedy)
     };
     let origin = key.origin().as_str();
     let authority = origin

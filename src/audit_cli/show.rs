@@ -84,7 +84,7 @@ fn put_back(outdated: &Outdated) -> Error {
         words::entries(outdated.size)
     );
     let remedy = "find out who replaced it, and verify the log against a checkpoint that you saved: dta audit verify --seen";
-    Error::new(Exit::Refused, what).with_remedy(Some(remedy))
+    Error::new(Exit::Refused, what).remedy_is(remedy)
 }
 
 /// The source of the entries, verified or not.

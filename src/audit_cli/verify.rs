@@ -191,7 +191,7 @@ impl Witnessed {
 fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Witnessed> {
     const REMEDY: &str = "pass --seen with the file that `dta audit witness cosign` wrote";
     let refused = |error: CosignatureError, path: &Path| {
-        Error::new(Exit::Refused, format!("{}: {error}", path.display())).with_remedy(Some(REMEDY))
+        Error::new(Exit::Refused, format!("{}: {error}", path.display())).remedy_is(REMEDY)
     };
     let (mut best, mut none): (Option<Witnessed>, _) = (None, None);
     // A holder's record is not a signed note.
@@ -214,7 +214,7 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Wit
         (None, Some(error)) => Err(error),
         (None, None) => {
             let what = "none of the --seen files is a signed note, so none can carry a cosignature";
-            Err(Error::new(Exit::Failed, what).with_remedy(Some(REMEDY)))
+            Err(Error::new(Exit::Failed, what).remedy_is(REMEDY))
         }
     }
 }

@@ -177,7 +177,7 @@ fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> Result {
         ),
     };
     let what = format!("{what}, {}", key.origin());
-    Err(Error::new(Exit::Conflict, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Conflict, what).remedy_is(remedy))
 }
 
 /// Loads the new checkpoint, and the proof that it extends the last one.
@@ -221,7 +221,7 @@ fn lock(witness: &Path) -> Result<File> {
     let failed = |error: std::io::Error| {
         let what = format!("cannot lock {}: {error}", path.display());
         Error::new(Exit::Conflict, what)
-            .with_remedy(Some("wait until the other `dta audit witness` is done"))
+            .remedy_is("wait until the other `dta audit witness` is done")
     };
     let file = File::open(&path).map_err(failed)?;
     let operation = rustix::fs::FlockOperation::NonBlockingLockExclusive;
@@ -235,9 +235,8 @@ fn read_secret(witness: &Path) -> Result<WitnessSecret> {
 
     WitnessSecret::parse(text.trim_end()).map_err(|error| {
         let what = format!("{} is not a witness key: {error}", path.display());
-        Error::new(Exit::Refused, what).with_remedy(Some(
-            "pass the directory that `dta audit witness new-key` created",
-        ))
+        Error::new(Exit::Refused, what)
+            .remedy_is("pass the directory that `dta audit witness new-key` created")
     })
 }
 

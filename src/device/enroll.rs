@@ -3,8 +3,7 @@
 
 use std::path::PathBuf;
 
-use base::files;
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Result, files};
 use client::mpin_id::MpinId;
 use mpin::{Identity, IdentityPoint, Token};
 
@@ -61,7 +60,7 @@ pub(super) fn run(args: EnrollArgs) -> Result {
     let (share, suite) = dtas.client_share(&identity)?;
     let point = IdentityPoint::hash(suite, &identity);
     let token = Token::extract(share, &point, &pin)
-        .map_err(|error| Error::new(Exit::Failed, error).with_remedy(Some("another PIN")))?;
+        .map_err(|error| Error::new(Exit::Failed, error).remedy_is("another PIN"))?;
     DeviceFile::new(mpin_id, suite, token).write(&args.device)?;
     println!("enrolled {id} in {}", args.device.display());
     println!("identity {identity}, suite {suite}");

@@ -152,8 +152,7 @@ pub enum FileError {
 
 impl From<FileError> for Error {
     fn from(error: FileError) -> Self {
-        Error::new(Exit::Failed, error).with_remedy(Some(
-            "check the file name; `dta device enroll` creates a device file",
-        ))
+        Error::new(Exit::Failed, error)
+            .remedy_is("check the file name; `dta device enroll` creates a device file")
     }
 }

@@ -70,11 +70,8 @@ pub(super) fn run(args: LoginArgs) -> Result {
             println!("accepted");
             Ok(())
         }
-        Login::BadPin => Err(
-            Error::new(Exit::Refused, "refused: wrong PIN").with_remedy(Some(
-                "the right PIN; if it was right, enrol the device again",
-            )),
-        ),
+        Login::BadPin => Err(Error::new(Exit::Refused, "refused: wrong PIN")
+            .remedy_is("the right PIN; if it was right, enrol the device again")),
     }
 }
 

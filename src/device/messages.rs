@@ -9,7 +9,7 @@
 //!
 //! The server may replace any of its lines with `{"reply":"refused","reason":"..."}`, plus a `remedy` if there is one.
 //! Points are 48 bytes of compressed G1 in hexadecimal. `y` is 32 bytes, big endian. No line is longer than
-//! [`MAX_LINE`] bytes.
+//! `MAX_LINE` bytes.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

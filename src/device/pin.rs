@@ -39,10 +39,8 @@ fn from_file(path: &Path) -> Result<Zeroizing<String>> {
     let text = base::text::read(path)
         .map(|text| base::text::trimmed(&text))
         .map_err(|error| {
-            Error::new(Exit::Failed, error).with_remedy(Some(format!(
-                "a readable PIN file instead of {}",
-                path.display()
-            )))
+            Error::new(Exit::Failed, error)
+                .remedy_is(format!("a readable PIN file instead of {}", path.display()))
         })?;
     Ok(Zeroizing::new(
         text.lines().next().unwrap_or_default().to_owned(),
@@ -53,7 +51,7 @@ fn prompt(label: &str) -> Result<Zeroizing<String>> {
     if !std::io::stdin().is_terminal() {
         return Err(
             Error::new(Exit::Usage, "cannot ask for the PIN without a terminal")
-                .with_remedy(Some("--pin-file FILE")),
+                .remedy_is("--pin-file FILE"),
         );
     }
     rpassword::prompt_password(label)

@@ -40,7 +40,7 @@ pub(super) fn run(args: ServerArgs) -> Result {
             "a test server listens on loopback only, not on {}",
             args.listen
         );
-        return Err(Error::new(Exit::Usage, message).with_remedy(Some("--listen 127.0.0.1:0")));
+        return Err(Error::new(Exit::Usage, message).remedy_is("--listen 127.0.0.1:0"));
     }
     let policy = match args.require_permit {
         true => PermitPolicy::Required,

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as P256, EcdsaKeyPair, KeyPair};
 use base::error::failed;
-use base::files::Privacy;
+use base::files::{self, Privacy};
 use base::hpke::PrivateKey;
-use base::{Error, Exit, Hex, Result, files};
+use base::{Error, Exit, Hex, Result};
 use login::api::{
     Accepted, Begin, Begun, Code, DeviceName, Enrol, Finish, Invited, Purpose, signed_text,
 };
@@ -116,9 +116,7 @@ pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Pa
                     file.display()
                 ),
             )
-            .with_remedy(Some(
-                "a device that was enrolled with --config needs --server",
-            ))
+            .remedy_is("a device that was enrolled with --config needs --server")
         })?;
     let mut portal = Portal {
         origin: stored.portal.clone(),
@@ -263,7 +261,7 @@ fn read_invitation(file: &Path) -> Result<(Origin, Secret)> {
             Exit::Usage,
             "an invitation is a secret, and every user on this machine can read command arguments",
         )
-        .with_remedy(Some("put the URL in a file, and pass the file name")));
+        .remedy_is("put the URL in a file, and pass the file name"));
     }
     let text = files::read_text(file, LONGEST_FILE)?;
     let found = text

@@ -45,5 +45,5 @@ pub(crate) fn demo(args: &DemoArgs) -> Result {
     if let Ok(module) = hsm::harness::softhsm_module() {
         bash.env("DTA_DEMO_MODULE", module);
     }
-    Err(failed(format!("cannot run bash: {}", bash.exec())).with_remedy(Some("install bash")))
+    Err(failed(format!("cannot run bash: {}", bash.exec())).remedy_is("install bash"))
 }

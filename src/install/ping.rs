@@ -80,7 +80,7 @@ fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>)
             io::ErrorKind::PermissionDenied => format!("run this as root or as the {role}'s user"),
             _ => format!("check the log of `dta {role}`"),
         };
-        failed(format!("no {role} answers on {place}: {error}")).with_remedy(Some(remedy))
+        failed(format!("no {role} answers on {place}: {error}")).remedy_is(remedy)
     })
 }
 

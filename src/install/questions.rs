@@ -116,7 +116,7 @@ impl SetupArgs {
             ),
             None => {
                 let module = hsm::harness::softhsm_module().map_err(|error| {
-                    base::Error::from(error).with_remedy(Some("apt-get install softhsm2"))
+                    base::Error::from(error).remedy_is("apt-get install softhsm2")
                 })?;
                 (module, format!("dta-{}", self.name), None)
             }

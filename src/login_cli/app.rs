@@ -6,9 +6,9 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use base::error::failed;
+use base::Result;
+use base::error::{failed, refused};
 use base::files::{self, Draft, Privacy};
-use base::{Error, Exit, Result};
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::App;
@@ -292,8 +292,4 @@ fn algorithm(es256: bool) -> Algorithm {
     } else {
         Algorithm::Rs256
     }
-}
-
-fn refused(why: String) -> Error {
-    Error::new(Exit::Refused, why)
 }

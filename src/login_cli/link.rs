@@ -45,7 +45,7 @@ impl Common {
                     Exit::Usage,
                     "/etc/dta has no login service, or more than one",
                 )
-                .with_remedy(Some("pass the service's verifier.toml with --config"))
+                .remedy_is("pass the service's verifier.toml with --config")
             })
     }
 
@@ -106,9 +106,7 @@ pub(super) fn ask_into(
             "no verifier answers on {}: {error}",
             config.operator_socket.display()
         ))
-        .with_remedy(Some(
-            "start it (systemctl start dta-login@NAME.target), and run this as root",
-        ))
+        .remedy_is("start it (systemctl start dta-login@NAME.target), and run this as root")
     })?
 }
 

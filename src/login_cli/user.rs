@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
-use base::files::{Draft, Privacy};
-use base::{Error, Exit, Result, files};
+use base::files::{self, Draft, Privacy};
+use base::{Error, Exit, Result};
 use login::ids::Epoch;
 use login::settings::Origin;
 use login::users::Person;
@@ -293,13 +293,12 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
                 report::events(all)
             })
             .map(drop),
-        Command::Status => {
-            match common.order(&Order::Status, report::status)?.health.issuing {
-                true => Ok(()),
-                false => Err(failed("nobody can log in")
-                    .with_remedy(Some("run `dta doctor` to see what to do"))),
+        Command::Status => match common.order(&Order::Status, report::status)?.health.issuing {
+            true => Ok(()),
+            false => {
+                Err(failed("nobody can log in").remedy_is("run `dta doctor` to see what to do"))
             }
-        }
+        },
         Command::Backup { out } => {
             let config = common.config()?;
             base::files::refuse_existing(&out)?;
@@ -346,9 +345,9 @@ fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Ord
 fn all_mailed(outcome: &Outcome) -> Result {
     match outcome.invitations.iter().any(|one| one.mail_failed) {
         true => Err(
-            failed("`mail_command` failed, so invitations were printed instead").with_remedy(Some(
+            failed("`mail_command` failed, so invitations were printed instead").remedy_is(
                 "hand them out yourself; the verifier's log shows why the command failed",
-            )),
+            ),
         ),
         false => Ok(()),
     }
@@ -360,7 +359,7 @@ fn read_list(file: &Path) -> Result<Vec<Person>> {
             eprintln!("{}: {mistake}", file.display());
         }
         Error::new(Exit::Refused, "nothing was imported")
-            .with_remedy(Some("correct the list, then run this command again"))
+            .remedy_is("correct the list, then run this command again")
     })
 }
 
@@ -396,9 +395,7 @@ fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> Result {
         Exit::Refused,
         format!("these differ: {}", differing.join(" ")),
     )
-    .with_remedy(Some(
-        "if the portal runs this release, treat it as a break-in (docs/login.md)",
-    )))
+    .remedy_is("if the portal runs this release, treat it as a break-in (docs/login.md)"))
 }
 
 fn time(text: &str) -> Result<Seconds, &'static str> {

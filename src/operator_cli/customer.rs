@@ -167,7 +167,7 @@ impl From<CustomerError> for Error {
                 "check which key you want to retire, and name it in both places",
             ),
         };
-        Self::new(exit, error).with_remedy(Some(remedy))
+        Self::new(exit, error).remedy_is(remedy)
     }
 }
 

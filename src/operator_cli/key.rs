@@ -197,6 +197,6 @@ impl From<KeyOrderFault> for Error {
             KeyOrderFault::Order { source, .. } => source.remedy(),
             KeyOrderFault::OtherKey(_) => "ask the customer which of the two keys is correct",
         };
-        Self::new(Exit::Refused, error).with_remedy(Some(remedy))
+        Self::new(Exit::Refused, error).remedy_is(remedy)
     }
 }

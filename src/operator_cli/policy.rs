@@ -80,10 +80,10 @@ fn read(file: &Path, customer: &str) -> Result<(Policy, toml::Table)> {
         "the policy file {} is empty: expected at least one setting; nothing was changed",
         file.display()
     );
-    Err(Error::new(Exit::Usage, what).with_remedy(Some(format!(
+    Err(Error::new(Exit::Usage, what).remedy_is(format!(
         "edit the output of `dta customer policy show {customer}`; to return to the defaults, write only \
          `permit_window_days = 2`"
-    ))))
+    )))
 }
 
 /// Whether the file has this dotted key.

@@ -180,9 +180,8 @@ fn describe_owed(owed: &OwedKey) -> String {
 
 /// Fails with the most urgent problem that affects issuing, if any.
 fn verdict(report: &StatusReport) -> Result {
-    let failed = |exit, what: &str, remedy: &str| {
-        Err(Error::new(exit, what.to_owned()).with_remedy(Some(remedy)))
-    };
+    let failed =
+        |exit, what: &str, remedy: &str| Err(Error::new(exit, what.to_owned()).remedy_is(remedy));
     let hsm_remedy = report.hsm_remedy.as_deref();
     if let Some(blocked) = report.hindrance().filter(|one| *one != Hindrance::Sealed) {
         // The HSM signs the checkpoints.

@@ -156,7 +156,7 @@ impl Report {
         } else {
             return Ok(());
         };
-        Err(Error::new(Exit::Refused, error).with_remedy(Some(remedy)))
+        Err(Error::new(Exit::Refused, error).remedy_is(remedy))
     }
 
     fn describe(&self) -> String {

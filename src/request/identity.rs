@@ -63,7 +63,7 @@ fn from_mpin_id(text: &str) -> Result<IdentityHex> {
         .filter(|bytes| !bytes.is_empty());
     let bytes = bytes.ok_or_else(|| {
         Error::new(Exit::Usage, "--mpin-id-hex: expected hexadecimal digits")
-            .with_remedy(Some("the mpin_id that `dta request new-identity` printed"))
+            .remedy_is("the mpin_id that `dta request new-identity` printed")
     })?;
     let identity = mpin::Identity::of_mpin_id(&bytes);
     Ok(IdentityHex::from_bytes(*identity.as_bytes()))

@@ -25,7 +25,7 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
     let public_path = args.out.with_extension("pub");
     if public_path == args.out {
         let error = "--out names the private key; it must not end in .pub";
-        return Err(Error::new(Exit::Usage, error).with_remedy(Some("--out acme.key")));
+        return Err(Error::new(Exit::Usage, error).remedy_is("--out acme.key"));
     }
     files::refuse_existing(&args.out)?;
     files::refuse_existing(&public_path)?;

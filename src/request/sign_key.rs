@@ -34,7 +34,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
     let config = Config::load(&args.target.config).map_err(failure::config)?;
     let signer = config.key.as_ref().ok_or_else(|| {
         let error = "customer.toml has no signing key";
-        Error::new(Exit::Usage, error).with_remedy(Some("set `key_file` to the signing key's file"))
+        Error::new(Exit::Usage, error).remedy_is("set `key_file` to the signing key's file")
     })?;
     let key = args.wanted.key()?;
     let wanted = args.target.dta.as_deref();
@@ -49,7 +49,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
                 "customer.toml does not give your customer name at {}",
                 dta.name
             );
-            Error::new(Exit::Usage, error).with_remedy(Some("pass the name with --customer"))
+            Error::new(Exit::Usage, error).remedy_is("pass the name with --customer")
         })?;
         let order = args.wanted.order(&key, dta.authority, customer)?;
         let signed = SignedKeyOrder::sign(order, signer).map_err(|error| {
@@ -57,9 +57,8 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
             Error::new(Exit::Failed, error).with_remedy(remedy)
         })?;
         // Parse the order back, so that a bad name is caught here and not by the operators.
-        SignedKeyOrder::parse(signed.to_text().as_bytes()).map_err(|error| {
-            Error::new(Exit::Usage, error).with_remedy(Some("check --customer"))
-        })?;
+        SignedKeyOrder::parse(signed.to_text().as_bytes())
+            .map_err(|error| Error::new(Exit::Usage, error).remedy_is("check --customer"))?;
         let file = format!("{}-{}.key-order", plain(&dta.name), key.keyid());
         orders.push((dta.name.clone(), args.out.join(file), signed));
     }
@@ -68,7 +67,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
             "customer.toml has no D-TA named {}",
             wanted.unwrap_or_default()
         );
-        return Err(Error::new(Exit::Usage, error).with_remedy(Some("check --dta")));
+        return Err(Error::new(Exit::Usage, error).remedy_is("check --dta"));
     }
     for (_, path, _) in &orders {
         files::refuse_existing(path)?;

@@ -111,7 +111,7 @@ fn grant(args: &TicketArgs) -> Result<Grant> {
         (TicketOperation::ClientShare, Some(_)) => {
             let error = "--days does not apply to a client share";
             let remedy = "leave it out, or pass --for time-permit";
-            Err(Error::new(Exit::Usage, error).with_remedy(Some(remedy)))
+            Err(Error::new(Exit::Usage, error).remedy_is(remedy))
         }
         (TicketOperation::TimePermit, days) => {
             let today = PermitDate::from_unix_seconds(unix_seconds());
@@ -163,7 +163,7 @@ fn read_device_key(path: &Path) -> Result<RecipientKey> {
     hex::decode_to_slice(text.trim(), bytes.as_mut()).map_err(|_| {
         let error = format!("{}: expected 64 hexadecimal digits", path.display());
         let remedy = "the file that `dta request new-device-key` wrote";
-        Error::new(Exit::Usage, error).with_remedy(Some(remedy))
+        Error::new(Exit::Usage, error).remedy_is(remedy)
     })?;
     Ok(RecipientKey::from_bytes(&bytes))
 }

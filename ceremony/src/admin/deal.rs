@@ -20,14 +20,13 @@ use state::StateDir;
 
 use super::collect::{Quorum, Stage};
 use super::steps;
-use crate::keys::hand_over::{CANNOT_WRITE_SHARE, HandOverError, NewCopy, differs, not_read_back};
+use crate::keys::hand_over::{
+    CANNOT_WRITE_SHARE, CHECK_MEDIUM, HandOverError, NewCopy, differs, not_read_back,
+};
 use crate::keys::paper::PaperError;
 use crate::keys::sharefile::{self, OpenedShare, ShareCopy, ShareLabel};
 use crate::keys::{HolderSecrets, try_plugins};
 use crate::terminal::{CopyName, Prompter, PrompterError, Seat};
-
-const CHECK_MEDIUM: &str =
-    "check the medium that the shares are written to, then run this command again";
 
 /// A plan whose `[admin]` names the holders of the next set, with its approvals. Like any plan, it is valid for only
 /// one state of one D-TA.

@@ -1,6 +1,6 @@
 //! The parts of a change's screens that both kinds share.
 
-use control::change::reshare::ChangeRequest;
+use control::change::ChangeRequest;
 use control::operator::AcceptedShare;
 use control::steps::{Step, Steps};
 use quorum::{Holder, SetDescription};

@@ -4,8 +4,7 @@
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
-use control::change::ChangePlan;
-use control::change::reshare::ChangeRequest;
+use control::change::{ChangePlan, ChangeRequest};
 use control::operator::ChangeDone;
 use quorum::ManifestChain;
 

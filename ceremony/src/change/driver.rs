@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
 use control::armour::Armoured;
-use control::change::reshare::ChangeRequest;
-use control::change::{Candidate, ChangePlan};
+use control::change::{Candidate, ChangePlan, ChangeRequest};
 use control::operator::{ChangeReply, Op, Papers, StatusReport};
 use control::transcript::{Account, Signed};
 use quorum::ManifestChain;
@@ -173,7 +172,7 @@ pub(super) fn find<C: Change>(socket: &SocketArgs) -> Result<Option<Open<C::Prog
 pub(super) fn join<C: Change>(change: &C) -> Result<Open<C::Progress>> {
     find::<C>(change.socket())?.ok_or_else(|| {
         let remedy = format!("open one with `{} plan.toml --open`", change.command());
-        Error::new(Exit::Refused, format!("no {} is open", C::NAME)).with_remedy(Some(remedy))
+        Error::new(Exit::Refused, format!("no {} is open", C::NAME)).remedy_is(remedy)
     })
 }
 

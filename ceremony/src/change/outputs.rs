@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use base::error::failed;
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use control::operator::Papers;
@@ -84,11 +85,10 @@ pub(super) fn write(
 /// Creates the directory with access for its owner only, unless it exists.
 pub(crate) fn make_directory(path: &Path) -> Result {
     match DirBuilder::new().mode(0o700).create(path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-            let message = format!("cannot create {}: {error}", path.display());
-            Err(Error::new(Exit::Failed, message))
-        }
-        _ => Ok(()),
+        // Otherwise a power cut could lose the directory, and the new shares in it.
+        Ok(()) => Ok(files::sync_directory(path)?),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        Err(error) => Err(failed(format!("cannot create {}: {error}", path.display()))),
     }
 }
 

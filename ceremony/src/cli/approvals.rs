@@ -49,7 +49,7 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
 fn read_one(path: &Path) -> Result<(String, SignedApproval)> {
     let signed = SignedApproval::parse(&files::read(path, LONGEST_APPROVAL)?).map_err(|error| {
         Error::new(Exit::Refused, format!("{}: {error}", path.display()))
-            .with_remedy(Some("pass the file that `dta ceremony approve` wrote"))
+            .remedy_is("pass the file that `dta ceremony approve` wrote")
     })?;
     Ok((path.display().to_string(), signed))
 }

@@ -127,7 +127,7 @@ impl<T> ForCopy<T> {
 }
 
 fn usage(message: String, remedy: &'static str) -> Error {
-    Error::new(Exit::Usage, message).with_remedy(Some(remedy))
+    Error::new(Exit::Usage, message).remedy_is(remedy)
 }
 
 /// Reads the PINs. Refuses a PIN for a copy that is not in the plan.
@@ -313,7 +313,7 @@ pub(crate) fn make_own(
                 "{} was written but does not read back as the same share",
                 path.display()
             );
-            Error::new(Exit::Failed, message).with_remedy(Some("use another medium"))
+            Error::new(Exit::Failed, message).remedy_is("use another medium")
         }
     })
 }

@@ -38,5 +38,5 @@ pub(crate) fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String
 
 pub(crate) fn refused(path: &Path, error: &dyn std::fmt::Display) -> Error {
     Error::new(Exit::Refused, format!("{}: {error}", path.display()))
-        .with_remedy(Some("pass the file that the ceremony wrote"))
+        .remedy_is("pass the file that the ceremony wrote")
 }

@@ -129,13 +129,13 @@ pub(crate) struct Offered<'a> {
 
 /// The keys and shares of the holders present.
 #[derive(Default)]
-pub(crate) struct Table {
+pub(crate) struct Gathered {
     pub(crate) keys: Vec<(PathBuf, HolderSecrets)>,
     /// Shares of the current set, each with the index of its holder's key.
     pub(crate) shares: Vec<(usize, OpenedShare)>,
 }
 
-impl Table {
+impl Gathered {
     /// Opens all keys and shares before contacting an authority, so a mistake costs nothing.
     pub(crate) fn gather(given: &Given<'_>) -> Result<Self> {
         Self::gather_judged(given, |_| Ok(()))
@@ -161,23 +161,23 @@ impl Table {
         let mut pins = given.pin_files.iter().map(PathBuf::as_path);
         let opened = open_keys(given.holder_keys, given.passphrase_files)?;
         let keys: Vec<_> = given.holder_keys.iter().cloned().zip(opened).collect();
-        let mut table = Self {
+        let mut present = Self {
             keys,
             shares: Vec::new(),
         };
         for path in given.shares {
             let pin = pins.next();
-            let opened = table.open(path, pin, |key| Ok(sharefile::unseal(path, key)?))?;
-            judge(&table.offered(path, &opened))?;
-            table.shares.push(opened);
+            let opened = present.open(path, pin, |key| Ok(sharefile::unseal(path, key)?))?;
+            judge(&present.offered(path, &opened))?;
+            present.shares.push(opened);
         }
         for path in given.pages {
             let (page, pin) = (read_page(path)?, pins.next());
-            let opened = table.open(path, pin, |key| Ok(page.unseal(key)?))?;
-            judge(&table.offered(path, &opened))?;
-            table.shares.push(opened);
+            let opened = present.open(path, pin, |key| Ok(page.unseal(key)?))?;
+            judge(&present.offered(path, &opened))?;
+            present.shares.push(opened);
         }
-        Ok(table)
+        Ok(present)
     }
 
     fn offered<'a>(&'a self, path: &'a Path, opened: &'a (usize, OpenedShare)) -> Offered<'a> {
@@ -220,9 +220,8 @@ pub(crate) fn share_pins(shares: &[PathBuf], given: &[String]) -> Result<Vec<(Pa
             return Ok((share, pin));
         }
         let message = format!("--share-pin {text} does not match any --share file");
-        Err(Error::new(Exit::Usage, message).with_remedy(Some(
-            "write SHARE=FILE, with SHARE exactly as you passed it to --share",
-        )))
+        Err(Error::new(Exit::Usage, message)
+            .remedy_is("write SHARE=FILE, with SHARE exactly as you passed it to --share"))
     };
     given.iter().map(split).collect()
 }

@@ -102,7 +102,7 @@ impl SocketArgs {
             Err(_) => {
                 let message =
                     "the authority did not answer, so the change may or may not have been made";
-                Err(Error::new(Exit::Failed, message).with_remedy(Some(unsure)))
+                Err(Error::new(Exit::Failed, message).remedy_is(unsure))
             }
         }
     }
@@ -117,9 +117,8 @@ pub fn manifest_chain(socket: &SocketArgs) -> Result<ManifestChain> {
 /// Verifies the manifests that an authority sent.
 pub(crate) fn verify_chain(manifests: Vec<SignedManifest>) -> Result<ManifestChain> {
     ManifestChain::verify(manifests).map_err(|error| {
-        Error::new(Exit::Refused, error).with_remedy(Some(
-            "do not answer; this authority cannot prove who its holders are",
-        ))
+        Error::new(Exit::Refused, error)
+            .remedy_is("do not answer; this authority cannot prove who its holders are")
     })
 }
 
@@ -154,7 +153,7 @@ impl From<SocketError> for Error {
                     .map(|(name, socket)| (name.as_str(), format!("--socket {}", socket.display())))
                     .unzip();
                 let what = format!("this machine has several D-TAs: {}", names.join(", "));
-                return Self::new(Exit::Failed, what).with_remedy(Some(flags.join(" or ")));
+                return Self::new(Exit::Failed, what).remedy_is(flags.join(" or "));
             }
             SocketError::Silent(_) => {
                 "the authority is frozen or overloaded: check its state with `ps`, and check its disks. A restart seals it"
@@ -168,10 +167,10 @@ impl From<SocketError> for Error {
             }
             SocketError::NoReply(problem) => {
                 let remedy = "use the same version of dta as the authority";
-                return problem_error(problem.clone()).with_remedy(Some(remedy));
+                return problem_error(problem.clone()).remedy_is(remedy);
             }
         };
-        Self::new(Exit::Failed, error).with_remedy(Some(remedy))
+        Self::new(Exit::Failed, error).remedy_is(remedy)
     }
 }
 

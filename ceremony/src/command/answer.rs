@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base::{Error, Exit, Result, files};
 use control::armour::Armoured;
-use control::change::reshare::ChangeRequest;
+use control::change::ChangeRequest;
 use control::plan::PlannedChange;
 use control::session::{SessionPurpose, SessionRequest};
 use quorum::ManifestChain;
@@ -126,9 +126,7 @@ impl AnswerArgs {
                 Exit::Usage,
                 format!("the request is for {purpose}, which needs your share"),
             )
-            .with_remedy(Some(
-                "pass --share FILE, or --paper - to type in a paper share",
-            ))
+            .remedy_is("pass --share FILE, or --paper - to type in a paper share")
         })?;
         self.confirm(purpose, &request.chain)?;
         let giver = Giver {
@@ -171,7 +169,7 @@ impl AnswerArgs {
     fn with_plan(&self) -> Result<Answering<'_>> {
         let plan = self.plan.as_deref().ok_or_else(|| {
             Error::new(Exit::Usage, "this request needs a plan")
-                .with_remedy(Some("pass --plan with the file that you reviewed"))
+                .remedy_is("pass --plan with the file that you reviewed")
         })?;
         Ok(Answering {
             plan,
@@ -207,7 +205,6 @@ impl AnswerArgs {
 }
 
 fn not_as_told(message: String) -> Error {
-    Error::new(Exit::Refused, message).with_remedy(Some(
-        "nothing was opened; ask the operator what the request is for before you answer",
-    ))
+    Error::new(Exit::Refused, message)
+        .remedy_is("nothing was opened; ask the operator what the request is for before you answer")
 }

@@ -93,13 +93,12 @@ fn approve_order(args: &ApproveArgs, plan: &Path) -> Result {
         .and_then(|order| order.check_time(unix_seconds()).map(|()| order))
         .map_err(|error| {
             let remedy = error.remedy();
-            Error::new(Exit::Refused, format!("{}: {error}", args.plan.display()))
-                .with_remedy(Some(remedy))
+            Error::new(Exit::Refused, format!("{}: {error}", args.plan.display())).remedy_is(remedy)
         })?;
     let AnyPlan::Ceremony(plan) = PlanFile::read(plan)?.any_plan(args.json)? else {
         let error = "a plan for a change of HSMs names no approvers for keys";
         let remedy = "name the plan of the last founding, recovery or reshare";
-        return Err(Error::new(Exit::Refused, error).with_remedy(Some(remedy)));
+        return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
     };
     if !args.json {
         print!("{}", with_dates(&order));
@@ -156,7 +155,7 @@ fn read_hex(text: &str) -> Result<[u8; 32]> {
             Exit::Usage,
             format!("{text:?} is not a hash: expected 64 hex digits or 24 words"),
         )
-        .with_remedy(Some("write all 24 words, each separated by a space"))
+        .remedy_is("write all 24 words, each separated by a space")
     })?;
     Ok(hash)
 }

@@ -145,7 +145,7 @@ fn predecessor(args: &PlanArgs) -> Result<Option<Predecessor>> {
         Some(set) => Ok(Some(Predecessor::AdminSet(set.set_id()))),
         None => Err(
             Error::new(Exit::Refused, format!("{named} names no admin set"))
-                .with_remedy(Some("pass the id that `dta ceremony admin status` shows")),
+                .remedy_is("pass the id that `dta ceremony admin status` shows"),
         ),
     }
 }

@@ -99,7 +99,7 @@ impl ScriptArgs {
                 Scripted::Restore | Scripted::Drill | Scripted::DomainDrill => {
                     let message = "a restore and a drill have no plan";
                     Err(Error::new(Exit::Usage, message)
-                        .with_remedy(Some("omit the plan, and pass --manifest")))
+                        .remedy_is("omit the plan, and pass --manifest"))
                 }
             },
         }
@@ -115,8 +115,7 @@ impl ScriptArgs {
             }
             _ => {
                 let message = "this ceremony needs a plan";
-                Err(Error::new(Exit::Usage, message)
-                    .with_remedy(Some("pass the plan before the flags")))
+                Err(Error::new(Exit::Usage, message).remedy_is("pass the plan before the flags"))
             }
         }
     }
@@ -125,9 +124,9 @@ impl ScriptArgs {
         let path = self.manifest.as_deref().ok_or_else(|| {
             let message =
                 "this script is for an existing D-TA, so --manifest is needed to list its holders and HSMs";
-            Error::new(Exit::Usage, message).with_remedy(Some(
+            Error::new(Exit::Usage, message).remedy_is(
                 "pass --manifest with the last manifest.json or manifest-NUMBER.json",
-            ))
+            )
         })?;
         read_manifest_in_force(path)
     }
@@ -145,6 +144,5 @@ fn other_plan(path: &Path, of: &str) -> Error {
         "{} is a plan for {of}, not for this ceremony",
         path.display()
     );
-    Error::new(Exit::Usage, message)
-        .with_remedy(Some("omit --for, or pass the plan for that ceremony"))
+    Error::new(Exit::Usage, message).remedy_is("omit --for, or pass the plan for that ceremony")
 }

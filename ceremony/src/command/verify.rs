@@ -107,7 +107,7 @@ impl Given<'_> {
         if self.manifests[0].manifest.predecessor.is_some() {
             let message = "the first --manifest is not the genesis: earlier manifests are missing";
             let remedy = "pass every manifest in order: manifest.json, manifest-2.json and so on";
-            return Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)));
+            return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
         }
         Ok(ManifestChain::verify(self.manifests.to_vec()).map_err(Misfit::from)?)
     }

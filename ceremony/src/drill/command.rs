@@ -18,7 +18,7 @@ use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use serde_json::json;
 
 use crate::cli::backup::read_backup;
-use crate::cli::share_args::{Given, Table};
+use crate::cli::share_args::{Gathered, Given};
 use crate::cli::socket::{SocketArgs, share_refused};
 use crate::drill;
 use crate::keys::HolderSecrets;
@@ -144,7 +144,7 @@ fn at_the_machine(args: &DrillArgs) -> Result {
         return Err(usage(message));
     }
     // Check the local inputs before contacting the authority, so that a mistake costs nothing.
-    let table = args.gather()?;
+    let present = args.gather()?;
     let reply: DrillReply = match &args.backup {
         Some(path) => {
             let backup = read_backup(path)?;
@@ -156,7 +156,7 @@ fn at_the_machine(args: &DrillArgs) -> Result {
         None => join(&args.socket)?,
     };
     let (mut last, backup) = (None, reply.backup.clone());
-    let given = give_all(args, reply, &table, &mut last);
+    let given = give_all(args, reply, &present, &mut last);
     if given.is_err() && args.backup.is_some() {
         leave(args, last.as_ref());
     }
@@ -181,7 +181,7 @@ fn at_the_machine(args: &DrillArgs) -> Result {
 fn give_all(
     args: &DrillArgs,
     reply: DrillReply,
-    table: &Table,
+    present: &Gathered,
     last: &mut Option<DrillProgress>,
 ) -> Result<SignedSession> {
     let backup = reply.backup.clone();
@@ -191,8 +191,8 @@ fn give_all(
         println!("backup    {backup}");
         println!("until     {}", request.session.session.expires);
     }
-    for (at, share) in &table.shares {
-        let (path, key) = &table.keys[*at];
+    for (at, share) in &present.shares {
+        let (path, key) = &present.keys[*at];
         let envelope = answer(args, &request, path, key, share)?;
         let progress = give(args, &request, &envelope)?;
         if !args.json {
@@ -357,12 +357,12 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
         .ok_or_else(|| usage("--out must name a new file for the answer"))?;
     files::refuse_existing(out)?;
     let request = asking::read_request(path)?;
-    let table = args.gather()?;
-    let [(at, share)] = table.shares.as_slice() else {
+    let present = args.gather()?;
+    let [(at, share)] = present.shares.as_slice() else {
         let message = "an answer carries one holder's share; answer separately for each holder";
         return Err(usage(message));
     };
-    let (path, key) = &table.keys[*at];
+    let (path, key) = &present.keys[*at];
     let envelope = answer(args, &request, path, key, share)?;
     files::create(out, envelope.to_armour().as_bytes(), Privacy::Public)?;
     if args.json {
@@ -400,8 +400,8 @@ pub(crate) fn say(args: &DrillArgs, status: &StatusReport, line: &str) -> Result
 
 impl DrillArgs {
     /// Opens the keys and shares of the holders who are present.
-    pub(crate) fn gather(&self) -> Result<Table> {
-        Table::gather(&Given {
+    pub(crate) fn gather(&self) -> Result<Gathered> {
+        Gathered::gather(&Given {
             shares: &self.shares,
             pages: &self.pages,
             pin_files: &self.pin_files,

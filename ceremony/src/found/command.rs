@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use base::Result;
 use control::plan::Plan;
+use control::transcript::TOOL;
 use hsm::{HsmClient, Pin, PinSource};
 use quorum::SetKind;
 use serde_json::json;
@@ -19,9 +20,6 @@ use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
 use crate::cli::{STATE_ENTRIES, again, last_try};
 use crate::terminal::{Prompter, Terminal, print_json, screens};
 use crate::{found, words};
-
-/// The program and its version, for transcripts.
-pub(crate) const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 
 /// Found a D-TA from a plan. Nothing that exists is changed, and a failed run removes what it created.
 #[derive(Debug, clap::Args)]

@@ -23,7 +23,7 @@ use rand_core::CryptoRng;
 use zeroize::Zeroizing;
 
 use crate::keys::HolderSecrets;
-use crate::keys::hand_over::differs;
+use crate::keys::hand_over::{CHECK_MEDIUM, differs};
 use crate::keys::sharefile::OpenedShare;
 
 /// A fresh split for each set, before the manifest that describes them.
@@ -104,9 +104,6 @@ pub struct Founded {
     /// then by roster.
     pub confirmations: Vec<(SetKind, SetConfirmation)>,
 }
-
-const CHECK_MEDIUM: &str =
-    "check the medium that the shares are written to, then run this command again";
 
 impl Dealing {
     /// For each set in the plan, splits a fresh secret M of N under a fresh set id.

@@ -14,12 +14,11 @@ mod script;
 pub mod steps;
 mod verify;
 
+pub(crate) use commit::Commit;
 pub use commit::FirstOfficer;
-pub(crate) use commit::{CANNOT_CREATE_STATE, Commit};
 pub use draft::{Dealing, DraftFacts, Founded, ManifestDraft};
 pub(crate) use draft::{combine, domain_key, offer};
 pub(crate) use dry::stand_in;
-pub(crate) use outputs::CANNOT_WRITE;
 pub use outputs::{Dealt, MANIFEST_FILE, TRANSCRIPT_FILE, VERIFIER_KEY_FILE};
 pub(crate) use run::{Ceremony, no_such_share, of_own_process, reopen};
 pub use run::{Init, Purpose, Report, node_name, run};

@@ -124,9 +124,9 @@ fn plugin_identity(args: &NewArgs) -> Result<Option<PluginIdentity>> {
     PluginIdentity::new(identity.unwrap_or_default(), recipient.clone())
         .map(Some)
         .map_err(|why| {
-            Error::new(Exit::Refused, format!("{}: {why}", file.display())).with_remedy(Some(
+            Error::new(Exit::Refused, format!("{}: {why}", file.display())).remedy_is(
                 "pass the identity that the plugin printed when it created the key, and its recipient",
-            ))
+            )
         })
 }
 
@@ -295,7 +295,7 @@ fn kind_of(args: &InspectArgs, share: &ShareHeader) -> Result<Option<SetKind>> {
     };
     let refused = |why: String, remedy| {
         let message = format!("{}: {why}", path.display());
-        Error::new(Exit::Refused, message).with_remedy(Some(remedy))
+        Error::new(Exit::Refused, message).remedy_is(remedy)
     };
     let json = files::read_json(path, LONGEST_CHAIN)?;
     let chain = ManifestChain::from_json(json.as_bytes()).or_else(|not_a_chain| {

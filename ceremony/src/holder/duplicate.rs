@@ -70,7 +70,7 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
         (Medium::Paper, true, Some(_)) => hand_over::Medium::PaperWithoutKey,
         (Medium::Paper, true, None) => {
             return Err(Error::new(Exit::Usage, "--without-key needs a passphrase")
-                .with_remedy(Some("pass --new-pin-file, or leave --without-key out")));
+                .remedy_is("pass --new-pin-file, or leave --without-key out"));
         }
     };
     let copy = NewCopy {
@@ -126,7 +126,7 @@ fn read_back(args: &DuplicateArgs, files: &PageFiles) -> Result<Page> {
                     scan.display()
                 );
                 let remedy = "name the file that the scanner will write";
-                return Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)));
+                return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
             }
             if !args.json {
                 screens::print_page(files);

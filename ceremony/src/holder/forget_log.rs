@@ -46,7 +46,7 @@ pub(crate) fn run_forget_log(args: &ForgetLogArgs) -> Result {
             args.authority
         );
         let remedy = "check --holder-key and --authority";
-        return Err(Error::new(Exit::Refused, error).with_remedy(Some(remedy)));
+        return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
     };
     memory.save(&seen)?;
     if args.json {

@@ -16,6 +16,10 @@ use super::paper::{Page, PageFiles, PaperError, Protection};
 use super::pin::SharePin;
 use super::sharefile::{self, OpenedShare, ShareCopy, ShareFileError, ShareLabel};
 
+/// The remedy when a share does not read back as it was written.
+pub(crate) const CHECK_MEDIUM: &str =
+    "check the medium that the shares are written to, then run this command again";
+
 /// The form that a copy of a share takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Medium {

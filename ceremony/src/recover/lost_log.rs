@@ -11,7 +11,6 @@ use base::{Exit, Result, files};
 use control::logbook::verifier_of_all;
 use state::backup::Backup;
 
-use crate::found::CANNOT_WRITE;
 use crate::restore::checkpoint_of;
 
 /// The maximum size of a signed note, in bytes.
@@ -128,7 +127,7 @@ fn read_copy(
     audit::verify(copy, verifier, options)
         .context(damaged)
         .with_exit(Exit::Refused)?;
-    let note = files::read(&copy.join("checkpoint"), LONGEST_NOTE).context(CANNOT_WRITE)?;
+    let note = files::read(&copy.join("checkpoint"), LONGEST_NOTE)?;
     open(&String::from_utf8_lossy(&note), verifier)
 }
 

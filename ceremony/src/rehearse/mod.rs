@@ -18,16 +18,15 @@ use base::{Error, Result};
 use control::approval::Approved;
 use control::plan::{Plan, PlannedHolder};
 use control::steps::{Step, Steps};
-use control::transcript::StepRecord;
+use control::transcript::{StepRecord, TOOL};
 use hsm::{HsmClient, LastTry};
 use quorum::{Collector, ManifestChain, QuorumSecret, SetId, SetKind, ShareIndex, Timestamp};
 use state::{SealContext, SealingKey, StateDir};
 
 use self::token::Token;
-use crate::found::command::TOOL;
-use crate::found::{self, CANNOT_CREATE_STATE, FirstOfficer, Init, Purpose, steps};
+use crate::found::{self, FirstOfficer, Init, Purpose, steps};
 use crate::keys::HolderSecrets;
-use crate::keys::hand_over::{CANNOT_WRITE_SHARE, Medium, Printed};
+use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::{self, PAGE_ENDINGS, Page, PageFiles};
 use crate::keys::pin::SharePin;
 use crate::keys::sharefile::{self, OpenedShare};
@@ -154,7 +153,7 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
     let own = rehearsal.keys.len();
     let rehearsed = with_keys(plan, &mut rehearsal.keys)?;
     let total = steps::sequence(plan).len() + steps::drill(plan).len();
-    let mut prompter = RehearsalDesk {
+    let mut prompter = RehearsalPrompter {
         plan,
         keys: &rehearsal.keys,
         own,
@@ -187,6 +186,8 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
     drill(&rehearsed, &mut prompter, &made).map_err(found::of_own_process)
 }
 
+const CANNOT_OPEN_STATE: &str = "the drill cannot open the new state directory";
+
 /// What the ceremony left for the drill.
 struct Made<'a> {
     hsm: &'a HsmClient,
@@ -218,9 +219,9 @@ fn is_of(key: &HolderSecrets, holder: &PlannedHolder) -> bool {
 
 /// M holders unlock the state directory as after a restart. M holders of each other set open what that set protects:
 /// for example, the admin holders log in with the SO PIN.
-fn drill(plan: &Plan, prompter: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Result {
+fn drill(plan: &Plan, prompter: &mut RehearsalPrompter<'_>, made: &Made<'_>) -> Result {
     let (state_dir, shares) = (made.state_dir, made.shares);
-    let state = StateDir::open(state_dir).context(CANNOT_CREATE_STATE)?;
+    let state = StateDir::open(state_dir).context(CANNOT_OPEN_STATE)?;
     let chain = state.chain();
     let secret = open_set(plan, prompter, (chain, SetKind::Unlock, shares))?;
     prompter.drilled(steps::drill_shares(plan));
@@ -231,13 +232,13 @@ fn drill(plan: &Plan, prompter: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Resu
     let k_hsm = found::reopen(made.hsm, wrap, &context, chain.current())?;
     let set_id = chain.current().unlock.set_id();
     let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context)?;
-    state.unlock(&key).context(CANNOT_CREATE_STATE)?;
+    state.unlock(&key).context(CANNOT_OPEN_STATE)?;
     prompter.drilled(steps::drill_open());
     for (set, _) in plan.further() {
         let secret = open_set(plan, prompter, (chain, set, shares))?;
         if let (SetKind::Domain, Some(domain)) = (set, state.domain()) {
             let key = found::domain_key(&secret, domain)?;
-            state.check_domain_key(&key).context(CANNOT_CREATE_STATE)?;
+            state.check_domain_key(&key).context(CANNOT_OPEN_STATE)?;
         }
         if set == SetKind::Admin {
             let officer = FirstOfficer::needed(made.officer)?;
@@ -255,7 +256,7 @@ fn drill(plan: &Plan, prompter: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Resu
 /// M holders of a set open their share files, and the set.
 fn open_set(
     plan: &Plan,
-    prompter: &mut RehearsalDesk<'_>,
+    prompter: &mut RehearsalPrompter<'_>,
     (chain, kind, shares): (&ManifestChain, SetKind, &[PathBuf]),
 ) -> Result<QuorumSecret> {
     let (Some(planned), Some(mut collector)) = (plan.set(kind), Collector::of_kind(chain, kind))
@@ -305,12 +306,12 @@ fn open_copy(index: ShareIndex, path: &Path, key: &HolderSecrets) -> Result<Open
     let [page_ending, _] = PAGE_ENDINGS;
     if path.to_string_lossy().ends_with(page_ending) {
         let opened = paper::read(path).and_then(|page| Ok(page.unseal(key)?.without_pin()?));
-        return opened.context(format!("cannot put share {index} on paper"));
+        return opened.context(format!("the drill cannot open the page of share {index}"));
     }
-    sharefile::open(path, key).context(CANNOT_WRITE_SHARE)
+    sharefile::open(path, key).context(format!("the drill cannot open share {index}"))
 }
 
-struct RehearsalDesk<'a> {
+struct RehearsalPrompter<'a> {
     /// The real plan.
     plan: &'a Plan,
     /// The holders' own keys first, then the throw-away keys.
@@ -325,7 +326,7 @@ struct RehearsalDesk<'a> {
     steps: Steps,
 }
 
-impl<'a> RehearsalDesk<'a> {
+impl<'a> RehearsalPrompter<'a> {
     /// The key of the holder being called. Fails if the rehearsal was interrupted.
     fn key_of(
         &self,
@@ -356,7 +357,7 @@ impl<'a> RehearsalDesk<'a> {
     }
 }
 
-impl Prompter for RehearsalDesk<'_> {
+impl Prompter for RehearsalPrompter<'_> {
     fn now(&self) -> Timestamp {
         (self.screen.now)()
     }

@@ -62,7 +62,7 @@ pub trait Prompter {
         Ok(Medium::File)
     }
 
-    /// The page as the holder reads it back from the printout. Called only if the prompter chose [`Medium::Paper`].
+    /// The page as the holder reads it back from the printout. Called only if the prompter chose paper.
     ///
     /// # Errors
     /// When the holder does not read it back, which stops the ceremony.

@@ -41,7 +41,7 @@ pub(crate) fn join(socket: &SocketArgs) -> Result<SessionRequest> {
         let absent = problem.kind() == ProblemType::NotFound;
         let error = problem_error(problem);
         if absent {
-            error.with_remedy(Some("open one with `dta session open`"))
+            error.remedy_is("open one with `dta session open`")
         } else {
             error
         }

@@ -54,7 +54,7 @@ pub(super) fn sealed(socket: &SocketArgs) -> Result<(StatusReport, ManifestChain
     let chain = manifest_chain(socket)?;
     if status.state == AuthorityState::Unlocked {
         let done = format!("{} is already unlocked", chain.current().authority);
-        return Err(Error::new(Exit::Conflict, done).with_remedy(Some("nobody else is needed")));
+        return Err(Error::new(Exit::Conflict, done).remedy_is("nobody else is needed"));
     }
     Ok((status, chain))
 }

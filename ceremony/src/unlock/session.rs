@@ -174,7 +174,7 @@ fn too_late(socket: &SocketArgs, holder: &Name) -> Option<Error> {
             Exit::Refused,
             format!("the answer from {holder} came too late: {why}"),
         )
-        .with_remedy(Some(remedy)),
+        .remedy_is(remedy),
     )
 }
 

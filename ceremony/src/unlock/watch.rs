@@ -70,7 +70,7 @@ pub(crate) fn watch(socket: &SocketArgs, request: &SessionRequest) -> Result {
                     Exit::Sealed,
                     "the session ended without unlocking; its shares were wiped",
                 )
-                .with_remedy(Some("begin again with `dta unlock`")));
+                .remedy_is("begin again with `dta unlock`"));
             }
             None => std::thread::sleep(PERIOD),
         }

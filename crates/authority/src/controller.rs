@@ -26,7 +26,7 @@ use crate::hsm::token::{Token, with_remedy};
 use crate::issue::ledger::Ledger;
 use crate::problems::{audit_unavailable, hindered};
 use crate::registry::backlog::Backlog;
-use crate::registry::proxy_acks::Seen;
+use crate::registry::proxy_acks::ProxyAcks;
 use crate::registry::restored_revocations::RevocationBook;
 use crate::start::{Digests, Unlogged};
 use crate::status::StatusSource;
@@ -47,7 +47,7 @@ pub(crate) struct Shared {
     pub(crate) plans: PlanBook,
     pub(crate) status: Arc<StatusSource>,
     pub(crate) snapshots: watch::Sender<Arc<Snapshot>>,
-    pub(crate) seen: Arc<Seen>,
+    pub(crate) acks: Arc<ProxyAcks>,
     pub(crate) public_authority: String,
     pub(crate) session_time: Duration,
     pub(crate) digests: Digests,
@@ -144,7 +144,7 @@ impl Controller {
         if waits {
             // The controller stays free during this wait.
             let number = self.shared.snapshots.borrow().number;
-            if !self.shared.seen.wait(number, PROXIES_PATIENCE) {
+            if !self.shared.acks.wait(number, PROXIES_PATIENCE) {
                 tracing::warn!("a proxy has not acknowledged the change yet");
             }
         }

@@ -56,7 +56,7 @@ use self::hsm::other_hsms::OtherHsms;
 use self::hsm::token::Token;
 use self::issue::decide::Names;
 use self::issue::issuer::{Identification, Issuer, Setup};
-use self::registry::proxy_acks::Seen;
+use self::registry::proxy_acks::ProxyAcks;
 use self::serve::link::Proxies;
 use self::serve::metrics::Metrics;
 use self::serve::operator::OperatorSocket;
@@ -68,9 +68,6 @@ use self::unlock::vault::Vault;
 pub use self::config::Config;
 pub use self::serve::metrics::NEEDED_FILES;
 
-/// The program, as transcripts and backups name it.
-const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
-
 /// Runs the process until it is asked to stop.
 pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
@@ -80,7 +77,7 @@ pub fn run(file: PathBuf) -> Result {
     process::check_file_limit(NEEDED_FILES);
     state::try_locking(1).map_err(|error| {
         let remedy = error.remedy();
-        Error::new(Exit::Failed, error).with_remedy(Some(remedy))
+        Error::new(Exit::Failed, error).remedy_is(remedy)
     })?;
     let remote = serve::remote::Setup::configured(&config)?;
     let found = start::open(&config, start::digests(&file)?)?;
@@ -140,7 +137,7 @@ async fn serve(
     let proxies = Proxies {
         issuer: Arc::clone(&parts.issuer),
         snapshots: parts.snapshots,
-        seen: parts.seen,
+        acks: parts.acks,
         shutdown: shutdown.clone(),
     };
     let proxy_users = AllowedUsers::own_and(&config.proxy_users);
@@ -173,7 +170,7 @@ struct Parts {
     controller: Arc<Controller>,
     issuer: Arc<Issuer>,
     snapshots: watch::Receiver<Arc<Snapshot>>,
-    seen: Arc<Seen>,
+    acks: Arc<ProxyAcks>,
     tasks: Tasks,
 }
 
@@ -213,7 +210,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         number: 0,
     };
     let (sender, snapshots) = watch::channel(Arc::new(sealed));
-    let seen = Arc::new(Seen::default());
+    let acks = Arc::new(ProxyAcks::default());
     let names = Names {
         public_authority: config.public_authority.as_str().to_owned(),
         authority_id: AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes()),
@@ -243,7 +240,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
             plans,
             status: Arc::clone(&status),
             snapshots: sender,
-            seen: Arc::clone(&seen),
+            acks: Arc::clone(&acks),
             public_authority: config.public_authority.as_str().to_owned(),
             session_time: config.session_time(),
             digests,
@@ -274,7 +271,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         controller,
         issuer,
         snapshots,
-        seen,
+        acks,
         tasks,
     }
 }

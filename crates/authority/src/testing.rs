@@ -193,7 +193,7 @@ impl World {
             plans: PlanBook::default(),
             status: Arc::clone(&status),
             snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
-            seen: Arc::default(),
+            acks: Arc::default(),
             public_authority: self.names.public_authority.clone(),
             session_time: Duration::from_secs(600),
             digests: Digests {

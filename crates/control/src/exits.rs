@@ -3,9 +3,9 @@
 use base::Exit;
 
 use crate::approval::{CannotApprove, NotApproved};
-use crate::change::ExamineError;
 use crate::change::hsms::HsmAnswerFault;
-use crate::change::reshare::{AnswerFault, OtherPlan, RequestFault};
+use crate::change::reshare::AnswerFault;
+use crate::change::{ExamineError, OtherPlan, RequestFault};
 use crate::drill::DrillError;
 use crate::holder::HolderPublicError;
 use crate::session::{AnswerTextError, RequestError};

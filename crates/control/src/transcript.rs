@@ -20,6 +20,8 @@ use crate::approval::SignedApproval;
 use crate::confirmation::SetConfirmation;
 use crate::plan::PlannedChange;
 
+/// The program, as transcripts and backups name it.
+pub const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 /// The domain separator for the node key's signature on a transcript.
 pub const TRANSCRIPT: Purpose = Purpose::new("dta transcript v1");
 

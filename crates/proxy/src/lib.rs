@@ -83,9 +83,8 @@ enum ServeError {
 
 impl From<ServeError> for Error {
     fn from(error: ServeError) -> Self {
-        Self::new(Exit::Failed, error).with_remedy(Some(
-            "check that the `listen` address is free and that this user may bind it",
-        ))
+        Self::new(Exit::Failed, error)
+            .remedy_is("check that the `listen` address is free and that this user may bind it")
     }
 }
 

@@ -129,6 +129,6 @@ impl From<WayError> for Error {
             }
             WayError::Name(_) => "use the host name from the authority's certificate",
         };
-        Self::new(Exit::Usage, error).with_remedy(Some(remedy))
+        Self::new(Exit::Usage, error).remedy_is(remedy)
     }
 }

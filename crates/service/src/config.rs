@@ -206,7 +206,7 @@ impl ConfigError {
 impl From<ConfigError> for Error {
     fn from(error: ConfigError) -> Self {
         let remedy = error.remedy();
-        Self::new(Exit::Usage, error).with_remedy(Some(remedy))
+        Self::new(Exit::Usage, error).remedy_is(remedy)
     }
 }
 

@@ -71,7 +71,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         Self::with(limits, false)
     }
 
-    /// Like `new`, for turns that each use a core. A party pauses between turns while others are active ([`Pace`]).
+    /// Like `new`, for turns that each use a core. A party pauses between turns while others are active (`Pace`).
     pub fn of_cores(limits: Limits) -> Arc<Self> {
         Self::with(limits, true)
     }

@@ -35,7 +35,7 @@ const MOST_DISCARDED: usize = 1 << 20;
 /// Reads a whole body of at most `limit` bytes.
 ///
 /// # Errors
-/// `too-large` for a longer body, after discarding up to [`MOST_DISCARDED`] bytes of it. `malformed` for a truncated
+/// `too-large` for a longer body, after discarding up to `MOST_DISCARDED` bytes of it. `malformed` for a truncated
 /// body.
 pub async fn read_body<B>(mut body: B, limit: usize) -> Result<Bytes, Problem>
 where
@@ -63,7 +63,7 @@ where
     Ok(kept.into())
 }
 
-/// Reads and discards up to [`MOST_DISCARDED`] bytes of the body, so that the caller sees the refusal.
+/// Reads and discards up to `MOST_DISCARDED` bytes of the body, so that the caller sees the refusal.
 pub async fn discard_body<B>(mut body: B)
 where
     B: Body<Data = Bytes> + Unpin,

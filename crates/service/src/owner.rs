@@ -23,8 +23,7 @@ pub fn refuse_root_in(directory: &Path) -> Result {
         "{} belongs to user {name}, who would be unable to open files that root writes there",
         directory.display()
     );
-    Err(Error::new(Exit::Conflict, what)
-        .with_remedy(Some(format!("put `{prefix}` before the command"))))
+    Err(Error::new(Exit::Conflict, what).remedy_is(format!("put `{prefix}` before the command")))
 }
 
 /// On drop, hands the files that root created to the directory's owner. For commands that may need root, for example to

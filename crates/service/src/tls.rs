@@ -70,7 +70,7 @@ impl From<TlsError> for Error {
                 format!("set `{key}` to a PEM file with the CA's certificate")
             }
         };
-        Self::new(Exit::Failed, error).with_remedy(Some(remedy))
+        Self::new(Exit::Failed, error).remedy_is(remedy)
     }
 }
 

@@ -66,9 +66,8 @@ pub(crate) struct ReportArgs {
 pub(super) fn report(args: ReportArgs) -> Result {
     files::refuse_existing(&args.out)?;
     let period = Period::new(args.from, args.to).ok_or_else(|| {
-        Error::new(Exit::Usage, "a report must cover 1 to 366 days").with_remedy(Some(
-            "pass the first day to --from and the last day to --to",
-        ))
+        Error::new(Exit::Usage, "a report must cover 1 to 366 days")
+            .remedy_is("pass the first day to --from and the last day to --to")
     })?;
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;

@@ -76,9 +76,8 @@ pub(crate) fn doctor(args: &DoctorArgs) -> Result {
     match failures {
         0 => Ok(()),
         _ => Err(
-            failed(format!("{failures} of {} checks failed", findings.len())).with_remedy(Some(
-                "apply the suggested remedies, then run `dta doctor` again",
-            )),
+            failed(format!("{failures} of {} checks failed", findings.len()))
+                .remedy_is("apply the suggested remedies, then run `dta doctor` again"),
         ),
     }
 }
@@ -102,9 +101,7 @@ fn chosen(args: &DoctorArgs) -> Result<Vec<(String, PathBuf)>> {
             others.join(", ")
         ),
     };
-    Err(failed(what).with_remedy(Some(
-        "`dta setup NAME` sets one up; --config-dir checks files elsewhere",
-    )))
+    Err(failed(what).remedy_is("`dta setup NAME` sets one up; --config-dir checks files elsewhere"))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -517,9 +514,9 @@ impl Visit<'_> {
             return None;
         };
         let missing = |error| {
-            failed(format!("{shown}: {error}")).with_remedy(Some(
+            failed(format!("{shown}: {error}")).remedy_is(
                 "mount its disk; for a new D-TA, create it for the service's user, mode 0700",
-            ))
+            )
         };
         let found = self.attempt("permissions", fs::metadata(path).map_err(missing))?;
         let owner = user.map_or_else(|| found.uid().to_string(), |user| user.name);

@@ -103,9 +103,7 @@ impl Site {
             return Err(failed(
                 "only root can write /etc/dta and give files to the services' users",
             )
-            .with_remedy(Some(
-                "run it with sudo, or try it in a directory of your own with --root DIR",
-            )));
+            .remedy_is("run it with sudo, or try it in a directory of your own with --root DIR"));
         }
         let anchor = args
             .anchor_dir
@@ -144,7 +142,7 @@ impl Site {
                 "edit it and run `dta doctor {}`, or remove it so that setup writes it again",
                 self.name
             );
-            return Err(Error::new(Exit::Conflict, what).with_remedy(Some(remedy)));
+            return Err(Error::new(Exit::Conflict, what).remedy_is(remedy));
         }
         Ok(())
     }
@@ -285,7 +283,7 @@ impl Site {
         };
         let missing = || {
             failed(format!("there is no user {user}"))
-                .with_remedy(Some("install the package, which `make package` builds"))
+                .remedy_is("install the package, which `make package` builds")
         };
         self.is_system
             .then(|| found().ok_or_else(missing))
@@ -312,8 +310,7 @@ impl Site {
             "{} is not empty and does not belong to {user}",
             path.display()
         );
-        Err(Error::new(Exit::Conflict, what)
-            .with_remedy(Some("give the D-TA a directory of its own")))
+        Err(Error::new(Exit::Conflict, what).remedy_is("give the D-TA a directory of its own"))
     }
 
     /// Creates the socket directory the same way as the units do at each start.
@@ -413,6 +410,6 @@ impl Site {
 fn at(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| {
         failed(format!("cannot create {}: {error}", path.display()))
-            .with_remedy(Some("fix the cause, then run the same command again"))
+            .remedy_is("fix the cause, then run the same command again")
     }
 }

@@ -10,8 +10,7 @@ mod part;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::files;
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Result, files};
 use ceremony::terminal::console;
 use client::{Chunk, Client, ClientError, DayRange, Issued};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -68,7 +67,7 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
                 "run the same command again: it resumes after identity {done} of {all}, which is saved in {}",
                 path.display()
             );
-            error.with_remedy(Some(remedy))
+            error.remedy_is(remedy)
         })?;
     }
     let (permits, revoked) = (part.permits(), part.revoked());
@@ -147,7 +146,7 @@ fn read_list(path: &Path) -> Result<Vec<IdentityHex>> {
     let bytes = base::text::read_bytes(path, identities::LONGEST_LIST)
         .map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
     let list = identities::parse(&bytes).map_err(|error| {
-        wrong(format!("{}: {error}", path.display())).with_remedy(Some(identities::REMEDY))
+        wrong(format!("{}: {error}", path.display())).remedy_is(identities::REMEDY)
     })?;
     for note in &list.notes {
         console::print_complaint("note: ", &format!("{}: {note}", path.display()));

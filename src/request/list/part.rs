@@ -145,7 +145,7 @@ impl Part {
         let (made, whole) = read(&text, head, list).map_err(|error| {
             let error = format!("{}: {error}", path.display());
             let remedy = "choose another --out, or delete that file to start over; in a nightly job, pass --replace";
-            Error::new(Exit::Conflict, error).with_remedy(Some(remedy))
+            Error::new(Exit::Conflict, error).remedy_is(remedy)
         })?;
         file.set_len(whole.length as u64).map_err(failed)?;
         file.seek(SeekFrom::End(0)).map_err(failed)?;
@@ -194,7 +194,7 @@ impl Part {
                 );
                 let remedy =
                     "select those keys with --key or --together, or delete the file to start over";
-                return Err(Error::new(Exit::Conflict, error).with_remedy(Some(remedy)));
+                return Err(Error::new(Exit::Conflict, error).remedy_is(remedy));
             }
             None => {
                 self.append(&line_of(made))?;

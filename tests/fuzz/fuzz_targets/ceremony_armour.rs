@@ -2,8 +2,9 @@
 #![no_main]
 
 use control::armour::Armoured;
+use control::change::ChangeRequest;
 use control::change::hsms::HsmAnswer;
-use control::change::reshare::{ChangeRequest, ReshareAnswer};
+use control::change::reshare::ReshareAnswer;
 use control::session::{Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
 

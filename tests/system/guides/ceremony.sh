@@ -47,6 +47,7 @@ unlock ceremony
 # Dave replaces Bob.
 new_keys dave erin
 follow 'ceremony/reshare.md#Plan' 1
+approve reshare.toml
 enter alice carol dave
 bring ceremony unlock alice carol
 follow 'ceremony/reshare.md#At one terminal' 1
@@ -56,7 +57,8 @@ mv reshare second
 # Erin replaces Carol, by mail.
 dta ceremony plan --authority east --m 2 --hsm-config "$MACHINE/etc/dta/east/hsm.toml" \
   --holder-pub alice.holder.pub --holder-pub dave.holder.pub --holder-pub erin.holder.pub \
-  --succeeds second/manifest-2.json >reshare.toml
+  --approver-pub xena.holder.pub --approver-pub yves.holder.pub --succeeds second/manifest-2.json >reshare.toml
+approve reshare.toml
 follow 'ceremony/reshare.md#By mail' 1
 SHARE=$(share second unlock alice)
 follow 'ceremony/holders.md#A reshare' 1
@@ -110,7 +112,9 @@ mv "$lost" "$MACHINE/mnt/old"
 cp "$MACHINE/mnt/old/audit/checkpoint" .
 enter alice bob carol fred hans
 bring ceremony domain fred hans
-follow 'ceremony/recovery.md#Steps' 1 2 3 4 5
+follow 'ceremony/recovery.md#Steps' 1 2
+approve recover.toml
+follow 'ceremony/recovery.md#Steps' 3 4 5
 unlock recovery
 
 # --- With an admin set ---------------------------------------------------------------------------

@@ -81,7 +81,7 @@ dta() {
     "holder new "*) typed=(--passphrase-file passphrase) ;;
     "ceremony run "* | "ceremony recover "* | "ceremony drill --domain" | "hsm add add.toml" | \
       "ceremony admin reset-pin" | "ceremony admin renew") typed=("${room[@]}") ;;
-    "ceremony reshare reshare.toml") [ "$4" = --open ] || typed=("${room[@]}") ;;
+    "ceremony reshare reshare.toml") [[ " $* " = *" --open "* ]] || typed=("${room[@]}") ;;
   esac
   for argument in "$@" "${typed[@]}"; do
     if [ "$argument" = --holder-key ]; then typed+=(--passphrase-file passphrase); fi
@@ -117,11 +117,17 @@ unlock() {
   follow 'ceremony/unlocking.md#At the machine' 1
 }
 
-# Founds a D-TA by plan.toml, which has no approvers.
+approve() { # PLAN
+  dta ceremony approve "$1" --holder-key xena.holder
+  dta ceremony approve "$1" --holder-key yves.holder
+}
+
+# Founds a D-TA by plan.toml.
 found() {
   rm -rf ceremony east.backup
   dta ceremony check plan.toml
-  dta ceremony run plan.toml --out ceremony --state-dir "$MACHINE/var/lib/dta/east" \
+  approve plan.toml
+  dta ceremony run plan.toml --approval . --out ceremony --state-dir "$MACHINE/var/lib/dta/east" \
     --hsm-config "$MACHINE/etc/dta/east/hsm.toml"
   MANIFEST=ceremony/manifest.json
 }

@@ -3,8 +3,7 @@
 
 use base::{Result, files};
 use control::change::hsms::HsmAnswer;
-use control::change::reshare::ChangeRequest;
-use control::change::{Examined, examine};
+use control::change::{ChangeRequest, Examined, examine};
 use control::plan::{HsmPlan, PlannedChange};
 use quorum::Version1;
 use serde_json::json;

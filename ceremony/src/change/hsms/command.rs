@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
 use control::armour::Armoured;
-use control::change::Examined;
 use control::change::hsms::{HsmAnswer, HsmTranscript, SignedHsmTranscript};
-use control::change::reshare::ChangeRequest;
+use control::change::{ChangeRequest, Examined};
 use control::operator::{HsmListReply, HsmProgress, Op};
 use control::plan::{HsmPlan, PlannedChange};
 use quorum::{Holder, ManifestChain};
@@ -183,9 +182,9 @@ pub(crate) fn read_plan_of(
 impl ChangeArgs {
     pub(crate) fn plan_file(&self) -> Result<&Path> {
         self.plan.as_deref().ok_or_else(|| {
-            Error::new(Exit::Usage, "a plan is needed").with_remedy(Some(
+            Error::new(Exit::Usage, "a plan is needed").remedy_is(
                 "write one with `dta hsm plan`, have it reviewed, and pass it to this command",
-            ))
+            )
         })
     }
 
@@ -198,11 +197,8 @@ impl ChangeArgs {
     pub(crate) fn opening(&self, plan: &HsmPlan, text: &str) -> Result<Op> {
         let approved = read_approvals(&self.approvals, plan)?;
         if plan.change == PlannedChange::Add && self.hsm_socket.is_none() {
-            return Err(
-                Error::new(Exit::Usage, "--hsm-socket is needed").with_remedy(Some(
-                    "name the socket of the `dta hsm` that serves the new token",
-                )),
-            );
+            return Err(Error::new(Exit::Usage, "--hsm-socket is needed")
+                .remedy_is("name the socket of the `dta hsm` that serves the new token"));
         }
         let approvals = approved.approvals().to_vec();
         Ok(Op::HsmOpen {
@@ -275,7 +271,7 @@ impl Change for HsmChange<'_> {
     fn out(&self) -> Result<&Path> {
         self.args.out.as_deref().ok_or_else(|| {
             Error::new(Exit::Usage, "--out is needed")
-                .with_remedy(Some("name the directory for the papers"))
+                .remedy_is("name the directory for the papers")
         })
     }
 

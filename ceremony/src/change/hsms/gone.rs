@@ -46,7 +46,7 @@ pub(super) fn run(args: &GoneArgs) -> Result {
     if typed.as_deref() != Some(&args.serial) {
         let message = format!("you have not confirmed that HSM {} is gone", args.serial);
         let remedy = "type its serial number when asked, or pass it a second time with --yes";
-        return Err(Error::new(Exit::Refused, message).with_remedy(Some(remedy)));
+        return Err(Error::new(Exit::Refused, message).remedy_is(remedy));
     }
     let socket = args.hsm_socket.as_ref();
     let reply: HsmGoneReply = args.socket.call(Op::HsmGone {

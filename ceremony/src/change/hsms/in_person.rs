@@ -7,9 +7,8 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::change::ChangePlan;
 use control::change::hsms::HsmAnswer;
-use control::change::reshare::ChangeRequest;
+use control::change::{ChangePlan, ChangeRequest};
 use control::operator::HsmProgress;
 use control::plan::HsmPlan;
 use quorum::{HolderKey, ManifestChain, SetDescription, Version1};
@@ -80,7 +79,7 @@ fn gather(
         let message = format!("{} holders are present, but {need} are needed", keys.len());
         let remedy =
             "pass --holder-key for each of M current holders; for remote holders, use --open first";
-        return Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)));
+        return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
     }
     Ok(keys)
 }
@@ -138,7 +137,7 @@ impl Ceremony<'_> {
             Some(progress) => self.leave_open(&progress),
             None => Err(
                 Error::new(Exit::Usage, "nobody present can sign this change")
-                    .with_remedy(Some("pass --holder-key for a current holder")),
+                    .remedy_is("pass --holder-key for a current holder"),
             ),
         }
     }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use base::{Error, Exit, Result};
-use control::change::reshare::ChangeRequest;
+use control::change::ChangeRequest;
 use control::operator::{DestroyedKey, HsmFinished, Op};
 use serde_json::json;
 
@@ -73,10 +73,7 @@ pub(super) fn finish(args: &ChangeArgs) -> Result {
     }
     match finished.left.is_empty() {
         true => Ok(()),
-        false => Err(
-            Error::new(Exit::Hsm, finished.left.join("; ")).with_remedy(Some(
-                "bring the HSM up and pass --hsm-socket, or find it and destroy it",
-            )),
-        ),
+        false => Err(Error::new(Exit::Hsm, finished.left.join("; "))
+            .remedy_is("bring the HSM up and pass --hsm-socket, or find it and destroy it")),
     }
 }

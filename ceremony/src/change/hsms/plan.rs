@@ -46,7 +46,7 @@ pub(super) fn run(args: &PlanArgs) -> Result {
             let key = keys.find(|key| key.hsm.as_str() == serial);
             let key = key.ok_or_else(|| {
                 Error::new(Exit::Refused, format!("there is no HSM {serial}"))
-                    .with_remedy(Some("see `dta hsm list`"))
+                    .remedy_is("see `dta hsm list`")
             })?;
             let token = TokenChoice {
                 label: key.token_label.to_string(),

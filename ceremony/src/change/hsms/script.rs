@@ -1,4 +1,4 @@
-//! The script for an HSM change with everybody at one terminal. Its lines come from [`steps`], as the command's
+//! The script for an HSM change with everybody at one terminal. Its lines come from [`mod@steps`], as the command's
 //! output does.
 
 use control::change::{ChangePlan, ExamineError};

@@ -6,9 +6,8 @@ use base::Hex;
 use control::approval::{Approved, SignedApproval};
 use control::armour::Armoured;
 use control::change::hsms::*;
-use control::change::reshare::ChangeRequest;
 use control::change::{
-    self, Candidate, ChangePlan, ExamineError, Proposal, SignedProposal, examine,
+    self, Candidate, ChangePlan, ChangeRequest, ExamineError, Proposal, SignedProposal, examine,
 };
 use control::holder::HolderPublic;
 use control::plan::{HsmPlan, HsmTemplate, PlannedChange, TokenChoice, check_hsm, hsm_template};

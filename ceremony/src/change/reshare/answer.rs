@@ -7,7 +7,8 @@
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result, files};
-use control::change::reshare::{ChangeRequest, Consent, ReshareAnswer, awaits_key, check_waivable};
+use control::change::ChangeRequest;
+use control::change::reshare::{Consent, ReshareAnswer, awaits_key, check_waivable};
 use control::plan::Plan;
 use control::session::SessionPurpose;
 use quorum::{Holder, SetDescription, SetKind};
@@ -19,7 +20,7 @@ use crate::change::driver::candidate;
 use crate::change::outputs::make_directory;
 use crate::cli::copy_args::{NewCopies, NewSlot};
 use crate::cli::plan_file::PlanFile;
-use crate::cli::share_args::Table;
+use crate::cli::share_args::Gathered;
 use crate::keys::HolderSecrets;
 use crate::terminal::console::{self, Quiet};
 use crate::terminal::screens;
@@ -42,15 +43,15 @@ pub(crate) fn run(args: &Answering<'_>, request: ChangeRequest) -> Result {
     let asks = args.asks();
     let mut copies = NewCopies::read(args.copies, &plan, asks)?;
     let memory = SeenFile::of(args.key_file()?, args.seen);
-    let table = Table::gather(&args.given)?;
+    let present = Gathered::gather(&args.given)?;
     let seen = memory.load()?;
     let reply = Reply {
         args,
         request: &request,
         plan: &plan,
-        holder: &table.keys[0].1,
+        holder: &present.keys[0].1,
     };
-    let answerable = reply.question(&table, &seen)?;
+    let answerable = reply.question(&present, &seen)?;
     let recognised = match &answerable {
         Some(answerable) => *answerable.recognised(),
         None => reply.recognise(&seen)?,
@@ -88,11 +89,11 @@ struct Part<'a> {
 
 impl<'a> Reply<'a> {
     /// The session, checked against the old share if there is one.
-    fn question<'q>(&self, table: &'q Table, seen: &'q Seen) -> Result<Option<Answerable<'q>>>
+    fn question<'q>(&self, present: &'q Gathered, seen: &'q Seen) -> Result<Option<Answerable<'q>>>
     where
         'a: 'q,
     {
-        let share = match &table.shares[..] {
+        let share = match &present.shares[..] {
             [] => return Ok(None),
             [(_, share)] => share,
             _ => {
@@ -151,9 +152,9 @@ impl<'a> Reply<'a> {
             "{} is not a new holder, and cannot consent without the old share",
             self.holder.name()
         );
-        Err(Error::new(Exit::Refused, message).with_remedy(Some(
+        Err(Error::new(Exit::Refused, message).remedy_is(
             "pass --share with your share of the current set, or use the key that the plan names",
-        )))
+        ))
     }
 
     fn waivable(&self, reviewed: &Reviewed<'a>, name: &str) -> Result<&'a Holder> {
@@ -163,7 +164,7 @@ impl<'a> Reply<'a> {
             .find(|holder| holder.name.as_str() == name)
             .ok_or_else(|| {
                 Error::new(Exit::Usage, format!("the plan has no new holder {name}"))
-                    .with_remedy(Some("check the names in the plan"))
+                    .remedy_is("check the names in the plan")
             })
     }
 

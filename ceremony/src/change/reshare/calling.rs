@@ -13,7 +13,7 @@ use super::command::PeopleArgs;
 use super::people::{has_confirmed, of_set, refusal};
 use crate::change::board::spoke;
 use crate::cli::copy_args::{NewCopies, NewSlot};
-use crate::cli::share_args::Table;
+use crate::cli::share_args::Gathered;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
 use crate::terminal::console::{self, complain};
@@ -40,7 +40,7 @@ impl Calling<'_> {
 
     /// Calls M current holders, each with key and share, then the remaining new holders. Each comes once, and chooses
     /// the PINs for their new shares in that turn.
-    pub(super) fn call_in(&self, copies: &mut NewCopies) -> Result<Table> {
+    pub(super) fn call_in(&self, copies: &mut NewCopies) -> Result<Gathered> {
         Needed::KEY_FILE.check()?;
         if self.before.is_some() {
             console::say("");
@@ -49,19 +49,19 @@ impl Calling<'_> {
                 "This reshare is already open: the holders here add their answers to the remote ones.",
             );
         }
-        let mut table = Table::default();
+        let mut present = Gathered::default();
         let mut keyboard = Keyboard::default();
-        self.call_old((&mut table, &mut *copies), &mut keyboard)?;
-        self.call_new((&mut table, copies), &mut keyboard)?;
+        self.call_old((&mut present, &mut *copies), &mut keyboard)?;
+        self.call_new((&mut present, copies), &mut keyboard)?;
         console::clear();
-        Ok(table)
+        Ok(present)
     }
 
     /// When the operator has named the keys, calls each holder of a new share in turn to choose its PINs.
-    pub(super) fn call_for_pins(&self, table: &Table, copies: &mut NewCopies) -> Result {
+    pub(super) fn call_for_pins(&self, present: &Gathered, copies: &mut NewCopies) -> Result {
         // The holder who typed the last passphrase is still at the terminal.
-        let mut keyboard = Keyboard::taken_if(table.keys.len() > 1);
-        for (_, key) in &table.keys {
+        let mut keyboard = Keyboard::taken_if(present.keys.len() > 1);
+        for (_, key) in &present.keys {
             let slots = self.new_slots(key);
             if slots.iter().all(|slot| copies.has_pins(slot)) {
                 continue;
@@ -88,7 +88,7 @@ impl Calling<'_> {
 
     fn call_old(
         &self,
-        (table, copies): (&mut Table, &mut NewCopies),
+        (present, copies): (&mut Gathered, &mut NewCopies),
         keyboard: &mut Keyboard,
     ) -> Result {
         let set = &self.chain.current().unlock;
@@ -96,18 +96,18 @@ impl Calling<'_> {
         let consented = self.before.map_or(&[][..], |before| &before.consented);
         let elsewhere = |holder: &Holder| spoke(consented, holder);
         let mut collector = Collector::new(self.chain);
-        while consented.len() + table.shares.len() < need {
+        while consented.len() + present.shares.len() < need {
             keyboard.free()?;
             console::say("");
             self.say_changes();
             let turn = format!(
                 "Old share {} of the {need} needed. A current holder, please.",
-                consented.len() + table.shares.len() + 1
+                consented.len() + present.shares.len() + 1
             );
             screens::print_wrapped("", &turn);
             let fits = |key: &HolderKey| {
                 let slot = set.holder_by_key(key);
-                !table.has(key) && slot.is_some_and(|holder| !elsewhere(holder))
+                !present.has(key) && slot.is_some_and(|holder| !elsewhere(holder))
             };
             let brought = self.ask_key(fits, "that holder is not expected now")?;
             let (path, key) = match brought {
@@ -120,8 +120,8 @@ impl Calling<'_> {
                 for slot in self.new_slots(&key) {
                     copies.choose_pins(&slot)?;
                 }
-                table.keys.push((path, key));
-                table.shares.push((table.keys.len() - 1, share));
+                present.keys.push((path, key));
+                present.shares.push((present.keys.len() - 1, share));
             }
         }
         Ok(())
@@ -129,14 +129,14 @@ impl Calling<'_> {
 
     fn call_new(
         &self,
-        (table, copies): (&mut Table, &mut NewCopies),
+        (present, copies): (&mut Gathered, &mut NewCopies),
         keyboard: &mut Keyboard,
     ) -> Result {
         let mut waiting: VecDeque<_> = self.people.awaited(self.plan).collect();
         while let Some((kind, planned)) = waiting.pop_front() {
             let name = planned.name.as_str();
             let confirmed = self.before.is_some_and(|it| has_confirmed(it, kind, name));
-            if confirmed || table.has(&planned.sign_key) {
+            if confirmed || present.has(&planned.sign_key) {
                 continue;
             }
             keyboard.call(&format!(
@@ -153,7 +153,7 @@ impl Calling<'_> {
                 for slot in self.new_slots(&brought.1) {
                     copies.choose_pins(&slot)?;
                 }
-                table.keys.push(brought);
+                present.keys.push(brought);
             } else if self.before.is_none() {
                 waiting.push_back((kind, planned));
             }

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
 use control::armour::Armoured;
-use control::change::reshare::{
-    ChangeRequest, ReshareAnswer, ReshareTranscript, SignedReshareTranscript,
-};
+use control::change::ChangeRequest;
+use control::change::reshare::{ReshareAnswer, ReshareTranscript, SignedReshareTranscript};
 use control::operator::{Op, ReshareProgress};
 use control::plan::Plan;
 use quorum::ManifestChain;
@@ -123,7 +122,7 @@ impl ReshareArgs {
     pub(crate) fn plan(&self) -> Result<&Path> {
         self.plan.as_deref().ok_or_else(|| {
             Error::new(Exit::Usage, "a plan is needed")
-                .with_remedy(Some("name the reviewed plan, such as plan.toml"))
+                .remedy_is("name the reviewed plan, such as plan.toml")
         })
     }
 
@@ -169,7 +168,7 @@ impl Change for ReshareArgs {
     fn out(&self) -> Result<&Path> {
         self.out.as_deref().ok_or_else(|| {
             Error::new(Exit::Usage, "--out is needed")
-                .with_remedy(Some("name the directory for the new shares and the papers"))
+                .remedy_is("name the directory for the new shares and the papers")
         })
     }
 
@@ -208,7 +207,7 @@ impl Change for ReshareArgs {
         if answer.session != open.request.session.session.session {
             let message = "this answer is not for the reshare that is open";
             return Err(Error::new(Exit::Refused, message)
-                .with_remedy(Some("send the holder the request for the open reshare")));
+                .remedy_is("send the holder the request for the open reshare"));
         }
         Ok(submit::submit(&self.socket, &answer)?.unwrap_or(open.progress))
     }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit};
-use control::change::reshare::ChangeRequest;
+use control::change::ChangeRequest;
 use wire::{Problem, ProblemType};
 
 use super::command::ReshareArgs;
@@ -131,6 +131,6 @@ impl Failed<'_> {
                 "keep both the old and the new shares; `dta status` shows the current epoch",
             ),
         };
-        Error::new(exit, message).with_remedy(Some(remedy))
+        Error::new(exit, message).remedy_is(remedy)
     }
 }

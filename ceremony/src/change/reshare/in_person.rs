@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::change::ChangePlan;
-use control::change::reshare::{ChangeRequest, Consent, ReshareAnswer, awaits_key, check_waivable};
+use control::change::reshare::{Consent, ReshareAnswer, awaits_key, check_waivable};
+use control::change::{ChangePlan, ChangeRequest};
 use control::operator::{DestroyedKey, Op, ReshareProgress};
 use control::plan::Plan;
 use control::session::SessionPurpose;
@@ -28,7 +28,7 @@ use crate::change::driver::{Change, Open, Start, candidate};
 use crate::change::outputs::{PaperKind, make_directory, remember};
 use crate::cli::copy_args::NewCopies;
 use crate::cli::plan_file::{PlanFile, print_notices};
-use crate::cli::share_args::Table;
+use crate::cli::share_args::Gathered;
 use crate::cli::socket::manifest_chain;
 use crate::keys::sharefile::OpenedShare;
 use crate::keys::{HolderSecrets, try_plugins};
@@ -71,7 +71,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         before,
     };
     let called = args.people.nobody_is_named() && asks;
-    let table = if called {
+    let present = if called {
         calling.call_in(&mut copies).inspect_err(|_| {
             let text = match before {
                 None => "Nothing was opened or changed: the old set is still current.",
@@ -88,10 +88,10 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         args.people.gather_for(&chain)?
     };
     if before.is_none() {
-        table.suffices(&args.people, &plan, &chain)?;
+        present.suffices(&args.people, &plan, &chain)?;
     }
     if asks && !called {
-        calling.call_for_pins(&table, &mut copies)?;
+        calling.call_for_pins(&present, &mut copies)?;
     }
     let directory = (!out.exists()).then_some(out);
     make_directory(out)?;
@@ -99,15 +99,15 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     let open = start.open(args, &text)?;
     // More old holders may be present than are needed.
     let needed = usize::from(chain.current().unlock.threshold().m());
-    let total = steps::sequence(&plan, chain.current()).len() - needed + table.shares.len();
+    let total = steps::sequence(&plan, chain.current()).len() - needed + present.shares.len();
     let mut ceremony = Ceremony {
         args,
         plan: &plan,
         request: &open.request,
         before: &open.progress,
-        table: &table,
+        present: &present,
         copies: &copies,
-        keyboard: Keyboard::taken_if(table.keys.len() > 1),
+        keyboard: Keyboard::taken_if(present.keys.len() > 1),
         out,
         opened,
         commit_was_asked: false,
@@ -141,7 +141,7 @@ impl ReshareArgs {
     }
 }
 
-impl Table {
+impl Gathered {
     fn key_of(&self, holder: &Holder) -> Option<&HolderSecrets> {
         let mut keys = self.keys.iter().map(|(_, key)| key);
         keys.find(|key| key.public().sign_key == holder.sign_key)
@@ -154,7 +154,7 @@ struct Ceremony<'a> {
     request: &'a ChangeRequest,
     /// The progress when this command started.
     before: &'a ReshareProgress,
-    table: &'a Table,
+    present: &'a Gathered,
     copies: &'a NewCopies,
     keyboard: Keyboard,
     out: &'a Path,
@@ -178,7 +178,7 @@ impl Ceremony<'_> {
             self.steps.done(steps::change(&change));
         }
         let mut progress = None;
-        for (at, share) in &self.table.shares {
+        for (at, share) in &self.present.shares {
             progress = self.consent(&reviewed, *at, share)?.or(progress);
         }
         for (kind, holder, sealed) in request.sealed() {
@@ -193,12 +193,12 @@ impl Ceremony<'_> {
             Some(missing) if self.opened == Opened::Here => {
                 let remedy =
                     "run it again when everybody can come; for remote holders, use --open first";
-                Err(Error::new(Exit::Conflict, missing.as_str()).with_remedy(Some(remedy)))
+                Err(Error::new(Exit::Conflict, missing.as_str()).remedy_is(remedy))
             }
             Some(_) if nobody_spoke => {
                 let message = "nobody present has anything to add to this reshare";
                 let remedy = "pass --holder-key for a new holder, or --share and --holder-key for an old one";
-                Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)))
+                Err(Error::new(Exit::Usage, message).remedy_is(remedy))
             }
             Some(_) => self.leave_open(&progress),
         }
@@ -229,7 +229,7 @@ impl Ceremony<'_> {
                 .done(steps::destroy(done.chain.current(), key, hsm));
         }
         let files = [self.files.clone(), completion.write(&done)?].concat();
-        let keys = self.table.keys.iter().map(|(path, _)| path.as_path());
+        let keys = self.present.keys.iter().map(|(path, _)| path.as_path());
         remember(keys, &done.chain)?;
         submit::announce(self.request, &done, &files, self.args.json)
     }
@@ -253,7 +253,7 @@ impl Ceremony<'_> {
         at: usize,
         share: &OpenedShare,
     ) -> Result<Option<ReshareProgress>> {
-        let (path, holder) = &self.table.keys[at];
+        let (path, holder) = &self.present.keys[at];
         let memory = SeenFile::of(path, None);
         let seen = memory.load()?;
         let answerable = crate::unlock::examine(Question {
@@ -288,7 +288,7 @@ impl Ceremony<'_> {
         if self.args.asks() && has_confirmed(self.before, kind, name) {
             return Ok(None);
         }
-        let Some(key) = self.table.key_of(holder) else {
+        let Some(key) = self.present.key_of(holder) else {
             return match self.args.people.waives(kind, name) {
                 true => self.waive(reviewed, holder, sealed),
                 false => Ok(None),
@@ -325,7 +325,7 @@ impl Ceremony<'_> {
             copies: self.copies,
         };
         let word = take_share(new, kind, sealed, &mut self.files)?;
-        if comes && self.table.keys.len() > 1 {
+        if comes && self.present.keys.len() > 1 {
             self.keyboard.take();
         }
         let mut answer = self.answer();
@@ -367,12 +367,12 @@ impl Ceremony<'_> {
         let path = submit::keep_share(self.out, reviewed.manifest(), absent, sealed)?;
         self.files.push(path);
         let mut answer = self.answer();
-        for (at, _) in &self.table.shares {
-            let waiver = reviewed.waive(&self.table.keys[*at].1, absent)?;
+        for (at, _) in &self.present.shares {
+            let waiver = reviewed.waive(&self.present.keys[*at].1, absent)?;
             answer.waivers.push(waiver);
         }
         let progress = submit::submit(&self.args.socket, &answer)?;
-        let signers = self.table.shares.len();
+        let signers = self.present.shares.len();
         self.steps
             .done(steps::waiver(absent.index, &absent.name, signers));
         Ok(progress)

@@ -9,7 +9,7 @@ use quorum::{Collector, HolderKey, ManifestChain, SetKind};
 
 use super::command::PeopleArgs;
 use crate::cli::copy_args::ForCopies;
-use crate::cli::share_args::{Given, Table};
+use crate::cli::share_args::{Gathered, Given};
 use crate::cli::socket::share_refused;
 use crate::keys::HolderSecrets;
 use crate::terminal::Judgement;
@@ -30,9 +30,9 @@ impl PeopleArgs {
     }
 
     /// Opens all keys and shares. Refuses duplicates and shares that are not from the current set.
-    pub(super) fn gather_for(&self, chain: &ManifestChain) -> Result<Table> {
+    pub(super) fn gather_for(&self, chain: &ManifestChain) -> Result<Gathered> {
         let mut collector = Collector::new(chain);
-        Table::gather_judged(&self.given(), |offered| {
+        Gathered::gather_judged(&self.given(), |offered| {
             let judgement = Judgement::of(&mut collector, offered.key, offered.share);
             let said = refusal(offered.path.display(), offered.key, &judgement);
             let error = match &judgement {
@@ -70,7 +70,7 @@ impl PeopleArgs {
     }
 }
 
-impl Table {
+impl Gathered {
     /// Checks that every required holder is present or waived.
     pub(super) fn suffices(
         &self,
@@ -84,10 +84,10 @@ impl Table {
                 "you passed {} shares of the current set, but {need} are needed",
                 self.shares.len()
             );
-            return Err(Error::new(Exit::Usage, message).with_remedy(Some(concat!(
+            return Err(Error::new(Exit::Usage, message).remedy_is(concat!(
                 "pass --share and --holder-key for each of M old holders; ",
                 "for remote holders, use --open first"
-            ))));
+            )));
         }
         let absent = people
             .awaited(plan)
@@ -141,5 +141,5 @@ fn not_given(kind: SetKind, holder: &PlannedHolder) -> Error {
         of_set(kind),
         holder.name
     );
-    Error::new(Exit::Usage, message).with_remedy(Some(remedy))
+    Error::new(Exit::Usage, message).remedy_is(remedy)
 }

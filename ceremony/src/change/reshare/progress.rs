@@ -1,7 +1,8 @@
 //! Who has answered in an open reshare, and who is missing.
 #![allow(clippy::print_stdout)]
 
-use control::change::reshare::{ChangeRequest, SetChange, dealt};
+use control::change::ChangeRequest;
+use control::change::reshare::{SetChange, dealt};
 use control::operator::ReshareProgress;
 use quorum::{Holder, SetKind};
 

@@ -3,7 +3,7 @@
 
 use control::armour::Armoured;
 use control::change::reshare::*;
-use control::change::{Candidate, ExamineError};
+use control::change::{Candidate, ChangeRequest, ExamineError};
 use control::session::SessionPurpose;
 use proptest::prelude::*;
 use quorum::ManifestHash;

@@ -1,4 +1,4 @@
-//! The script for a reshare with everybody at one terminal. Its lines come from [`steps`], as the command's output
+//! The script for a reshare with everybody at one terminal. Its lines come from [`mod@steps`], as the command's output
 //! does.
 
 use control::change::{ChangePlan, ExamineError};

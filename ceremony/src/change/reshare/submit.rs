@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::files::{self, FileError, Privacy};
-use control::change::reshare::{ChangeRequest, ReshareAnswer, ReshareTranscript};
+use control::change::ChangeRequest;
+use control::change::reshare::{ReshareAnswer, ReshareTranscript};
 use control::operator::{Op, ReshareProgress};
 use quorum::{Holder, Manifest, SetKind};
 use serde_json::json;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use control::approval::Approved;
 use control::change::reshare::steps;
 use control::change::reshare::*;
-use control::change::{self, Candidate, ChangePlan};
+use control::change::{self, Candidate, ChangePlan, ChangeRequest};
 use control::plan::{self, Plan, TemplateInput, TokenChoice};
 use control::session::{Envelope, Opening, QuorumSession, SessionPurpose};
 use control::steps::Steps;

@@ -107,7 +107,7 @@ pub(crate) struct Issuer {
     requests: Arc<Fair<Party>>,
     /// Each turn grants one of the few cores allowed for work that takes many milliseconds.
     bulk: Arc<Fair<Party>>,
-    /// Each turn grants the controller.
+    /// Each turn lets one change wait for the controller.
     changes: Arc<Fair<Party>>,
 }
 

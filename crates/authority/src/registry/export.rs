@@ -5,12 +5,12 @@ use audit::Event;
 use base::Hex;
 use base::time::unix_seconds;
 use control::operator::BackupReply;
+use control::transcript::TOOL;
 use state::backup::{Backup, BackupFacts, MakeBackupError};
 use wire::api::{AuthorityIdHex, RecipientHex};
 use wire::sealed::{ReplyContext, SealedReply};
 use wire::{Problem, ProblemType};
 
-use crate::TOOL;
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::{TokenError, with_remedy};
 

@@ -8,7 +8,7 @@ use base::sync::lock;
 
 /// The number of the snapshot that each connected proxy uses.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct ProxyAcks {
     book: Mutex<Book>,
     changed: Condvar,
 }
@@ -19,7 +19,7 @@ struct Book {
     by_proxy: HashMap<u64, u64>,
 }
 
-impl Seen {
+impl ProxyAcks {
     /// Registers a proxy that has not seen any snapshot yet.
     pub(crate) fn follow(self: &Arc<Self>) -> Follower {
         let mut book = lock(&self.book);
@@ -27,7 +27,7 @@ impl Seen {
         let id = book.next;
         book.by_proxy.insert(id, 0);
         Follower {
-            seen: Arc::clone(self),
+            acks: Arc::clone(self),
             id,
         }
     }
@@ -53,25 +53,25 @@ impl Seen {
 /// A proxy's subscription to snapshots. Dropping it unsubscribes.
 #[derive(Debug)]
 pub(crate) struct Follower {
-    seen: Arc<Seen>,
+    acks: Arc<ProxyAcks>,
     id: u64,
 }
 
 impl Follower {
     /// Records that the proxy now uses this snapshot.
     pub(crate) fn note(&self, number: u64) {
-        let mut book = lock(&self.seen.book);
+        let mut book = lock(&self.acks.book);
         if let Some(seen) = book.by_proxy.get_mut(&self.id) {
             *seen = number.max(*seen);
         }
-        self.seen.changed.notify_all();
+        self.acks.changed.notify_all();
     }
 }
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        lock(&self.seen.book).by_proxy.remove(&self.id);
-        self.seen.changed.notify_all();
+        lock(&self.acks.book).by_proxy.remove(&self.id);
+        self.acks.changed.notify_all();
     }
 }
 
@@ -85,23 +85,23 @@ mod tests {
 
     #[test]
     fn a_change_is_waited_for_until_every_proxy_that_is_there_knows_of_it() {
-        let seen = Arc::new(Seen::default());
-        assert!(seen.wait(7, SHORT), "nobody is there");
-        let (first, second) = (seen.follow(), seen.follow());
-        assert!(!seen.wait(1, SHORT));
+        let acks = Arc::new(ProxyAcks::default());
+        assert!(acks.wait(7, SHORT), "nobody is there");
+        let (first, second) = (acks.follow(), acks.follow());
+        assert!(!acks.wait(1, SHORT));
         first.note(2);
-        assert!(!seen.wait(1, SHORT), "one of two");
+        assert!(!acks.wait(1, SHORT), "one of two");
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| seen.wait(2, LONG));
+            let waiting = scope.spawn(|| acks.wait(2, LONG));
             second.note(1);
             second.note(2);
             assert!(waiting.join().unwrap());
         });
-        assert!(!seen.wait(3, SHORT));
+        assert!(!acks.wait(3, SHORT));
         // Nothing waits for a proxy that has disconnected.
         first.note(3);
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| seen.wait(3, LONG));
+            let waiting = scope.spawn(|| acks.wait(3, LONG));
             drop(second);
             assert!(waiting.join().unwrap());
         });

@@ -34,7 +34,7 @@ use wire::{Problem, ProblemType};
 use super::lane;
 use super::remote::RemoteProxies;
 use crate::issue::issuer::Issuer;
-use crate::registry::proxy_acks::{Follower, Seen};
+use crate::registry::proxy_acks::{Follower, ProxyAcks};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ const REPORT_LIMIT: usize = 4 * 1024;
 pub(crate) struct Proxies {
     pub(crate) issuer: Arc<Issuer>,
     pub(crate) snapshots: watch::Receiver<Arc<Snapshot>>,
-    pub(crate) seen: Arc<Seen>,
+    pub(crate) acks: Arc<ProxyAcks>,
     pub(crate) shutdown: Shutdown,
 }
 
@@ -258,8 +258,8 @@ impl Connection {
             let detail = "this connection has reached its limit of snapshot streams";
             Problem::new(ProblemType::Overloaded, detail)
         })?;
-        let seen = &self.proxies.seen;
-        self.follower.get_or_init(|| seen.follow());
+        let acks = &self.proxies.acks;
+        self.follower.get_or_init(|| acks.follow());
         let shutdown = self.proxies.shutdown.clone();
         let lines = snapshot_lines(self.proxies.snapshots.clone(), watcher);
         // When the stream ends, the proxy treats the connection as closed and opens another. Requests in flight get

@@ -228,7 +228,7 @@ impl From<SetupError> for Error {
                 "check that `proxy_listen` is an address of this host and is not in use",
             ),
         };
-        Self::new(exit, error).with_remedy(Some(remedy))
+        Self::new(exit, error).remedy_is(remedy)
     }
 }
 

@@ -6,9 +6,9 @@
 
 pub mod raw;
 
-use std::fs::{DirBuilder, File, Permissions};
+use std::fs::{DirBuilder, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
@@ -112,7 +112,7 @@ impl FileError {
 /// Writes `contents` to the new file `path`. The file is durable on return.
 ///
 /// # Errors
-/// [`FileError::Exists`] when the name is taken, [`FileError::Io`] otherwise. Nothing half written is left behind.
+/// [`FileError::Exists`] when the name is taken, [`FileError::Io`] otherwise. Nothing is left behind in either case.
 pub fn create(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
     refuse_existing(path)?;
     Draft::holding(path, contents, privacy)?.create()
@@ -165,10 +165,15 @@ pub struct Draft {
 impl Draft {
     /// An empty draft of `path`, in the same directory.
     pub fn of(path: &Path, privacy: Privacy) -> Result<Self, FileError> {
+        // The error of `tempfile_in` would name the draft, which means nothing to the reader.
+        let open = |draft: &Path| {
+            let mut options = File::options();
+            options.write(true).create_new(true).mode(privacy.mode());
+            options.open(draft)
+        };
         let staged = tempfile::Builder::new()
             .prefix(".dta-")
-            .permissions(Permissions::from_mode(privacy.mode()))
-            .tempfile_in(directory(path))
+            .make_in(directory(path), open)
             .map_err(FileError::io("write", path))?;
         let path = path.to_owned();
         Ok(Self { staged, path })
@@ -200,7 +205,10 @@ impl Draft {
                 io::ErrorKind::AlreadyExists => FileError::Exists(path.clone()),
                 _ => FileError::io("write", &path)(failed.error),
             })?;
-        sync_directory(&path)
+        // A caller that is told of a failure must find no file: it may be a secret, and it blocks the next attempt.
+        sync_directory(&path).inspect_err(|_| {
+            let _ = std::fs::remove_file(&path);
+        })
     }
 
     /// Finishes like [`replace`].
@@ -304,6 +312,7 @@ pub fn sync_directory(path: &Path) -> Result<(), FileError> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+
     use super::*;
 
     #[test]
@@ -384,5 +393,19 @@ mod tests {
                 .ends_with("is larger than 10 bytes")
         );
         assert_eq!(read(&path, 11).unwrap().len(), 11);
+    }
+
+    #[test]
+    fn an_error_names_the_file_and_not_its_draft() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("missing/key");
+        let error = create(&path, b"x", Privacy::Secret).unwrap_err();
+        assert_eq!(
+            crate::error::causes(&error),
+            format!(
+                "cannot write {}: No such file or directory (os error 2)",
+                path.display()
+            )
+        );
     }
 }

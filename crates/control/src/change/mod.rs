@@ -1,12 +1,13 @@
 //! A change of the manifest: a [reshare](crate::change::reshare), or an [HSM more or less](crate::change::hsms).
 //!
 //! Both go the same way. The authority checks a reviewed plan and its approvals, opens a session, and signs a
-//! [`Proposal`]. Each holder's tool [`examine`]s it against the plan. M holders sign the manifest, and the authority
+//! [`Proposal`]. Each holder's tool [`examine()`]s it against the plan. M holders sign the manifest, and the authority
 //! switches to it in one transaction. [`ChangePlan`] is where the two differ.
 
 pub mod examine;
 pub mod hsms;
 mod proposal;
+mod request;
 pub mod reshare;
 pub mod steps;
 
@@ -18,6 +19,7 @@ use crate::steps::Step;
 
 pub use examine::{Candidate, ExamineError, Examined, HOLDER_APPROVES_REMEDY, examine};
 pub use proposal::{PROPOSAL, Proposal, SignedProposal};
+pub use request::{ChangeRequest, OtherPlan, RequestFault};
 
 /// The plan of a change.
 pub trait ChangePlan: Approvable + Sized {

@@ -3,13 +3,13 @@
 //! 1. The authority opens a [`QuorumSession`]. It makes an ephemeral HPKE key and signs a [`SessionDocument`] with its
 //!    node key.
 //! 2. The holder's tool checks the document against the manifest chain, which must start at the genesis named in the
-//!    share ([`examine`]).
+//!    share.
 //! 3. The tool shows the request and answers with an [`Envelope`]: the share, sealed to the session and signed by the
 //!    holder.
 //! 4. The authority checks that signature before it opens anything.
 //!
 //! Holders who cannot reach the authority get a [`SessionRequest`] in [armour](crate::armour) and return the envelope
-//! the same way. Only [`Seen`], the holder's record of epochs and logs, does I/O.
+//! the same way. The holder's side is in `ceremony::unlock`.
 
 mod authority;
 mod document;

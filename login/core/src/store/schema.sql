@@ -1,5 +1,5 @@
 -- login.db, version 2. A start compares each statement byte for byte, so a change here needs a new version.
--- login/src/records.rs explains the columns. Times are seconds since 1970. A `mac` covers the other columns of its row.
+-- login/core/src/records.rs explains the columns. Times are seconds since 1970. A `mac` covers the other columns of its row.
 
 -- One row. `generation` counts commits. `awaited` names the D-TAs whose lists a restored database still waits for.
 CREATE TABLE meta (generation INTEGER NOT NULL, epoch TEXT, restored_at INTEGER, awaited TEXT NOT NULL) STRICT;

@@ -56,9 +56,8 @@ async fn serve(
         Arc::clone(&portal),
     ));
     let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
-        failed(format!("cannot listen on {listen}: {error}")).with_remedy(Some(
-            "check that the `listen` address is free and that this user may bind it",
-        ))
+        failed(format!("cannot listen on {listen}: {error}"))
+            .remedy_is("check that the `listen` address is free and that this user may bind it")
     })?;
     for address in listeners.addresses() {
         if portal.terms().tls.is_none() && !address.ip().is_loopback() {

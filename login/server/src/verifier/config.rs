@@ -214,9 +214,7 @@ impl Config {
                     "{} is not the server share of these D-TAs",
                     share.display()
                 ))
-                .with_remedy(Some(
-                    "fetch it with `dta request server-share --config FILE --out FILE`",
-                ))
+                .remedy_is("fetch it with `dta request server-share --config FILE --out FILE`")
             })?;
         config.seen_dir = self.state_dir.join(super::database::SEEN);
         config.timeout = config.timeout.min(CALL_WITHIN);
@@ -294,7 +292,7 @@ fn read_secret(path: &Path) -> Result<base::text::Text> {
             "every user on this machine can read {}",
             path.display()
         ))
-        .with_remedy(Some("chmod 600 the file")));
+        .remedy_is("chmod 600 the file"));
     }
     base::text::read(path)
         .map(|text| base::text::trimmed(&text))

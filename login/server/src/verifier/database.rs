@@ -97,9 +97,7 @@ pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored>
             Exit::Refused,
             format!("cannot restore {}: {why}", backup.display()),
         )
-        .with_remedy(Some(
-            "name a whole, unchanged file that `dta user backup` wrote",
-        ))
+        .remedy_is("name a whole, unchanged file that `dta user backup` wrote")
     })
 }
 
@@ -147,5 +145,5 @@ fn explained(error: Error) -> base::Error {
         }
         _ => "check `state_dir`, or put a backup in its place with `dta user restore FILE`",
     };
-    failed(error.to_string()).with_remedy(Some(remedy))
+    failed(error.to_string()).remedy_is(remedy)
 }

@@ -7,12 +7,12 @@ use control::change::hsms::{HsmRecord, HsmTranscript, change_between, steps};
 use control::logbook::verifier_of_all;
 use control::operator::{HsmDone, HsmFinished, HsmPapersReply};
 use control::steps::Steps;
+use control::transcript::TOOL;
 use hsm::HsmClient;
 use state::{SealContext, Wrap, open_k_hsm, wrap_k_hsm};
 use wire::{Problem, ProblemType};
 
 use super::{Changing, hsm, open};
-use crate::TOOL;
 use crate::change::commit::{Committed, Ready};
 use crate::change::retire::Retired;
 use crate::change::{OpenChange, conflict, internal};

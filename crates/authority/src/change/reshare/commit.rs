@@ -4,12 +4,12 @@ use std::time::Instant;
 
 use control::change::reshare::{ReshareRecord, ReshareTranscript, Successor, steps};
 use control::operator::ReshareDone;
+use control::transcript::TOOL;
 use quorum::HsmKey;
 use state::{SealContext, SealingKey, Wrap, open_k_hsm};
 use wire::{Problem, ProblemType};
 
 use super::{Resharing, open, refusal};
-use crate::TOOL;
 use crate::change::commit::{Committed, Ready};
 use crate::change::retire::Retired;
 use crate::controller::{Controller, ControllerState, RETIRE_PAUSE, now};

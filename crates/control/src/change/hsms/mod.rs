@@ -7,7 +7,7 @@
 //! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest`]) and send
 //! back an [`HsmAnswer`]. The node key signs an [`HsmTranscript`] of the change.
 //!
-//! [`ChangeRequest`]: super::reshare::ChangeRequest
+//! [`ChangeRequest`]: super::ChangeRequest
 
 mod remote;
 pub mod steps;

@@ -13,7 +13,7 @@
 //! A plan with `[domain]` also deals a new domain set. All its holders must confirm, and every escrow is recreated for
 //! it. Otherwise the domain set stays.
 //!
-//! Holders who cannot reach the authority get an armoured [`ChangeRequest`] and send back a [`ReshareAnswer`].
+//! Holders who cannot reach the authority get an armoured [request](super::ChangeRequest) and send back a [`ReshareAnswer`].
 //! The [`steps`] record who took part. The node key signs them as a [`ReshareTranscript`].
 //!
 //! This module does no I/O. The authority decides what to commit, and in which order to create and destroy keys.
@@ -34,10 +34,7 @@ pub use dealing::{Dealing, Facts};
 pub use error::{Missing, NotWaivable, ReshareError};
 pub use machine::{Reshare, Successor, Taken};
 pub use papers::{CONFIRMATION, Confirmation, WAIVER, Waiver, dealt};
-pub use remote::{
-    AnswerFault, ChangeRequest, Consent, LONGEST_RESHARE_ANSWER, OtherPlan, RequestFault,
-    ReshareAnswer,
-};
+pub use remote::{AnswerFault, Consent, LONGEST_RESHARE_ANSWER, ReshareAnswer};
 pub use rules::{check_waivable, differs_from, holder_who_approves};
 pub use sealed::{
     CannotSeal, LONGEST_SEALED_KEY, ONE_TIME_KEY, OneTimeKey, SignedOneTimeKey, awaits_key,

@@ -1,0 +1,159 @@
+//! The request for holders who cannot reach the authority. It is public: canonical JSON in [armour](Armoured).
+//!
+//! ```text
+//! request  {"approvals":[SIGNED APPROVAL,...],"chain":[SIGNED MANIFEST,...],"plan":TEXT,"proposal":SIGNED PROPOSAL,
+//!           "session":SIGNED SESSION,"shares":[SHARE FILE,...],"v":1}
+//! ```
+
+use base::json;
+use quorum::{ChainError, Holder, ManifestChain, SetKind, SignedManifest, Version1};
+use serde::{Deserialize, Serialize};
+
+use super::SignedProposal;
+use super::reshare::dealt;
+use crate::approval::SignedApproval;
+use crate::armour::{ArmourError, Armoured};
+use crate::session::SignedSession;
+
+/// The authority's request to old and new holders, with proof that it is authorised. An HSM change uses the same
+/// request, without new shares.
+#[derive(Clone, Debug)]
+pub struct ChangeRequest {
+    /// The session that collects the old holders' shares.
+    pub session: SignedSession,
+    pub proposal: SignedProposal,
+    /// The current manifest chain, verified from genesis.
+    pub chain: ManifestChain,
+    /// The text of the plan that the authority received.
+    pub plan: String,
+    pub approvals: Vec<SignedApproval>,
+    /// The new shares, each sealed to its holder, in index order. Unlock shares come first, then any new domain shares.
+    /// See [`super::reshare::awaits_key`].
+    pub shares: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RequestFields {
+    v: Version1,
+    session: SignedSession,
+    proposal: SignedProposal,
+    chain: Vec<SignedManifest>,
+    plan: String,
+    approvals: Vec<SignedApproval>,
+    shares: Vec<String>,
+}
+
+/// Why a text is not a valid request.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestFault {
+    #[error(transparent)]
+    Armour(#[from] ArmourError),
+    #[error("not a request for a reshare or an HSM change")]
+    NotJson(#[from] serde_json::Error),
+    #[error("the request's manifest chain does not verify")]
+    Chain(#[from] ChainError),
+    #[error("the request has {found} shares for {holders} new holders")]
+    Shares { found: usize, holders: usize },
+}
+
+impl RequestFault {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Armour(error) => error.remedy(),
+            Self::NotJson(_) => Some("use the same version of dta as the authority"),
+            Self::Chain(_) | Self::Shares { .. } => {
+                Some("do not answer; tell the operator and the other holders")
+            }
+        }
+    }
+}
+
+/// The authority's plan differs from the reviewed plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the authority has a different plan: the first difference is on line {line}")]
+pub struct OtherPlan {
+    /// The first line that differs, from 1.
+    pub line: usize,
+}
+
+impl OtherPlan {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some(
+            "pass the reviewed plan, byte for byte; if you did, do not answer, and tell the other holders",
+        )
+    }
+}
+
+impl ChangeRequest {
+    /// The request as text that can be sent over any channel. `kind` tells a reshare from a change of HSMs.
+    #[must_use]
+    pub fn write(&self, kind: Armoured) -> String {
+        let fields = RequestFields {
+            v: Version1,
+            session: self.session.clone(),
+            proposal: self.proposal.clone(),
+            chain: self.chain.manifests().to_vec(),
+            plan: self.plan.clone(),
+            approvals: self.approvals.clone(),
+            shares: self.shares.clone(),
+        };
+        kind.write(&json::canonical(&fields))
+    }
+
+    /// Extracts a request from a text and verifies its manifest chain.
+    pub fn read(kind: Armoured, text: &[u8]) -> Result<Self, RequestFault> {
+        let document = kind.read(text)?;
+        let fields: RequestFields = serde_json::from_slice(&document)?;
+        let request = Self {
+            session: fields.session,
+            proposal: fields.proposal,
+            chain: ManifestChain::verify(fields.chain)?,
+            plan: fields.plan,
+            approvals: fields.approvals,
+            shares: fields.shares,
+        };
+        let (found, holders) = (request.shares.len(), request.slots().count());
+        if found == holders {
+            Ok(request)
+        } else {
+            Err(RequestFault::Shares { found, holders })
+        }
+    }
+
+    /// Compares the plan in the request with the one that was reviewed.
+    ///
+    /// # Errors
+    /// [`OtherPlan`] names the first line that differs.
+    pub fn compare_plan(&self, reviewed: &str) -> Result<(), OtherPlan> {
+        if self.plan == reviewed {
+            return Ok(());
+        }
+        let mut pairs = self.plan.split('\n').zip(reviewed.split('\n'));
+        let same = pairs.position(|(theirs, ours)| theirs != ours);
+        let shorter = self
+            .plan
+            .split('\n')
+            .count()
+            .min(reviewed.split('\n').count());
+        Err(OtherPlan {
+            line: same.unwrap_or(shorter) + 1,
+        })
+    }
+
+    /// Every slot of every new set, with the share sealed to its holder.
+    pub fn sealed(&self) -> impl Iterator<Item = (SetKind, &Holder, &str)> {
+        let shares = self.shares.iter().map(String::as_str);
+        let slots = self.slots().zip(shares);
+        slots.map(|((kind, holder), sealed)| (kind, holder, sealed))
+    }
+
+    fn slots(&self) -> impl Iterator<Item = (SetKind, &Holder)> {
+        let sets = dealt(&self.proposal.proposal.manifest, self.chain.current());
+        sets.into_iter()
+            .flat_map(|(kind, set)| set.roster().iter().map(move |holder| (kind, holder)))
+    }
+}
