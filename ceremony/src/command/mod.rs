@@ -2,13 +2,15 @@
 
 mod answer;
 mod approve;
-pub(crate) mod plan;
+mod plan;
 mod script;
 #[cfg(test)]
 mod script_tests;
-pub(crate) mod verify;
+mod verify;
 
 use base::Result;
+
+use crate::{admin, change, drill, found, holder, recover, rehearse, restore};
 
 pub use answer::{AnswerArgs, run_answer};
 
@@ -26,20 +28,20 @@ pub enum CeremonyCommand {
     /// Print the script of a ceremony, as text or HTML.
     Script(script::ScriptArgs),
     /// Rehearse a plan and a drill on a throw-away SoftHSM2 token. Nothing is kept.
-    Rehearse(crate::rehearse::command::RehearseArgs),
+    Rehearse(rehearse::command::RehearseArgs),
     /// Run the founding ceremony, which creates a D-TA from a plan.
-    Run(crate::found::command::RunArgs),
+    Run(found::command::RunArgs),
     /// Change the holders, M or N of a running D-TA.
-    Reshare(crate::change::reshare::command::ReshareArgs),
+    Reshare(change::reshare::command::ReshareArgs),
     /// Recover a D-TA on another HSM, from a backup and with its domain set.
-    Recover(crate::recover::command::RecoverArgs),
+    Recover(recover::command::RecoverArgs),
     /// Prove that a set still opens a backup, without going live.
-    Drill(crate::drill::command::DrillArgs),
+    Drill(drill::command::DrillArgs),
     /// Restore the state directory from a backup after losing the disk.
-    Restore(crate::restore::command::RestoreArgs),
+    Restore(restore::command::RestoreArgs),
     /// Use and renew the HSM's security officer PIN, which M admin holders reconstruct together.
     #[command(subcommand)]
-    Admin(crate::admin::command::AdminCommand),
+    Admin(admin::command::AdminCommand),
     /// Check a transcript against its manifest and plan, offline.
     Verify(verify::VerifyArgs),
 }
@@ -48,14 +50,14 @@ pub enum CeremonyCommand {
 #[derive(Debug, clap::Subcommand)]
 pub enum HolderCommand {
     /// Create a holder's key: NAME.holder (secret) and NAME.holder.pub (public).
-    New(crate::holder::command::NewArgs),
-    Passphrase(crate::holder::passphrase::PassphraseArgs),
+    New(holder::command::NewArgs),
+    Passphrase(holder::passphrase::PassphraseArgs),
     /// Describe a holder's public file or a share file, without revealing a secret.
-    Inspect(crate::holder::command::InspectArgs),
+    Inspect(holder::command::InspectArgs),
     /// Make another copy of your share, as a file or on paper, with its own PIN.
-    Duplicate(crate::holder::duplicate::DuplicateArgs),
+    Duplicate(holder::duplicate::DuplicateArgs),
     /// Forget what you have seen of an authority's audit log, after it started a new one.
-    ForgetLog(crate::holder::forget_log::ForgetLogArgs),
+    ForgetLog(holder::forget_log::ForgetLogArgs),
 }
 
 pub fn run_ceremony(command: CeremonyCommand) -> Result {
@@ -65,23 +67,23 @@ pub fn run_ceremony(command: CeremonyCommand) -> Result {
         CeremonyCommand::Approve(args) => approve::run_approve(args),
         CeremonyCommand::Words(args) => approve::run_words(args),
         CeremonyCommand::Script(args) => script::run_script(args),
-        CeremonyCommand::Rehearse(args) => crate::rehearse::command::run_rehearse(args),
-        CeremonyCommand::Run(args) => crate::found::command::run(args),
-        CeremonyCommand::Reshare(args) => crate::change::reshare::command::run(args),
-        CeremonyCommand::Recover(args) => crate::recover::command::run(args),
-        CeremonyCommand::Drill(args) => crate::drill::command::run(args),
-        CeremonyCommand::Restore(args) => crate::restore::command::run(args),
-        CeremonyCommand::Admin(command) => crate::admin::command::run(command),
+        CeremonyCommand::Rehearse(args) => rehearse::command::run_rehearse(args),
+        CeremonyCommand::Run(args) => found::command::run(args),
+        CeremonyCommand::Reshare(args) => change::reshare::command::run(args),
+        CeremonyCommand::Recover(args) => recover::command::run(args),
+        CeremonyCommand::Drill(args) => drill::command::run(args),
+        CeremonyCommand::Restore(args) => restore::command::run(args),
+        CeremonyCommand::Admin(command) => admin::command::run(command),
         CeremonyCommand::Verify(args) => verify::run_verify(args),
     }
 }
 
 pub fn run_holder(command: HolderCommand) -> Result {
     match command {
-        HolderCommand::New(args) => crate::holder::command::run_new(args),
-        HolderCommand::Passphrase(args) => crate::holder::passphrase::run(&args),
-        HolderCommand::Inspect(args) => crate::holder::command::run_inspect(args),
-        HolderCommand::Duplicate(args) => crate::holder::duplicate::run_duplicate(args),
-        HolderCommand::ForgetLog(args) => crate::holder::forget_log::run_forget_log(&args),
+        HolderCommand::New(args) => holder::command::run_new(args),
+        HolderCommand::Passphrase(args) => holder::passphrase::run(&args),
+        HolderCommand::Inspect(args) => holder::command::run_inspect(args),
+        HolderCommand::Duplicate(args) => holder::duplicate::run_duplicate(args),
+        HolderCommand::ForgetLog(args) => holder::forget_log::run_forget_log(&args),
     }
 }
