@@ -1,4 +1,5 @@
 //! `dta ceremony approve` and `dta ceremony words`.
+#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

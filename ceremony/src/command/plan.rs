@@ -1,4 +1,5 @@
 //! `dta ceremony plan` and `dta ceremony check`.
+#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

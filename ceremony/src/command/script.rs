@@ -1,4 +1,5 @@
 //! `dta ceremony script`: the ceremony on paper.
+#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 
