@@ -1,4 +1,4 @@
-//! A change of the manifest: a [reshare](crate::change::reshare), or an [HSM more or less](crate::change::hsms).
+//! A change of the manifest: a [`reshare`], or an [HSM more or less](hsms).
 //!
 //! Both go the same way. The authority checks a reviewed plan and its approvals, opens a session, and signs a
 //! [`Proposal`]. Each holder's tool [`examine()`]s it against the plan. M holders sign the manifest, and the authority
