@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 
+use crate::common::faulty_hsm::kill_at_work;
 use crate::common::process::{self, Ran};
 use crate::common::seal_keys;
 use crate::reshare_faults::{Dice, Solo, faults, long};
@@ -157,7 +158,7 @@ fn either_hsm_lost_at_any_step_leaves_the_hsms_of_before_or_those_of_after() {
                 true => &mut pair.second,
                 false => &mut pair.solo.dta.hsm,
             };
-            lost.kill();
+            kill_at_work(lost);
             child.wait().unwrap();
             lost.start_with(process::dta()).unwrap();
             // Both the same process and a restarted one keep working.

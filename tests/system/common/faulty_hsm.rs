@@ -117,3 +117,22 @@ pub fn compile(source: &str, library: &Path) {
         .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
     assert!(built.success(), "{source}");
 }
+
+/// Kills a `dta hsm` that is at work. SoftHSM2 empties a token's own file before it rewrites it, so a kill in between
+/// would destroy the token. A real HSM survives that, so the file is put back.
+pub fn kill_at_work(hsm: &mut SoftHsm) {
+    let tokens = std::fs::read_dir(hsm.token_directory()).unwrap();
+    let whole = |token: PathBuf| {
+        let file = token.join("token.object");
+        let mut reads = std::iter::repeat_with(|| std::fs::read(&file).unwrap());
+        let bytes = reads.find(|bytes| !bytes.is_empty()).unwrap();
+        (file, bytes)
+    };
+    let before: Vec<_> = tokens.map(|token| whole(token.unwrap().path())).collect();
+    hsm.kill();
+    for (file, bytes) in before {
+        if std::fs::read(&file).unwrap().is_empty() {
+            std::fs::write(file, bytes).unwrap();
+        }
+    }
+}
