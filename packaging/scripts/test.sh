@@ -26,5 +26,9 @@ fi
 printf '\n== what failed\n'
 # From the first line `failures:` of a test binary to its result: the output of each failed test, then their names.
 awk '/^failures:$/ { on = 1 } on { print } /^test result: / { on = 0 }' "$log" | tail -n 150
-grep -E '^error(\[|:)' "$log" | tail -n 20
+printf '\n== where each panicked, and its last words\n'
+awk '/ panicked at / { print; n = 0; on = 1; next }
+     on && /^(stack backtrace:|note: run with|---- |failures:)/ { for (i = n < 4 ? 0 : n - 4; i < n; i++) print "    " said[i]; on = 0 }
+     on && NF { said[n++] = substr($0, 1, 240) }' "$log" | tail -n 40
+grep -E '^(error(\[|:)|test .* FAILED$|  process didn)' "$log" | tail -n 20
 exit "$status"

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 
-use crate::common::faulty_hsm::kill_at_work;
+use crate::common::faulty_hsm::{kill_at_work, watch_calls};
 use crate::common::process::{self, Ran};
 use crate::common::seal_keys;
 use crate::reshare_faults::{Dice, Solo, faults, long};
@@ -140,6 +140,8 @@ const STEPS: [&str; 7] = [
 #[test]
 fn either_hsm_lost_at_any_step_leaves_the_hsms_of_before_or_those_of_after() {
     let mut pair = Pair::new("parted", Vec::new());
+    watch_calls(&mut pair.second);
+    watch_calls(&mut pair.solo.dta.hsm);
     for step in STEPS {
         for second_goes in [false, true] {
             let what = format!("{step}, second {second_goes}");

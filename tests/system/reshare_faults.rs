@@ -12,7 +12,7 @@ use hsm::harness::SoftHsm;
 use quorum::ManifestChain;
 
 use crate::common::customer::{Customer, new_identity};
-use crate::common::faulty_hsm::kill_at_work;
+use crate::common::faulty_hsm::{kill_at_work, watch_calls};
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys, write_holder};
 use crate::reshare_two_hsms::{reaches, started_hsm};
@@ -382,6 +382,7 @@ fn the_second_hsm_lost_at_any_step_leaves_the_old_set_or_the_new_one_on_both() {
 }
 
 fn lose_an_hsm_at_any_step(mut solo: Solo, lost: Lost) {
+    watch_calls(solo.hsm(lost));
     for step in STEPS {
         let mut child = solo.reshare_until(step);
         kill_at_work(solo.hsm(lost));

@@ -62,7 +62,7 @@ impl World {
 
     /// The same with another suite.
     pub(crate) fn of_suite(suite: Suite) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = directory_in_memory();
         let (mut state, key) = found(&directory.path().join("state"));
         let customer_key = SigningKey::generate(Algorithm::Ed25519).unwrap();
         let new = NewCustomer {
@@ -414,4 +414,13 @@ fn found(path: &std::path::Path) -> (StateDir, SealingKey) {
         sealing_key: &key,
     };
     (StateDir::create(path, genesis).unwrap(), key)
+}
+
+/// A directory that never keeps the log waiting, as a busy disk does. Falls back to the disk if memory has little room.
+pub(crate) fn directory_in_memory() -> tempfile::TempDir {
+    let room = rustix::fs::statvfs("/dev/shm").map_or(0, |facts| facts.f_bavail * facts.f_frsize);
+    match room > 1 << 30 {
+        true => tempfile::tempdir_in("/dev/shm").unwrap(),
+        false => tempfile::tempdir().unwrap(),
+    }
 }

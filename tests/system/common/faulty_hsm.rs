@@ -108,7 +108,12 @@ pub fn objects(hsm: &SoftHsm) -> usize {
 
 /// Compiles one of the C files of the tests as a shared library.
 pub fn compile(source: &str, library: &Path) {
+    compile_with(source, library, &[]);
+}
+
+fn compile_with(source: &str, library: &Path, flags: &[String]) {
     let built = Command::new("cc")
+        .args(flags)
         .args(["-shared", "-fPIC", "-O2", "-o"])
         .arg(library)
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(source))
@@ -118,21 +123,24 @@ pub fn compile(source: &str, library: &Path) {
     assert!(built.success(), "{source}");
 }
 
-/// Kills a `dta hsm` that is at work. SoftHSM2 empties a token's own file before it rewrites it, so a kill in between
-/// would destroy the token. A real HSM survives that, so the file is put back.
+/// Restarts a `dta hsm` behind the module, so that [`kill_at_work`] can see its calls.
+pub fn watch_calls(hsm: &mut SoftHsm) {
+    let (real, module) = (softhsm_module().unwrap(), hsm.directory().join("hsm.so"));
+    let flags = [format!("-DMODULE={real:?}")];
+    compile_with("tests/system/faults/hsm.c", &module, &flags);
+    let own = std::fs::read_to_string(hsm.config_path()).unwrap();
+    let watched = own.replace(&format!("{real:?}"), &format!("{module:?}"));
+    assert_ne!(own, watched);
+    std::fs::write(hsm.config_path(), watched).unwrap();
+    hsm.start_with(dta()).unwrap();
+}
+
+/// Kills a `dta hsm` that is at work, between two PKCS#11 calls. An HSM makes a call whole or not at all. SoftHSM2
+/// writes its files in several steps, and a kill in between leaves an empty token or a key without a label.
 pub fn kill_at_work(hsm: &mut SoftHsm) {
-    let tokens = std::fs::read_dir(hsm.token_directory()).unwrap();
-    let whole = |token: PathBuf| {
-        let file = token.join("token.object");
-        let mut reads = std::iter::repeat_with(|| std::fs::read(&file).unwrap());
-        let bytes = reads.find(|bytes| !bytes.is_empty()).unwrap();
-        (file, bytes)
-    };
-    let before: Vec<_> = tokens.map(|token| whole(token.unwrap().path())).collect();
+    let calls = std::fs::File::open(hsm.environment().1).unwrap();
+    calls.lock().unwrap();
     hsm.kill();
-    for (file, bytes) in before {
-        if std::fs::read(&file).unwrap().is_empty() {
-            std::fs::write(file, bytes).unwrap();
-        }
-    }
+    // A child that another test is just starting has a copy of the descriptor, so closing would not do.
+    calls.unlock().unwrap();
 }

@@ -1,10 +1,12 @@
 /*
  * A PKCS#11 module in front of another one, whose HSM is lost, or refuses a function.
  *
- * DTA_HSM_MODULE   the module behind it
+ * DTA_HSM_MODULE   the module behind it, unless it was compiled with MODULE
  * DTA_HSM_CALLS    a file that gets a byte for each call, so that the processes of one command count together
  * DTA_HSM_LOST_AT  from this call on, counted from 1, every one is answered with CKR_DEVICE_REMOVED; 0: never
  * DTA_HSM_REFUSES  the function that is always answered with CKR_FUNCTION_REJECTED
+ *
+ * During each call it holds a shared lock on $SOFTHSM2_CONF, so a test can wait until none is under way.
  *
  * Every function of PKCS#11 takes at most eight words and returns one, so all are passed on alike.
  */
@@ -12,8 +14,13 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#ifndef MODULE
+#define MODULE getenv("DTA_HSM_MODULE")
+#endif
 
 #define CKR_GENERAL_ERROR 0x05UL
 #define CKR_DEVICE_REMOVED 0x32UL
@@ -56,6 +63,14 @@ static word fault(const char *name)
     return 0;
 }
 
+static int begin_call(void)
+{
+    const char *path = getenv("SOFTHSM2_CONF");
+    int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    flock(fd, LOCK_SH);
+    return fd;
+}
+
 /* In the order of the standard, but for C_GetFunctionList, the fourth. */
 #define EACH(X) \
     X(0, C_Initialize) X(1, C_Finalize) X(2, C_GetInfo) X(4, C_GetSlotList) X(5, C_GetSlotInfo) X(6, C_GetTokenInfo) \
@@ -77,15 +92,19 @@ static word fault(const char *name)
 #define PASS_ON(number, name) \
     static word passing_##name(word a, word b, word c, word d, word e, word f, word g, word h) \
     { \
-        word refusal = fault(#name); \
-        return refusal ? refusal : real->functions[number](a, b, c, d, e, f, g, h); \
+        int lock = begin_call(); \
+        word result = fault(#name); \
+        if (!result) \
+            result = real->functions[number](a, b, c, d, e, f, g, h); \
+        close(lock); \
+        return result; \
     }
 EACH(PASS_ON)
 
 word C_GetFunctionList(struct list **list)
 {
     static struct list ours;
-    const char *path = getenv("DTA_HSM_MODULE");
+    const char *path = MODULE;
     void *module = path ? dlopen(path, RTLD_NOW | RTLD_LOCAL) : 0;
     word (*get)(struct list **) = module ? (word (*)(struct list **))dlsym(module, "C_GetFunctionList") : 0;
     if (!get || get(&real))

@@ -37,7 +37,7 @@ every_block_was_followed() {
 
 # Switches off the machine in use, and installs another. Its token is a new one.
 new_machine() {
-  systemctl stop "${!pid[@]}"
+  systemctl stop $(printf '%s\n' "${!pid[@]}" | sort)
   MACHINE=$PWD/$1
   export DTA_SOCKET=$MACHINE/run/dta/east/operator.sock
   mkdir -p "$MACHINE/mnt"
@@ -46,12 +46,14 @@ new_machine() {
   sed -i /^monitor_listen/d "$MACHINE/etc/dta/east/authority.toml"
 }
 
-# systemctl VERB UNIT..., for dta@east.target and the services of HSMs and authority. It starts no proxy.
+# systemctl VERB UNIT..., for dta@east.target and the services of HSMs and authority. It starts no proxy. Like systemd,
+# it stops an authority before the HSM that signs its last entries.
 systemctl() {
   local unit
   for unit in "${@:2}"; do
     case "$1 $unit" in
       *--now) ;;
+      "stop "*.target) systemctl stop dta-authority@east dta-hsm@east ;;
       *.target) systemctl "$1" dta-hsm@east dta-authority@east ;;
       "stop "*) kill "${pid[$unit]}"; wait "${pid[$unit]}"; unset "pid[$unit]" ;;
       *dta-hsm@*) serve "$unit" hsm ;;

@@ -225,8 +225,11 @@ async fn a_change_that_another_one_made_needless_is_refused_and_logged() {
     assert!((&mut first).now_or_never().is_none());
     assert!((&mut second).now_or_never().is_none());
     drop(busy);
-    assert_eq!(first.await.0, 200);
-    let (status, answer) = second.await;
+    // Each asks the HSM first, so either may get to the controller first.
+    let mut answers = <[_; 2]>::from(tokio::join!(first, second));
+    answers.sort_by_key(|(status, _)| *status);
+    let [(lifted, _), (status, answer)] = answers;
+    assert_eq!(lifted, 200);
     let not_found = "/problems/not-found".into();
     assert_eq!((status, &answer["type"]), (404, &not_found));
     let expected = ["identity-revoked", "revocation-lifted", "refused"];

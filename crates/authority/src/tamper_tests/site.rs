@@ -28,7 +28,7 @@ use wire::keys::{Algorithm, SigningKey};
 
 use crate::issue::decide::Names;
 use crate::start::{self, Digests};
-use crate::testing::signed;
+use crate::testing::{directory_in_memory, signed};
 use crate::{Config, Parts, assemble};
 
 /// In the end `active` is served, `suspended` is suspended, the key of `robbed` is revoked, and `limited` gets no
@@ -257,7 +257,7 @@ impl Site {
     }
 
     pub(super) fn found() -> Self {
-        let (hsm, directory) = (SoftHsm::start(), tempfile::tempdir().unwrap());
+        let (hsm, directory) = (SoftHsm::start(), directory_in_memory());
         let path = |name: &str| directory.path().join(name);
         let holders =
             ["alice", "dora"].map(|name| HolderSecrets::generate(&name.parse().unwrap()).unwrap());
