@@ -10,9 +10,12 @@
 //! | `check-permits SUITE COMMITMENT CONTEXT PROOF (IDENTITY DAY SHARE)...` | empty |
 //! | `check-server-share COMMITMENT SHARE` | empty |
 //! | `add-g1 ENCODING POINT...`, `add-g2 ENCODING POINT...` | the sum, in that encoding |
+//! | `interpolate-g1 ENCODING (NUMBER POINT)...`, and `interpolate-g2` alike | the whole, from the shares of t parties |
+//! | `check-group THRESHOLD COMMITMENT (NUMBER COMMITMENT)...` | empty |
 
 use base::hpke::PrivateKey;
 use base::text;
+use mpin::group::{Combine, check_group};
 use mpin::{
     ClientShare, Commitment, Day, IdentityPoint, PermitPoint, ServerShare, ShareProof, Statement,
     Suite, TimePermit,
@@ -87,6 +90,17 @@ pub(crate) fn answer(request: &[u8]) -> Outcome {
                 .collect::<Outcome<Vec<_>>>()?;
             Ok(ServerShare::combine(&points)?.encode(encoding.parse()?))
         }
+        ["interpolate-g1", encoding, rest @ ..] => {
+            Ok(ClientShare::interpolate(&numbered(rest, g1)?)?.encode(encoding.parse()?))
+        }
+        ["interpolate-g2", encoding, rest @ ..] => {
+            Ok(ServerShare::interpolate(&numbered(rest, g2)?)?.encode(encoding.parse()?))
+        }
+        ["check-group", threshold, whole, rest @ ..] => {
+            let members = numbered(rest, commitment)?;
+            check_group(threshold.parse()?, &commitment(whole)?, &members)?;
+            Ok(Bytes::default())
+        }
         _ => Err("unknown request, or the wrong number of words".into()),
     }
 }
@@ -106,6 +120,15 @@ fn permit(suite: Suite, words: &[&str]) -> Outcome<(PermitPoint, TimePermit)> {
     };
     let point = PermitPoint::hash(suite, Day::new(day.parse()?), &identity.parse()?);
     Ok((point, TimePermit::from_compressed(&bytes(share)?)?))
+}
+
+/// Reads pairs of a party's number and a point.
+fn numbered<T>(words: &[&str], point: fn(&str) -> Outcome<T>) -> Outcome<Vec<(u8, T)>> {
+    let pair = |words: &[&str]| match words {
+        [number, word] => Ok((number.parse()?, point(word)?)),
+        _ => Err("each number needs a point".into()),
+    };
+    words.chunks(2).map(pair).collect()
 }
 
 fn recipient(seed: &str) -> Outcome<PrivateKey> {
@@ -142,6 +165,9 @@ mod tests {
             ("recipient", "unknown request"),
             ("recipient xy", "expected hex digits"),
             ("add-g1 compressed", "no share to combine"),
+            ("interpolate-g1 compressed", "no share to combine"),
+            ("interpolate-g2 compressed 1", "each number needs a point"),
+            ("check-group 2 00 1 xy", "expected hex digits"),
             ("check-permits RO 00 00 00 00", "three words"),
             ("check-client-share BN 00 00 00 00 00", "is not a suite"),
         ] {
