@@ -11,6 +11,7 @@
 //! | [`IdentityPoint`], [`PermitPoint`] | `A = H1(identity)`, `A_T = H1(day, identity)` |
 //! | [`MasterSecret`], [`Commitment`] | `s` and `C = s * G1` |
 //! | [`ClientShare`], [`TimePermit`], [`ServerShare`] | `s * A`, `s * A_T`, `s * Q`; combining |
+//! | [`group`] | any t of k parties: dealing parts of `s`, and interpolating their shares |
 //! | [`KnowledgeProof`], [`ShareProof`] | proofs that a D-TA knows `s` or a device `x`, and that shares match `C` |
 //! | [`device`], [`server`] | the login protocol, two-pass and one-pass, both sides |
 //!
@@ -25,6 +26,7 @@ mod commitment;
 mod curve;
 pub mod device;
 mod encoding;
+pub mod group;
 mod identity;
 mod login;
 mod master;

@@ -63,7 +63,7 @@ impl<C: Curve> MasterSecret<C> {
         ServerShare::new(C::g2_mul(&C::g2_generator(), &self.scalar))
     }
 
-    fn new(scalar: C::Scalar) -> Self {
+    pub(crate) fn new(scalar: C::Scalar) -> Self {
         Self {
             scalar: Box::new(Zeroizing::new(scalar)),
         }

@@ -94,6 +94,15 @@ share!(
     encode_g2, decode_g2, g2_to_compressed, g2_add, g2_is_identity
 );
 
+impl<C: Curve> ClientShare<C> {
+    /// Two points whose sum is this share, for a client that adds exactly two. The first is the generator, so the
+    /// second is as secret as the share.
+    pub fn as_two(&self) -> [Self; 2] {
+        let generator = C::g1_generator();
+        [generator, C::g1_add(&self.point, &C::g1_neg(&generator))].map(Self::new)
+    }
+}
+
 impl<C: Curve> ServerShare<C> {
     /// Checks `e(G1, S) = e(C, Q)`: the share belongs to the secret that was committed to.
     pub fn verify(&self, commitment: &Commitment<C>) -> Result<(), ShareMismatch> {

@@ -80,6 +80,10 @@ impl Curve for Blst {
         Scalar(ffi::scalar_mul(&a.0, &b.0))
     }
 
+    fn scalar_invert(a: &Scalar) -> Scalar {
+        Scalar(ffi::scalar_invert(&a.0))
+    }
+
     fn hash_to_g1(message: &[u8], dst: &[u8]) -> G1 {
         G1(ffi::hash_to_g1(message, dst))
     }

@@ -18,8 +18,8 @@ use ::blst::{
     blst_p2_affine, blst_p2_affine_in_g2, blst_p2_compress, blst_p2_deserialize,
     blst_p2_from_affine, blst_p2_generator, blst_p2_is_inf, blst_p2_mult, blst_p2_serialize,
     blst_p2_to_affine, blst_p2_uncompress, blst_scalar, blst_scalar_fr_check,
-    blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check, blst_sk_mul_n_check,
-    blst_sk_sub_n_check,
+    blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check, blst_sk_inverse,
+    blst_sk_mul_n_check, blst_sk_sub_n_check,
 };
 
 use super::PointFault;
@@ -67,6 +67,13 @@ pub(super) fn scalar_mul(a: &blst_scalar, b: &blst_scalar) -> blst_scalar {
     let mut out = blst_scalar::default();
     // SAFETY: as `scalar_add`.
     unsafe { blst_sk_mul_n_check(&mut out, a, b) };
+    out
+}
+
+pub(super) fn scalar_invert(a: &blst_scalar) -> blst_scalar {
+    let mut out = blst_scalar::default();
+    // SAFETY: reads one scalar, writes one.
+    unsafe { blst_sk_inverse(&mut out, a) };
     out
 }
 

@@ -84,6 +84,8 @@ pub trait Curve:
     fn scalar_sub(a: &Self::Scalar, b: &Self::Scalar) -> Self::Scalar;
     /// `a * b`.
     fn scalar_mul(a: &Self::Scalar, b: &Self::Scalar) -> Self::Scalar;
+    /// `1 / a`, or 0 for 0.
+    fn scalar_invert(a: &Self::Scalar) -> Self::Scalar;
 
     /// RFC 9380 `BLS12381G1_XMD:SHA-256_SSWU_RO_`.
     fn hash_to_g1(message: &[u8], dst: &[u8]) -> Self::G1;

@@ -93,6 +93,10 @@ impl Curve for Zkcrypto {
         Scalar(a.0 * b.0)
     }
 
+    fn scalar_invert(a: &Scalar) -> Scalar {
+        Scalar(a.0.invert().unwrap_or(bls12_381::Scalar::zero()))
+    }
+
     fn hash_to_g1(message: &[u8], dst: &[u8]) -> G1 {
         G1(<G1Projective as HashToCurve<ExpandMsgXmd<Sha256>>>::hash_to_curve([message], dst))
     }

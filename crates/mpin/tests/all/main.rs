@@ -7,6 +7,7 @@ mod common;
 mod backends;
 mod borrowed_tries;
 mod encodings;
+mod groups;
 mod known_answers;
 mod login;
 mod miracl;

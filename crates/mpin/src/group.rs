@@ -1,0 +1,271 @@
+//! Any t of k parties: Shamir's sharing of a master secret, with Feldman's commitments.
+//!
+//! The party with the number `j` has the part `f(j)` of a polynomial of degree `t - 1` with `f(0) = s`. It issues with
+//! its part as with any master secret, and any t such shares interpolate to the share of `s`.
+//!
+//! Commitments are in G1 only. With one in G2, the thief of a token could test PINs.
+
+use std::collections::BTreeMap;
+
+use zeroize::Zeroizing;
+
+use crate::random::{self, RandomError};
+use crate::{
+    ClientShare, CombineError, Commitment, Curve, DefaultCurve, MasterSecret, ServerShare,
+    TimePermit,
+};
+
+/// The most D-TAs in a group.
+pub const MOST_MEMBERS: usize = 8;
+
+/// A public factor by which one of several secrets counts towards the whole.
+pub struct Weight<C: Curve = DefaultCurve>(C::Scalar);
+
+impl<C: Curve> Weight<C> {
+    /// The weight of a secret that is simply added to the others.
+    pub fn one() -> Self {
+        Self(small::<C>(1))
+    }
+
+    /// The Lagrange coefficient at 0 of `number` among `numbers`, which must all differ.
+    pub fn of(number: u8, numbers: impl IntoIterator<Item = u8>) -> Self {
+        let (mut above, mut below) = (small::<C>(1), small::<C>(1));
+        for other in numbers.into_iter().filter(|other| *other != number) {
+            let other = small::<C>(other);
+            below = C::scalar_mul(&below, &C::scalar_sub(&other, &small::<C>(number)));
+            above = C::scalar_mul(&above, &other);
+        }
+        Self(C::scalar_mul(&above, &C::scalar_invert(&below)))
+    }
+}
+
+/// A value that several D-TAs each contribute to.
+pub trait Combine: Sized {
+    /// The sum of the values of all D-TAs, each with a key of its own.
+    fn sum(values: &[Self]) -> Result<Self, CombineError>;
+
+    /// The whole, from the verified values of t parties of a group, each with its number. Refuses an empty list, a
+    /// number that occurs twice, and infinity.
+    fn interpolate(values: &[(u8, Self)]) -> Result<Self, CombineError>;
+}
+
+macro_rules! combine {
+    ($name:ident, $new:expr, $mul:ident, $add:ident, $is_identity:ident) => {
+        impl<C: Curve> Combine for $name<C> {
+            fn sum(values: &[Self]) -> Result<Self, CombineError> {
+                Self::combine(values)
+            }
+
+            fn interpolate(values: &[(u8, Self)]) -> Result<Self, CombineError> {
+                let numbers = values.iter().map(|(number, _)| *number);
+                refuse_repeated(numbers.clone())?;
+                let terms = values.iter().map(|(number, value)| {
+                    let weight = Weight::<C>::of(*number, numbers.clone());
+                    Zeroizing::new(C::$mul(&value.point, &weight.0))
+                });
+                let sum = terms.reduce(|sum, term| Zeroizing::new(C::$add(&sum, &term)));
+                match sum {
+                    None => Err(CombineError::Empty),
+                    Some(sum) if C::$is_identity(&sum) => Err(CombineError::ZeroSum),
+                    Some(sum) => Ok($new(*sum)),
+                }
+            }
+        }
+    };
+}
+
+combine!(ClientShare, Self::new, g1_mul, g1_add, g1_is_identity);
+combine!(TimePermit, Self::new, g1_mul, g1_add, g1_is_identity);
+combine!(ServerShare, Self::new, g2_mul, g2_add, g2_is_identity);
+combine!(
+    Commitment,
+    |point| Self { point },
+    g1_mul,
+    g1_add,
+    g1_is_identity
+);
+
+fn refuse_repeated(numbers: impl Iterator<Item = u8> + Clone) -> Result<(), CombineError> {
+    for (at, number) in numbers.clone().enumerate() {
+        if let Some(first) = numbers.clone().take(at).position(|other| other == number) {
+            return Err(CombineError::Equal {
+                first: first + 1,
+                second: at + 1,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Why members do not form a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum GroupError {
+    /// More than [`MOST_MEMBERS`].
+    #[error("a group has at most {MOST_MEMBERS} members, but there are {0}")]
+    TooMany(usize),
+    /// The numbers do not run from 1 to k.
+    #[error("the numbers must run from 1 without a gap, but no member has number {0}")]
+    Gap(u8),
+    /// Not from 2 to k.
+    #[error(
+        "the threshold must be from 2 to the number of parties, which is {parties}, but is {threshold}"
+    )]
+    Threshold {
+        /// The threshold given.
+        threshold: u8,
+        /// How many different numbers there are.
+        parties: u8,
+    },
+    /// Two machines of one party disagree.
+    #[error("the members with number {0} have different commitments")]
+    PartyDiffers(u8),
+    /// A party would know more than its own part.
+    #[error("the commitment of number {0} is that of another number, or of the whole group")]
+    NotItsOwn(u8),
+    /// The commitments lie on no polynomial through the group's.
+    #[error(
+        "the commitments of number {0} and of the lowest numbers do not interpolate to the group's"
+    )]
+    DoesNotFit(u8),
+    /// The polynomial's degree is too low.
+    #[error("fewer parties than the threshold would be enough")]
+    Weaker,
+}
+
+/// Checks the members' numbers and the threshold. Returns k, the number of parties.
+pub fn check_numbers(threshold: u8, numbers: &[u8]) -> Result<u8, GroupError> {
+    if numbers.len() > MOST_MEMBERS {
+        return Err(GroupError::TooMany(numbers.len()));
+    }
+    let lacking = (1..=u8::MAX).find(|number| !numbers.contains(number));
+    let lacking = lacking.expect("there are few numbers");
+    if numbers.iter().any(|number| !(1..lacking).contains(number)) {
+        return Err(GroupError::Gap(lacking));
+    }
+    let parties = lacking - 1;
+    if !(2..=parties).contains(&threshold) {
+        return Err(GroupError::Threshold { threshold, parties });
+    }
+    Ok(parties)
+}
+
+/// Checks that the parts of any `threshold` parties give the secret behind `whole`, and that no fewer do. Each member
+/// comes with its number and the commitment to its part.
+pub fn check_group<C: Curve>(
+    threshold: u8,
+    whole: &Commitment<C>,
+    members: &[(u8, Commitment<C>)],
+) -> Result<(), GroupError> {
+    let numbers: Vec<_> = members.iter().map(|(number, _)| *number).collect();
+    check_numbers(threshold, &numbers)?;
+    let parties: BTreeMap<_, _> = members.iter().copied().collect();
+    for (number, commitment) in members {
+        if parties[number] != *commitment {
+            return Err(GroupError::PartyDiffers(*number));
+        }
+        let mut lower = parties.range(..number);
+        if commitment == whole || lower.any(|(_, other)| other == commitment) {
+            return Err(GroupError::NotItsOwn(*number));
+        }
+    }
+    // The whole and t - 1 parts fix the polynomial, so it is enough that each further part lies on it.
+    let parties = Vec::from_iter(parties);
+    let (lowest, others) = parties.split_at(usize::from(threshold) - 1);
+    let give_the_whole = |these: &[_]| Commitment::interpolate(these).as_ref() == Ok(whole);
+    if let Some((number, _)) = others
+        .iter()
+        .find(|one| !give_the_whole(&[lowest, &[**one]].concat()))
+    {
+        return Err(GroupError::DoesNotFit(*number));
+    }
+    match give_the_whole(lowest) {
+        true => Err(GroupError::Weaker),
+        false => Ok(()),
+    }
+}
+
+impl<C: Curve> Commitment<C> {
+    /// The commitment to this secret times `weight`.
+    pub fn times(&self, weight: &Weight<C>) -> Self {
+        Self {
+            point: C::g1_mul(&self.point, &weight.0),
+        }
+    }
+}
+
+/// The commitments to a polynomial's coefficients, lowest first. Public.
+pub struct Polynomial<C: Curve = DefaultCurve>(Vec<C::G1>);
+
+impl<C: Curve> Polynomial<C> {
+    /// From the commitments that a dealer published.
+    pub fn new(commitments: &[Commitment<C>]) -> Self {
+        Self(commitments.iter().map(|one| one.point).collect())
+    }
+
+    /// The sum of polynomials of one degree. `None` if there are none, or if the sum has a lower degree.
+    pub fn sum(all: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let add = |sum: Self, more: Self| {
+            let pairs = sum.0.iter().zip(&more.0);
+            Self(pairs.map(|(one, other)| C::g1_add(one, other)).collect())
+        };
+        let sum = all.into_iter().reduce(add)?;
+        (!C::g1_is_identity(sum.0.last()?)).then_some(sum)
+    }
+
+    /// The commitment to `f(number)`. `None` if that is zero.
+    pub fn at(&self, number: u8) -> Option<Commitment<C>> {
+        let number = small::<C>(number);
+        let step = |sum, lower| C::g1_add(&C::g1_mul(&sum, &number), &lower);
+        let point = self.0.iter().rev().copied().reduce(step)?;
+        (!C::g1_is_identity(&point)).then_some(Commitment { point })
+    }
+}
+
+/// What a dealer hands out. The polynomial itself is wiped.
+pub struct Dealt<C: Curve = DefaultCurve> {
+    /// The commitments to its coefficients, lowest first.
+    pub commitments: Vec<Commitment<C>>,
+    /// `f(1)` to `f(k)`.
+    pub values: Vec<MasterSecret<C>>,
+}
+
+impl<C: Curve> MasterSecret<C> {
+    /// Draws a polynomial of degree `threshold - 1` with `f(0) = weight * self`, and evaluates it for each party.
+    pub fn deal(
+        &self,
+        weight: &Weight<C>,
+        threshold: u8,
+        parties: u8,
+    ) -> Result<Dealt<C>, RandomError> {
+        let mut coefficients = vec![Self::new(C::scalar_mul(&self.scalar, &weight.0))];
+        for _ in 1..threshold {
+            coefficients.push(Self::random()?);
+        }
+        let at = |number| {
+            let (number, mut sum) = (small::<C>(number), Self::new(small::<C>(0)));
+            for coefficient in coefficients.iter().rev() {
+                let higher = Zeroizing::new(C::scalar_mul(&sum.scalar, &number));
+                sum = Self::new(C::scalar_add(&higher, &coefficient.scalar));
+            }
+            sum
+        };
+        Ok(Dealt {
+            commitments: coefficients.iter().map(Self::commitment).collect(),
+            values: (1..=parties).map(at).collect(),
+        })
+    }
+
+    /// A party's part: the sum of the values that the dealers gave it. `None` if that is zero.
+    pub fn part_from(values: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let add = |sum: Self, value: Self| Self::new(C::scalar_add(&sum.scalar, &value.scalar));
+        let part = values.into_iter().reduce(add)?;
+        (!random::is_zero::<C>(&part.scalar)).then_some(part)
+    }
+}
+
+fn small<C: Curve>(number: u8) -> C::Scalar {
+    let mut bytes = [0; 32];
+    bytes[31] = number;
+    C::scalar_from_be_bytes(&bytes).expect("a byte is below the group order")
+}
