@@ -7,6 +7,7 @@
 //! | [`found`] | founds a D-TA |
 //! | [`unlock`] | holders give their shares to a sealed authority |
 //! | [`change`] | new holders, or another HSM, for a running D-TA |
+//! | [`join`] | a D-TA joins a customer's split, and its holders agree |
 //! | [`admin`] | uses and renews the HSM's SO PIN |
 //! | [`recover`] | moves a D-TA that has lost its HSM to another |
 //! | [`restore`] | rebuilds a lost state directory from a backup |
@@ -37,6 +38,7 @@ pub mod drill;
 pub mod failure;
 pub mod found;
 mod holder;
+pub mod join;
 pub mod keys;
 pub mod recover;
 pub mod rehearse;

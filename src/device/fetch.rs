@@ -7,7 +7,7 @@ use client::{Client, Config, DayRange, Issued, Source};
 use mpin::{ClientShare, Day, Identity, Suite, TimePermit};
 use wire::api::{IdentityHex, PermitDate};
 
-use crate::request::{KeyChoice, failure, wait};
+use crate::request::{KeyChoice, failure, wait_naming};
 
 /// The D-TAs of a `customer.toml`, and which master keys to ask for.
 pub(super) struct Dtas<'a> {
@@ -28,7 +28,7 @@ impl<'a> Dtas<'a> {
         let identity = IdentityHex::from_bytes(*identity.as_bytes());
         let which = self.key.which();
         let asked = self.client.client_share(&identity, which, Source::All);
-        let issued = wait(asked)?.map_err(failure::client)?;
+        let issued = wait_naming(&self.client, asked)?.map_err(failure::client)?;
         let suite = suite(&issued)?;
         Ok((issued.share, suite))
     }
@@ -42,7 +42,7 @@ impl<'a> Dtas<'a> {
         let asked = self
             .client
             .time_permits(&identities, days, self.key.which(), Source::All);
-        let issued = wait(asked)?.map_err(failure::client)?;
+        let issued = wait_naming(&self.client, asked)?.map_err(failure::client)?;
         let permit = issued.share.into_iter().next();
         permit
             .map(|permit| permit.permit)

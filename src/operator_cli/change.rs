@@ -3,7 +3,7 @@
 use base::Result;
 use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::print_json;
-use control::operator::{CustomerReport, MasterKeyReport, Op};
+use control::operator::{CustomerReport, MasterKeyReport, MasterKeyState, Op};
 use quorum::Timestamp;
 use wire::api::Role;
 
@@ -27,7 +27,7 @@ pub(super) fn change(common: &Common, op: Op) -> Result {
 
 pub(super) fn describe(report: &CustomerReport) -> String {
     let mut text = format!("{}: {}\n", report.name, report.status);
-    for MasterKeyReport { info, state } in &report.keys {
+    for MasterKeyReport { info, state, part } in &report.keys {
         text += &format!(
             "  master key {} {}, {}, commitment\n    {}\n",
             info.key,
@@ -35,6 +35,14 @@ pub(super) fn describe(report: &CustomerReport) -> String {
             state.as_str(),
             info.commitment
         );
+        if let Some(part) = part.filter(|_| *state != MasterKeyState::Retired) {
+            let (number, threshold) = (part.number, part.threshold);
+            let stage = part.finished_at.map_or("NOT FINISHED", |_| "finished");
+            text += &format!(
+                "    part {number} of a group in which {threshold} parties serve; its split is {stage}\n    split {}\n",
+                part.split
+            );
+        }
     }
     for key in &report.signing_keys {
         let roles: Vec<_> = key.roles.iter().map(Role::to_string).collect();

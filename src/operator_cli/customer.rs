@@ -1,8 +1,9 @@
-//! `dta customer ...`: add, list, show, suspend, resume, rotate, retire, and a customer's signing keys.
+//! `dta customer ...`: add, list, show, suspend, resume, rotate, retire, join, and a customer's signing keys.
 
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
+use ceremony::join::{JoinArgs, run_join};
 use ceremony::terminal::{Needed, console, print_json};
 use control::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
 use thiserror::Error;
@@ -45,6 +46,7 @@ pub(crate) enum CustomerCommand {
     /// a terminal, pass the name with --yes.
     #[command(after_help = "Example: dta customer retire acme k1")]
     Retire(RetireArgs),
+    Join(JoinArgs),
     /// List the identities that a customer has revoked.
     #[command(after_help = "Example: dta customer revocations acme")]
     Revocations(NameArgs),
@@ -122,6 +124,10 @@ pub(crate) struct RetireArgs {
     /// Skip the prompt by repeating the key's version.
     #[arg(long, value_name = "KEY")]
     yes: Option<KeyVersion>,
+    /// Also retire a part of a group's key, or a key that an unfinished split replaces. For a D-TA that has left the
+    /// group, or a split that was given up.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -135,6 +141,7 @@ pub(crate) fn run_customer(command: CustomerCommand) -> Result {
         CustomerCommand::Resume(args) => on_one(&args, |name| Op::CustomerResume { name }),
         CustomerCommand::Rotate(args) => rotate(args),
         CustomerCommand::Retire(args) => retire(args),
+        CustomerCommand::Join(args) => run_join(&args),
         CustomerCommand::Revocations(NameArgs { name, common }) => revocations(&common, &name),
         CustomerCommand::Policy(command) => policy::run(command),
         CustomerCommand::Key(command) => key::run(command),
@@ -240,6 +247,7 @@ fn retire(args: RetireArgs) -> Result {
     let op = Op::CustomerRetire {
         name: args.name,
         key: args.key,
+        force: args.force,
     };
     change(&args.common, op)
 }

@@ -44,19 +44,47 @@ pub(super) fn run(args: &KeyArgs) -> Result {
     for ((dta, customer), outcome) in asked.zip(outcomes) {
         let finding = outcome.and_then(|report| {
             text += &report.describe();
-            reports.push_mut(report).check(customer.as_deref())
+            reports
+                .push_mut(report)
+                .check(customer.as_deref(), client.group().is_some())
         });
         if let Err(error) = finding {
             text += &format!("{dta}: FAILS: {}\n", causes(&error));
             findings.push((dta, error));
         }
     }
+    let spare = client
+        .group()
+        .filter(|_| args.target.dta.is_none())
+        .map(|group| {
+            let spare = group.spare(
+                reports
+                    .iter()
+                    .filter(|report| report.serves())
+                    .map(|report| report.dta.as_str()),
+            );
+            let (threshold, parties) = (group.threshold(), group.parties());
+            text += &match spare {
+                0.. => format!(
+                    "group: any {threshold} of {parties} parties; {spare} more may be away\n"
+                ),
+                _ => format!(
+                    "group: any {threshold} of {parties} parties; DOWN until {} more serve\n",
+                    -spare
+                ),
+            };
+            spare
+        });
     if args.json {
         let failed: Vec<_> = findings
             .iter()
             .map(|(dta, error)| json!({ "dta": dta, "error": causes(&error) }))
             .collect();
-        print_json(&json!({ "dtas": reports, "failed": failed }))?;
+        let mut all = json!({ "dtas": reports, "failed": failed });
+        if let Some(spare) = spare {
+            all["spare"] = spare.into();
+        }
+        print_json(&all)?;
     } else {
         print!("{text}");
     }
@@ -139,12 +167,23 @@ impl Report {
         })
     }
 
-    fn check(&self, configured: Option<&str>) -> Result {
+    /// Whether it would issue under a pinned key.
+    fn serves(&self) -> bool {
+        self.status == CustomerStatus::Active && self.keys.iter().any(|key| key.pin == Pin::Same)
+    }
+
+    fn check(&self, configured: Option<&str>, is_member: bool) -> Result {
         let Self { dta, customer, .. } = self;
         let (error, remedy) = if self.keys.iter().any(|key| key.pin == Pin::Differs) {
             (
                 format!("D-TA {dta} holds a key that differs from the pinned one"),
                 "confirm the commitment with the operators over a separate channel".to_owned(),
+            )
+        } else if is_member && self.keys.iter().all(|key| key.pin != Pin::Same) {
+            (
+                format!("D-TA {dta} does not serve its pinned part"),
+                "if this is the newest customer.toml, renew the parts with `dta request split`"
+                    .to_owned(),
             )
         } else if let Some(other) = configured.filter(|name| name != customer) {
             (

@@ -13,12 +13,14 @@ mod output;
 mod revoke;
 mod shares;
 mod sign_key;
+mod splitting;
 mod ticket;
 
 use std::future::Future;
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
+use ceremony::terminal::console;
 use client::{Client, Config, Source, Which};
 use mpin::Encoding;
 use wire::api::KeyVersion;
@@ -56,8 +58,10 @@ pub(crate) enum RequestCommand {
         after_help = "Example: dta request revoke --config customer.toml --identity 5f1c...e2"
     )]
     Revoke(revoke::RevokeArgs),
-    /// List the revoked identities.
-    #[command(after_help = "Example: dta request revocations --config customer.toml")]
+    /// List the revoked identities, or give each D-TA those that the others have.
+    #[command(
+        after_help = "Examples:\n  dta request revocations --config customer.toml\n  dta request revocations --sync"
+    )]
     Revocations(revoke::RevocationsArgs),
     /// Lift a revocation. The signing key must have the role lift.
     #[command(after_help = "Example: dta request lift --config customer.toml --identity 5f1c...e2")]
@@ -78,6 +82,7 @@ pub(crate) enum RequestCommand {
         after_help = "Example: dta request sign-key --config customer.toml --key next.pub --role permit"
     )]
     SignKey(sign_key::SignKeyArgs),
+    Split(splitting::SplitArgs),
     /// Check each D-TA: whether it answers, its clock, your name there, and its keys against your pins.
     #[command(after_help = "Example: dta request key --config customer.toml --dta alpha")]
     Key(authority::KeyArgs),
@@ -96,6 +101,7 @@ pub(crate) fn run(command: RequestCommand) -> Result {
         RequestCommand::NewDeviceKey(args) => ticket::new_device_key(&args),
         RequestCommand::Ticket(args) => ticket::ticket(&args),
         RequestCommand::SignKey(args) => sign_key::run(&args),
+        RequestCommand::Split(args) => splitting::run(&args),
         RequestCommand::Key(args) => authority::run(&args),
     }
 }
@@ -166,6 +172,17 @@ pub(crate) fn wait<T>(call: impl Future<Output = T>) -> Result<T> {
         .build()
         .map_err(|error| Error::new(Exit::Failed, error))?;
     Ok(runtime.block_on(call))
+}
+
+/// Waits for a call, and names on standard error each member of a group that it did without.
+pub(crate) fn wait_naming<T>(client: &Client, call: impl Future<Output = T>) -> Result<T> {
+    wait(async {
+        let outcome = call.await;
+        for (dta, trouble) in client.troubles().await {
+            console::print_complaint("note: ", &format!("D-TA {dta}: {trouble}"));
+        }
+        outcome
+    })
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! `dta request revoke | lift | revocations`.
 
 use base::Result;
-use ceremony::terminal::print_json;
-use client::{Answered, ClientError};
+use base::error::{causes, conflict};
+use ceremony::terminal::{console, print_json};
+use client::{Answered, Client, ClientError, Group, MOST_SYNCED, Synced};
+use serde_json::json;
 use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 
@@ -43,6 +45,12 @@ pub(crate) struct LiftArgs {
 pub(crate) struct RevocationsArgs {
     #[command(flatten)]
     target: Target,
+    /// Give each D-TA the revocations that any other lists. A group needs this regularly.
+    #[arg(long, conflicts_with = "dta")]
+    sync: bool,
+    /// Sync even if the lists have more than 25,000 identities together.
+    #[arg(long, requires = "sync")]
+    force: bool,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
@@ -52,9 +60,122 @@ pub(super) fn revoke(args: &RevokeArgs) -> Result {
     let client = args.target.client()?;
     let call = client.revoke(&args.identity, args.from, args.target.source());
     let answers = wait(call)?.map_err(failure::client)?;
-    report(answers, args.json, |info| {
-        format!("revoked from {} on{}", info.effective_from, except(info))
-    })
+    match client.group().filter(|_| args.target.dta.is_none()) {
+        Some(group) => report_in_group(group, answers, args.json),
+        None => report(answers, args.json, revoked),
+    }
+}
+
+fn revoked(info: &RevocationInfo) -> String {
+    format!("revoked from {} on{}", info.effective_from, except(info))
+}
+
+/// Succeeds once no t parties would give a permit, and names the members that lack the revocation.
+fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>, json: bool) -> Result {
+    let in_force = group.in_force(&answers);
+    let lacking = failures(&answers);
+    let (done, error) = split(answers);
+    if json {
+        let lacking: Vec<_> = lacking
+            .iter()
+            .map(|(dta, error)| json!({ "dta": dta, "error": error }))
+            .collect();
+        print_json(
+            &json!({ "dtas": objects(&done), "in_force_from": in_force, "lacking": lacking }),
+        )?;
+    } else {
+        for (dta, info) in &done {
+            println!("{dta}  {}", revoked(info));
+        }
+        for (dta, error) in &lacking {
+            println!("{dta}  LACKS IT: {error}");
+        }
+        if let Some(day) = in_force {
+            println!("in force from {day} on");
+        }
+    }
+    match error {
+        Some(error) if in_force.is_none() => {
+            let what = format!(
+                "the revocation is not in force: {} parties would still give permits",
+                group.threshold()
+            );
+            Err(failure::client(error).context(what))
+        }
+        Some(_) if !json => {
+            console::print_complaint(
+                "note: ",
+                "`dta request revocations --sync` gives it to the others once they answer",
+            );
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The D-TAs that failed, each with the reason.
+fn failures<T>(answers: &[Answered<T>]) -> Vec<(String, String)> {
+    let failed = answers
+        .iter()
+        .filter_map(|(dta, answer)| Some((dta.clone(), causes(answer.as_ref().err()?))));
+    failed.collect()
+}
+
+fn objects(done: &[(String, RevocationInfo)]) -> Vec<serde_json::Value> {
+    let object = |(dta, info): &(String, RevocationInfo)| {
+        let mut object = json!(info);
+        object["dta"] = dta.as_str().into();
+        object
+    };
+    done.iter().map(object).collect()
+}
+
+/// Syncs the lists, and hands what happened to `tell`. Fails unless every D-TA now has all that any lists.
+pub(super) async fn sync(
+    client: &Client,
+    force: bool,
+    tell: impl FnOnce(&[Answered<Synced>]) -> Result,
+) -> Result<Vec<(String, Synced)>> {
+    let most = if force { usize::MAX } else { MOST_SYNCED };
+    let answers = client
+        .sync_revocations(most)
+        .await
+        .map_err(failure::client)?;
+    tell(&answers)?;
+    let (done, error) = split(answers);
+    if done.iter().any(|(_, synced)| synced.withheld > 0) {
+        return Err(conflict(format!("the lists have more than {MOST_SYNCED} revocations together, so nothing was synced"))
+            .remedy_is("one D-TA may be lying: compare the lists with `dta request revocations`; if they are right, pass --force"));
+    }
+    error.map_or(Ok(done), |error| Err(failure::client(error)))
+}
+
+fn tell_synced(answers: &[Answered<Synced>], json: bool) -> Result {
+    let done = answers
+        .iter()
+        .filter_map(|(dta, answer)| Some((dta, answer.as_ref().ok()?)));
+    if json {
+        let done = done.map(|(dta, one)| json!({ "dta": dta, "added": one.added, "withheld": one.withheld, "unnamed": one.unnamed }));
+        let failed = failures(answers)
+            .into_iter()
+            .map(|(dta, error)| json!({ "dta": dta, "error": error }));
+        return print_json(
+            &json!({ "dtas": Vec::from_iter(done), "failed": Vec::from_iter(failed) }),
+        );
+    }
+    for (dta, synced) in done {
+        match synced.withheld {
+            0 => println!("{dta}: {} added", synced.added),
+            withheld => println!("{dta}: lacks {withheld}"),
+        }
+        if synced.unnamed > 0 {
+            println!("  {}", without_names(synced.unnamed));
+        }
+    }
+    for (dta, error) in failures(answers) {
+        println!("{dta}: NOT SYNCED: {error}");
+    }
+    Ok(())
 }
 
 pub(super) fn lift(args: &LiftArgs) -> Result {
@@ -71,8 +192,15 @@ pub(super) fn lift(args: &LiftArgs) -> Result {
             !absent
         });
     }
-    report(answers, args.json, |info| {
+    let is_partly_lifted = answers.iter().any(|(_, answer)| answer.is_ok());
+    let lifted = report(answers, args.json, |info| {
         format!("lifted; it was revoked from {} on", info.effective_from)
+    });
+    lifted.map_err(|error| match client.group() {
+        Some(_) if is_partly_lifted => {
+            error.context("the next sync revokes it again, unless every member lifts it")
+        }
+        _ => error,
     })
 }
 
@@ -83,17 +211,23 @@ fn is_not_revoked(error: &ClientError) -> bool {
 
 pub(super) fn revocations(args: &RevocationsArgs) -> Result {
     let client = args.target.client()?;
+    if args.sync {
+        return wait(sync(&client, args.force, |answers| {
+            tell_synced(answers, args.json)
+        }))?
+        .map(drop);
+    }
     let answers = wait(client.revocations(args.target.source()))?.map_err(failure::client)?;
     let (lists, error) = split(answers);
     if args.json {
         let lists = lists.iter().map(|(dta, revocations)| {
-            let mut list = serde_json::json!({ "dta": dta, "revocations": revocations.named });
+            let mut list = json!({ "dta": dta, "revocations": revocations.named });
             if revocations.unnamed > 0 {
                 list["unnamed"] = revocations.unnamed.into();
             }
             list
         });
-        print_json(&serde_json::json!({ "dtas": lists.collect::<Vec<_>>() }))?;
+        print_json(&json!({ "dtas": lists.collect::<Vec<_>>() }))?;
     } else {
         for (dta, revocations) in &lists {
             println!("{dta}: {} revoked", revocations.named.len());
@@ -121,12 +255,7 @@ fn report(
 ) -> Result {
     let (done, error) = split(answers);
     if json {
-        let done = done.iter().map(|(dta, info)| {
-            let mut object = serde_json::to_value(info).expect("plain JSON");
-            object["dta"] = dta.as_str().into();
-            object
-        });
-        print_json(&serde_json::json!({ "dtas": done.collect::<Vec<_>>() }))?;
+        print_json(&json!({ "dtas": objects(&done) }))?;
     } else {
         for (dta, info) in &done {
             println!("{dta}  {}", describe(info));

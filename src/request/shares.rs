@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use super::identity::Who;
 use super::output::{Shown, check, show};
 use super::ticket::ByTicket;
-use super::{Form, KeyChoice, Target, failure, list, wait};
+use super::{Form, KeyChoice, Target, failure, list, wait_naming};
 
 /// `dta request client-share`
 #[derive(Debug, clap::Args)]
@@ -76,8 +76,11 @@ pub(super) fn client_share(args: &ClientShareArgs) -> Result {
     let client = args.target.client()?;
     let (which, source) = (args.key.which(), args.target.source());
     let issued: Issued<ClientShare> = match args.ticket.tickets()? {
-        Some(tickets) => wait(client.redeem_client_share(&tickets, &identity, which, source))?,
-        None => wait(client.client_share(&identity, which, source))?,
+        Some(tickets) => wait_naming(
+            &client,
+            client.redeem_client_share(&tickets, &identity, which, source),
+        )?,
+        None => wait_naming(&client, client.client_share(&identity, which, source))?,
     }
     .map_err(failure::client)?;
     let share = hex_of(&issued.share.encode(args.form.encoding));
@@ -88,7 +91,7 @@ pub(super) fn server_share(args: &ServerShareArgs) -> Result {
     check(&args.form)?;
     let client = args.target.client()?;
     let call = client.server_share(args.key.which(), args.target.source());
-    let issued: Issued<ServerShare> = wait(call)?.map_err(failure::client)?;
+    let issued: Issued<ServerShare> = wait_naming(&client, call)?.map_err(failure::client)?;
     let share = hex_of(&issued.share.encode(args.form.encoding));
     show(&args.form, &single(&issued, None, &share)?)
 }
@@ -118,14 +121,18 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
     let client = args.target.client()?;
     let (which, source) = (args.key.which(), args.target.source());
     let issued = match (args.ticket.tickets()?, &args.identity[..]) {
-        (Some(tickets), [identity]) => {
-            wait(client.redeem_time_permits(&tickets, identity, days, which, source))?
-        }
+        (Some(tickets), [identity]) => wait_naming(
+            &client,
+            client.redeem_time_permits(&tickets, identity, days, which, source),
+        )?,
         (Some(_), _) => {
             let error = "--ticket: a ticket covers only one identity";
             return Err(Error::new(Exit::Usage, error));
         }
-        (None, identities) => wait(client.time_permits(identities, days, which, source))?,
+        (None, identities) => wait_naming(
+            &client,
+            client.time_permits(identities, days, which, source),
+        )?,
     }
     .map_err(failure::client)?;
     show(&args.form, &permits(&issued, &args.form)?)

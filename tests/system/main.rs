@@ -79,6 +79,7 @@ mod seen_log;
 mod several_hsms;
 mod share_objects;
 mod sharing;
+mod splits;
 mod state_faults;
 mod stays_up;
 mod terminal;

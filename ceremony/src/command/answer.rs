@@ -5,27 +5,29 @@ use std::path::PathBuf;
 use base::{Error, Exit, Result, files};
 use control::armour::Armoured;
 use control::change::ChangeRequest;
+use control::consent::ConsentRequest;
 use control::plan::PlannedChange;
 use control::session::{SessionPurpose, SessionRequest};
 use quorum::ManifestChain;
 
 use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
 use crate::cli::share_args::{Given, ShareArgs};
-use crate::terminal::{Needed, console};
+use crate::join::answer::Signer;
+use crate::terminal::{Needed, console, screens};
 use crate::unlock::answering::{Answering, Outbox};
 use crate::unlock::asking::{read_text, tell};
 use crate::unlock::command::{Asker, Giver};
 
 const PURPOSE: Needed = Needed {
     what: "the purpose that you were told",
-    instead: "pass --purpose with unlock, drill, reshare, hsm-add or hsm-remove",
+    instead: "pass --purpose with unlock, drill, reshare, hsm-add, hsm-remove or split",
 };
 
 /// Answer a request that an operator sent you.
 ///
 /// It works on any machine, without a socket or network. The request states its purpose: unlock, drill, reshare,
-/// hsm-add or hsm-remove. You type that word before any key is opened. Answer only requests that you were told to
-/// expect.
+/// hsm-add, hsm-remove or split. You type that word before any key is opened. Answer only requests that you were told
+/// to expect.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta answer request.txt --out answer.txt --share 5eed...-1-2-1.share --holder-key alice.holder\n  \
@@ -46,7 +48,7 @@ pub struct AnswerArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Your share of the current set. A change of HSMs does not open it.
+    /// Your share of the current set. A change of HSMs and a split do not open it.
     #[arg(long, value_name = "FILE")]
     share: Option<PathBuf>,
     /// Use a paper share instead: a file with its words or its scanned QR code, or `-` to type the words.
@@ -105,6 +107,7 @@ pub fn run_answer(args: &AnswerArgs) -> Result {
             args.confirm(change.purpose(), &request.chain)?;
             crate::change::hsms::answer::run(&args.with_plan()?, change, request)
         }
+        Some(Armoured::SplitRequest) => args.consent(&ConsentRequest::from_armour(&text)?),
         _ => args.give_share(&SessionRequest::from_armour(&text)?),
     }
 }
@@ -138,6 +141,22 @@ impl AnswerArgs {
             outbox: self.outbox(),
         };
         giver.write_answer(&source)
+    }
+
+    fn consent(&self, request: &ConsentRequest) -> Result {
+        if self.plan.is_some() {
+            return Err(not_as_told(
+                "the request is for split, which has no plan".to_owned(),
+            ));
+        }
+        self.confirm(SessionPurpose::Split, &request.chain)?;
+        let signer = Signer {
+            key: &screens::open_key(&self.holder_key, self.passphrase_file.as_deref())?,
+            key_file: &self.holder_key,
+            seen: self.seen.as_deref(),
+            asks: self.passphrase_file.is_none() && console::can_ask(),
+        };
+        signer.write_answer(request, self.outbox())
     }
 
     /// Asks the holder to name the purpose. The node key's signature on it is checked with the rest of the request.

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
+use mpin::group::Combine;
 use mpin::{ClientShare, Commitment, ServerShare, TimePermit};
 use wire::api::{AuthorityInfo, IdentityHex, KeyVersion, PermitDate, RecipientHex, Suite};
 use wire::keys::SigningKey;
@@ -12,35 +14,37 @@ use crate::chunks::PermitChunks;
 use crate::config::{Config, KeyPin};
 use crate::dta::{By, Dta, Manner, SealedShare, Verified};
 use crate::error::{ClientError, DtaError};
+use crate::group::Group;
+use crate::race::{GRACE, Race, Standing};
 use crate::tickets::{TicketOrder, Tickets};
 use crate::together::{Together, Which};
 
 /// Calls D-TAs on a customer's behalf. It can be shared, and calls may run concurrently.
 pub struct Client {
-    key: Option<SigningKey>,
-    dtas: Vec<Dta>,
+    key: Option<Arc<SigningKey>>,
+    dtas: Vec<Arc<Dta>>,
     together: Together,
 }
 
 /// Which D-TAs to ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source<'a> {
-    /// All D-TAs, in parallel. Their shares are added.
+    /// All D-TAs, in parallel. Their shares are added. In a group, those of the first t parties are interpolated.
     All,
     /// Only the named D-TA. The result is a single share, which is useless on its own.
     One(&'a str),
 }
 
-/// A verified share or permit. If several D-TAs were asked, it is the sum of theirs.
+/// A verified share or permit. If several D-TAs were asked, it is combined from theirs.
 #[derive(Debug)]
 pub struct Issued<T> {
     /// The share or the sum of the shares.
     pub share: T,
     /// The suite of all master keys involved.
     pub suite: Suite,
-    /// The sum of the keys' pinned commitments. The share matches this sum.
+    /// The sum of the keys' pinned commitments, or the group's commitment. The share matches it.
     pub commitment: Commitment,
-    /// The master keys involved, in the order of `customer.toml`.
+    /// The master keys involved, in the order of `customer.toml`. In a group these are all parts, whoever answered.
     pub keys: Vec<KeyOf>,
 }
 
@@ -76,9 +80,9 @@ impl Client {
             seen_dir: &config.seen_dir,
         };
         let dtas = config.dtas.into_iter();
-        let dtas = dtas.map(|pins| Dta::new(pins, &manner));
+        let dtas = dtas.map(|pins| Dta::new(pins, &manner).map(Arc::new));
         Ok(Client {
-            key: config.key,
+            key: config.key.map(Arc::new),
             dtas: dtas.collect::<Result<_, _>>()?,
             together: config.together,
         })
@@ -86,7 +90,24 @@ impl Client {
 
     /// The names of the configured D-TAs.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.dtas.iter().map(Dta::name)
+        self.dtas.iter().map(|dta| dta.name())
+    }
+
+    /// The group that the D-TAs form, if they do.
+    pub fn group(&self) -> Option<&Group> {
+        self.together.group()
+    }
+
+    /// The members of a group whose last call failed, or that are behind with one, each with the reason. A call succeeds
+    /// without them, so this is where they are named. Waits a moment for calls that are still running.
+    pub async fn troubles(&self) -> Vec<(String, String)> {
+        let settled = self.dtas.iter().map(|dta| async {
+            let _ = dta.standing.subscribe().wait_for(Standing::is_idle).await;
+        });
+        let _ = tokio::time::timeout(GRACE, join_all(settled)).await;
+        let named =
+            |dta: &Arc<Dta>| Some((dta.name().to_owned(), dta.standing.borrow().complaint()?));
+        self.dtas.iter().filter_map(named).collect()
     }
 
     /// Signs one ticket per D-TA for a device, and returns each with the D-TA's name. Sends nothing.
@@ -101,23 +122,22 @@ impl Client {
     ) -> Result<Vec<(String, String)>, ClientError> {
         let signer = self.signer()?;
         let dtas = self.select(source)?;
-        let named = |dta: &&Dta| Ok((dta.name().to_owned(), dta.ticket(signer, order)?));
+        let named = |dta: &Arc<Dta>| Ok((dta.name().to_owned(), dta.ticket(signer, order)?));
         dtas.iter().map(named).collect()
     }
 
     /// Fetches a client share for this identity, under the master keys that `which` selects.
     ///
     /// # Errors
-    /// [`ClientError`] names the first D-TA, in file order, that did not return a valid share.
+    /// [`ClientError`] names the first D-TA, in file order, that did not return a valid share. In a group it names one
+    /// of those without which there are no t parties; [`Self::troubles`] has them all.
     pub async fn client_share(
         &self,
         identity: &IdentityHex,
         which: impl Into<Which<'_>>,
         source: Source<'_>,
     ) -> Result<Issued<ClientShare>, ClientError> {
-        let signer = self.signer()?;
-        let question = self.choose(source, which.into())?;
-        self.client_share_by(vec![By::Key(signer); question.0.len()], identity, question)
+        self.client_share_of(self.signed(source, which.into())?, *identity)
             .await
     }
 
@@ -132,24 +152,27 @@ impl Client {
         which: impl Into<Which<'_>>,
         source: Source<'_>,
     ) -> Result<Issued<ClientShare>, ClientError> {
-        let question = self.choose(source, which.into())?;
-        self.client_share_by(by_tickets(tickets, &question.0)?, identity, question)
-            .await
+        let question = self.by_tickets(tickets, source, which.into())?;
+        self.client_share_of(question, *identity).await
     }
 
-    async fn client_share_by(
+    async fn client_share_of(
         &self,
-        by: Vec<By<'_>>,
-        identity: &IdentityHex,
-        (dtas, versions): Question<'_>,
+        question: Question<'_>,
+        identity: IdentityHex,
     ) -> Result<Issued<ClientShare>, ClientError> {
-        let asked = dtas.iter().zip(versions).zip(by);
-        let asked = asked.map(|((dta, version), by)| dta.client_share(by, identity, version));
-        let (shares, keys) = self.collect(&dtas, join_all(asked).await)?;
-        Ok(keys.issued(ClientShare::combine(&shares)?))
+        let call = |Asked { dta, by, version }| async move {
+            dta.client_share(&by, &identity, version).await
+        };
+        let (shares, keys) = self.collect(question.group, question.enough(call).await?)?;
+        let share = keys.combine(shares)?;
+        Ok(keys.issued(share))
     }
 
     /// Fetches each D-TA's client share for `identity`, sealed to `recipient`. Uses the last key pinned for that D-TA.
+    ///
+    /// Only the recipient can tell a good share from a wrong one. So in a group this waits for t parties and then a
+    /// moment for spares, and returns all that came.
     ///
     /// # Errors
     /// As [`Client::client_share`].
@@ -158,13 +181,52 @@ impl Client {
         identity: &IdentityHex,
         recipient: RecipientHex,
     ) -> Result<Vec<SealedShare>, ClientError> {
-        let (signer, dtas) = (self.signer()?, self.select(Source::All)?);
-        try_join_all(dtas.into_iter().map(|dta| async move {
-            dta.sealed_client_share(signer, identity, recipient)
-                .await
-                .map_err(|source| failed(dta, source))
-        }))
-        .await
+        self.sealed_shares(*identity, recipient, false).await
+    }
+
+    /// Like [`Self::sealed_client_shares`], but gives every member of a group the time of one attempt. For a recipient
+    /// that found too few good shares the first time.
+    ///
+    /// # Errors
+    /// As [`Client::client_share`].
+    pub async fn sealed_client_shares_patiently(
+        &self,
+        identity: &IdentityHex,
+        recipient: RecipientHex,
+    ) -> Result<Vec<SealedShare>, ClientError> {
+        self.sealed_shares(*identity, recipient, true).await
+    }
+
+    async fn sealed_shares(
+        &self,
+        identity: IdentityHex,
+        recipient: RecipientHex,
+        is_patient: bool,
+    ) -> Result<Vec<SealedShare>, ClientError> {
+        let Question { group, asked } = &self.signed(Source::All, Which::Only)?;
+        let call = |Asked { dta, by, .. }| async move {
+            dta.sealed_client_share(&by, &identity, recipient).await
+        };
+        let Some(group) = group else {
+            let each = asked.iter().map(|one| async move {
+                call(one.clone())
+                    .await
+                    .map_err(|source| failed(&one.dta, source))
+            });
+            return try_join_all(each).await;
+        };
+        let mut race = Race::start(group, asked, call);
+        if is_patient {
+            race.ask_everyone();
+        }
+        race.reach_threshold().await?;
+        race.linger(if is_patient {
+            asked[0].dta.timeout()
+        } else {
+            GRACE
+        })
+        .await;
+        Ok(race.answers().into_iter().map(|(_, share)| share).collect())
     }
 
     /// Fetches this customer's server share.
@@ -176,14 +238,11 @@ impl Client {
         which: impl Into<Which<'_>>,
         source: Source<'_>,
     ) -> Result<Issued<ServerShare>, ClientError> {
-        let signer = self.signer()?;
-        let (dtas, versions) = self.choose(source, which.into())?;
-        let asked = dtas
-            .iter()
-            .zip(versions)
-            .map(|(dta, version)| dta.server_share(signer, version));
-        let (shares, keys) = self.collect(&dtas, join_all(asked).await)?;
-        Ok(keys.issued(ServerShare::combine(&shares)?))
+        let question = self.signed(source, which.into())?;
+        let call = |Asked { dta, by, version }| async move { dta.server_share(&by, version).await };
+        let (shares, keys) = self.collect(question.group, question.enough(call).await?)?;
+        let share = keys.combine(shares)?;
+        Ok(keys.issued(share))
     }
 
     /// Time permits for these distinct identities, for `days` days (1 to 31) from the given day. They are ordered by
@@ -214,10 +273,7 @@ impl Client {
         which: impl Into<Which<'_>>,
         source: Source<'_>,
     ) -> Result<PermitChunks<'a>, ClientError> {
-        let signer = self.signer()?;
-        let question = self.choose(source, which.into())?;
-        let by = vec![By::Key(signer); question.0.len()];
-        PermitChunks::new(self, by, identities, days, question).await
+        PermitChunks::new(self, self.signed(source, which.into())?, identities, days).await
     }
 
     /// Fetches time permits for this identity, using the tickets that the customer gave this device.
@@ -232,14 +288,14 @@ impl Client {
         which: impl Into<Which<'_>>,
         source: Source<'_>,
     ) -> Result<Issued<Vec<Permit>>, ClientError> {
-        let question = self.choose(source, which.into())?;
-        let by = by_tickets(tickets, &question.0)?;
-        let identities = [*identity];
-        let chunks = PermitChunks::new(self, by, &identities, days, question).await?;
-        chunks.all().await
+        let (question, identities) = (self.by_tickets(tickets, source, which.into())?, [*identity]);
+        PermitChunks::new(self, question, &identities, days)
+            .await?
+            .all()
+            .await
     }
 
-    /// Fetches each D-TA's information about itself and about this customer.
+    /// Fetches each D-TA's information about itself and about this customer. In a group, the first t parties are enough.
     ///
     /// # Errors
     /// As [`Self::client_share`].
@@ -247,14 +303,16 @@ impl Client {
         &self,
         source: Source<'_>,
     ) -> Result<Vec<(String, AuthorityInfo)>, ClientError> {
-        let dtas = self.select(source)?;
-        let signer = self.signer()?;
-        let asked = dtas.iter().map(|dta| dta.authority(signer));
-        let named = |(dta, result): (&&Dta, Result<AuthorityInfo, DtaError>)| match result {
-            Ok(info) => Ok((dta.name().to_owned(), info)),
-            Err(source) => Err(failed(dta, source)),
-        };
-        dtas.iter().zip(join_all(asked).await).map(named).collect()
+        self.signed(source, Which::Only)?.authorities().await
+    }
+
+    /// Sends one round of a split to a D-TA, for `dta request split`. Returns the body of the verified reply.
+    #[doc(hidden)]
+    pub async fn split_round(&self, name: &str, body: Vec<u8>) -> Result<Vec<u8>, ClientError> {
+        let Asked { dta, by, .. } = &self.signed(Source::One(name), Which::Only)?.asked[0];
+        dta.split_round(by, body)
+            .await
+            .map_err(|source| failed(dta, source))
     }
 
     /// The pinned master keys of a D-TA.
@@ -265,28 +323,73 @@ impl Client {
         Ok(self.select(Source::One(name))?[0].pinned())
     }
 
-    pub(crate) fn signer(&self) -> Result<&SigningKey, ClientError> {
+    fn signer(&self) -> Result<&Arc<SigningKey>, ClientError> {
         self.key.as_ref().ok_or(ClientError::NoKey)
     }
 
-    pub(crate) fn select(&self, source: Source<'_>) -> Result<Vec<&Dta>, ClientError> {
+    fn select(&self, source: Source<'_>) -> Result<&[Arc<Dta>], ClientError> {
         let Source::One(name) = source else {
-            return Ok(self.dtas.iter().collect());
+            return Ok(&self.dtas);
         };
         let found = self.dtas.iter().find(|dta| dta.name() == name);
         found
-            .map(|dta| vec![dta])
+            .map(std::slice::from_ref)
             .ok_or_else(|| ClientError::UnknownDta {
                 name: name.to_owned(),
                 known: self.names().collect::<Vec<_>>().join(", "),
             })
     }
 
-    /// Chooses the D-TAs to ask and the key version for each. If only one key is pinned, the request names it. A
-    /// rotation at that D-TA then has no effect until the new key is pinned too.
-    fn choose(&self, source: Source<'_>, which: Which<'_>) -> Result<Question<'_>, ClientError> {
-        let dtas = self.select(source)?;
-        let version = |dta: &&Dta| match which {
+    /// A question that the customer's key signs.
+    pub(crate) fn signed(
+        &self,
+        source: Source<'_>,
+        which: Which<'_>,
+    ) -> Result<Question<'_>, ClientError> {
+        let by = By::Key(Arc::clone(self.signer()?));
+        self.question(source, which, |_| Some(by.clone()))
+    }
+
+    fn by_tickets(
+        &self,
+        tickets: &Tickets,
+        source: Source<'_>,
+        which: Which<'_>,
+    ) -> Result<Question<'_>, ClientError> {
+        self.question(source, which, |dta| tickets.of(dta.authority_id()))
+    }
+
+    /// Chooses the D-TAs to ask. In a group, those without a credential are left out while t parties remain.
+    fn question(
+        &self,
+        source: Source<'_>,
+        which: Which<'_>,
+        credential: impl Fn(&Dta) -> Option<By>,
+    ) -> Result<Question<'_>, ClientError> {
+        let group = self.group().filter(|_| source == Source::All);
+        let (mut asked, mut lacking) = (Vec::new(), None);
+        for dta in self.select(source)? {
+            let version = self.version(dta, which)?;
+            match credential(dta) {
+                Some(by) => asked.push(Asked {
+                    dta: Arc::clone(dta),
+                    by,
+                    version,
+                }),
+                None => lacking = lacking.or(Some(dta.name().to_owned())),
+            }
+        }
+        let question = Question { group, asked };
+        match lacking {
+            Some(dta) if !question.has_t_parties() => Err(ClientError::NoTicket { dta }),
+            _ => Ok(question),
+        }
+    }
+
+    /// The key version to request. If only one key is pinned, the request names it. A rotation at that D-TA then has no
+    /// effect until the new key is pinned too.
+    fn version(&self, dta: &Dta, which: Which<'_>) -> Result<Option<KeyVersion>, ClientError> {
+        match which {
             Which::Version(version) => Ok(Some(version)),
             Which::Only if dta.pinned().len() == 1 => Ok(dta.pinned().keys().next().copied()),
             Which::Only => Ok(None),
@@ -297,27 +400,34 @@ impl Client {
                     known: self.together.to_string(),
                 }),
             },
-        };
-        let versions = dtas.iter().map(version).collect::<Result<_, _>>()?;
-        Ok((dtas, versions))
+        }
     }
 
-    /// Collects the D-TAs' results, and checks that their keys may be combined.
+    /// Splits the D-TAs' answers into the issued values and their keys, and checks that those may be combined.
     pub(crate) fn collect<T>(
         &self,
-        dtas: &[&Dta],
-        results: Vec<Result<Verified<T>, DtaError>>,
+        group: Option<&Group>,
+        answers: Vec<(&Dta, Verified<T>)>,
     ) -> Result<(Vec<T>, Keys), ClientError> {
-        let (values, keys) = Keys::collect(dtas, results)?;
+        let keys = match group {
+            Some(group) => Keys::of_group(group, &self.dtas, &answers),
+            None => Keys::of_each(&answers)?,
+        };
         let named = || keys.keys.iter().map(|key| (key.dta.as_str(), key.key));
-        if dtas.len() > 1 && !self.together.allows(named()) {
+        if answers.len() > 1 && !self.together.allows(named()) {
             let keys: Vec<_> = named().map(|(dta, key)| format!("{dta} {key}")).collect();
             return Err(ClientError::NotTogether {
                 keys: keys.join(", "),
                 known: self.together.to_string(),
             });
         }
-        Ok((values, keys))
+        Ok((
+            answers
+                .into_iter()
+                .map(|(_, verified)| verified.value)
+                .collect(),
+            keys,
+        ))
     }
 }
 
@@ -328,17 +438,55 @@ impl fmt::Debug for Client {
     }
 }
 
-/// The D-TAs to ask, and the key version to request from each.
-pub(crate) type Question<'a> = (Vec<&'a Dta>, Vec<Option<KeyVersion>>);
+/// One D-TA to ask, the credential for it, and the key version to request.
+#[derive(Clone)]
+pub(crate) struct Asked {
+    pub(crate) dta: Arc<Dta>,
+    pub(crate) by: By,
+    pub(crate) version: Option<KeyVersion>,
+}
 
-fn by_tickets<'a>(tickets: &'a Tickets, dtas: &[&Dta]) -> Result<Vec<By<'a>>, ClientError> {
-    let by = dtas.iter().map(|dta| match tickets.of(dta.authority_id()) {
-        Some(ticket) => Ok(By::Ticket(ticket, tickets.key())),
-        None => Err(ClientError::NoTicket {
-            dta: dta.name().to_owned(),
-        }),
-    });
-    by.collect()
+/// The D-TAs to ask. Without a group, all of them must answer.
+pub(crate) struct Question<'a> {
+    pub(crate) group: Option<&'a Group>,
+    pub(crate) asked: Vec<Asked>,
+}
+
+impl Question<'_> {
+    pub(crate) fn has_t_parties(&self) -> bool {
+        let names = self.asked.iter().map(|one| one.dta.name());
+        self.group.is_some_and(|group| group.spare(names) >= 0)
+    }
+
+    /// The answers of all D-TAs, or of the first t parties of a group.
+    pub(crate) async fn enough<T, Call>(
+        &self,
+        call: impl Fn(Asked) -> Call,
+    ) -> Result<Vec<(&Dta, T)>, ClientError>
+    where
+        T: Send + 'static,
+        Call: Future<Output = Result<T, DtaError>> + Send + 'static,
+    {
+        if let Some(group) = self.group {
+            return Race::start(group, &self.asked, call).first().await;
+        }
+        let results = join_all(self.asked.iter().cloned().map(call)).await;
+        let answers = self
+            .asked
+            .iter()
+            .zip(results)
+            .map(|(one, result)| match result {
+                Ok(answer) => Ok((&*one.dta, answer)),
+                Err(source) => Err(failed(&one.dta, source)),
+            });
+        answers.collect()
+    }
+
+    pub(crate) async fn authorities(&self) -> Result<Vec<(String, AuthorityInfo)>, ClientError> {
+        let infos = self.enough(|Asked { dta, by, .. }| async move { dta.authority(&by).await });
+        let named = |(dta, info): (&Dta, _)| (dta.name().to_owned(), info);
+        Ok(infos.await?.into_iter().map(named).collect())
+    }
 }
 
 /// Consecutive days, in UTC.
@@ -355,45 +503,63 @@ pub(crate) struct Keys {
     suite: Suite,
     commitment: Commitment,
     keys: Vec<KeyOf>,
+    /// In a group, the number of each D-TA that answered.
+    numbers: Option<Vec<u8>>,
 }
 
 impl Keys {
-    /// Splits the results into the issued values and their keys. All keys must have the same suite and distinct
-    /// commitments.
-    fn collect<T>(
-        dtas: &[&Dta],
-        results: Vec<Result<Verified<T>, DtaError>>,
-    ) -> Result<(Vec<T>, Keys), ClientError> {
-        let mut values = Vec::with_capacity(results.len());
-        let mut commitments = Vec::with_capacity(results.len());
-        let mut keys: Vec<KeyOf> = Vec::with_capacity(results.len());
-        let mut first_suite = None;
-        for (dta, result) in dtas.iter().zip(results) {
-            let verified = result.map_err(|source| failed(dta, source))?;
-            let suite = *first_suite.get_or_insert(verified.pin.suite);
-            if suite != verified.pin.suite {
-                return Err(ClientError::Suites {
-                    first: keys[0].dta.clone(),
-                    first_suite: suite,
-                    second: dta.name().to_owned(),
-                    second_suite: verified.pin.suite,
-                });
-            }
-            values.push(verified.value);
-            commitments.push(verified.pin.commitment);
-            keys.push(KeyOf {
-                dta: dta.name().to_owned(),
-                key: verified.key,
+    /// All keys must have the same suite and distinct commitments.
+    fn of_each<T>(answers: &[(&Dta, Verified<T>)]) -> Result<Keys, ClientError> {
+        let (first, Verified { pin, .. }) = &answers[0];
+        if let Some((second, other)) = answers
+            .iter()
+            .find(|(_, other)| other.pin.suite != pin.suite)
+        {
+            return Err(ClientError::Suites {
+                first: first.name().to_owned(),
+                first_suite: pin.suite,
+                second: second.name().to_owned(),
+                second_suite: other.pin.suite,
             });
         }
-        let suite = first_suite.expect("a configuration names at least one D-TA");
-        let commitment = Commitment::combine(&commitments)?;
-        let keys = Keys {
-            suite,
-            commitment,
-            keys,
-        };
-        Ok((values, keys))
+        let commitments: Vec<_> = answers.iter().map(|(_, one)| one.pin.commitment).collect();
+        let keys = answers.iter().map(|(dta, one)| KeyOf {
+            dta: dta.name().to_owned(),
+            key: one.key,
+        });
+        Ok(Keys {
+            suite: pin.suite,
+            commitment: Commitment::combine(&commitments)?,
+            keys: keys.collect(),
+            numbers: None,
+        })
+    }
+
+    /// Each member has one pin, and loading the group has checked that they fit.
+    fn of_group<T>(group: &Group, members: &[Arc<Dta>], answers: &[(&Dta, T)]) -> Keys {
+        let keys = members.iter().flat_map(|dta| {
+            dta.pinned().keys().map(|key| KeyOf {
+                dta: dta.name().to_owned(),
+                key: *key,
+            })
+        });
+        let numbers = answers
+            .iter()
+            .filter_map(|(dta, _)| group.number_of(dta.name()));
+        Keys {
+            suite: group.suite(),
+            commitment: group.commitment(),
+            keys: keys.collect(),
+            numbers: Some(numbers.collect()),
+        }
+    }
+
+    /// The whole, from one value of each D-TA that answered.
+    pub(crate) fn combine<T: Combine>(&self, values: Vec<T>) -> Result<T, ClientError> {
+        Ok(match &self.numbers {
+            Some(numbers) => T::interpolate(&Vec::from_iter(numbers.iter().copied().zip(values)))?,
+            None => T::sum(&values)?,
+        })
     }
 
     /// The key versions, in the order of `customer.toml`.

@@ -1,14 +1,16 @@
 //! Permits for lists of any length, from one or several D-TAs, chunk by chunk.
 
-use futures_util::future::{join_all, try_join_all};
-use mpin::TimePermit;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
 use wire::api::{
     IdentityHex, KeyVersion, MAX_CHUNK_PERMITS, MAX_IDENTITIES, PermitDate, TimePermitRequest,
 };
 
-use crate::call::{Client, DayRange, Issued, Permit, Question, failed};
-use crate::dta::{By, Dta, PermitStream, Verified, VerifiedChunk};
+use crate::call::{Asked, Client, DayRange, Issued, Keys, Permit, Question, failed};
+use crate::dta::{Dta, PermitStream, Verified, VerifiedChunk};
 use crate::error::{ClientError, DtaError};
+use crate::race;
 
 /// The permits for a run of consecutive identities in the list.
 #[derive(Debug)]
@@ -35,48 +37,39 @@ pub struct Revoked {
 /// A running fetch of permits. Dropping it cancels the work, at the D-TAs too.
 ///
 /// If a reply is cut short, the fetch resumes at the missing chunk, as long as each attempt delivers at least one
-/// chunk.
+/// chunk. In a group, the t parties whose first chunks come first are read in step. If one of them fails, the fetch
+/// resumes without it.
 pub struct PermitChunks<'a> {
     client: &'a Client,
-    dtas: Vec<&'a Dta>,
-    versions: Vec<Option<KeyVersion>>,
-    by: Vec<By<'a>>,
+    question: Question<'a>,
     days: DayRange,
     /// The identities still to request, one batch per request.
     batches: std::vec::IntoIter<&'a [IdentityHex]>,
-    reply: Option<Replies<'a>>,
+    reply: Option<Replies>,
     /// The master keys of all chunks so far.
     keys: Option<Vec<KeyVersion>>,
 }
 
 /// The D-TAs' replies to one batch, read in step.
-struct Replies<'a> {
-    requests: Vec<TimePermitRequest>,
-    streams: Vec<PermitStream<'a>>,
-    next: u32,
-    /// Whether a chunk has arrived since the request was sent.
-    progress: bool,
+struct Replies {
+    /// Its `first_chunk` is the chunk that comes next.
+    request: TimePermitRequest,
+    streams: Vec<PermitStream>,
 }
 
 impl<'a> PermitChunks<'a> {
     /// Splits the list into batches. For more than one identity, first asks the D-TAs for their limit per request.
     pub(crate) async fn new(
         client: &'a Client,
-        by: Vec<By<'a>>,
+        question: Question<'a>,
         identities: &'a [IdentityHex],
         days: DayRange,
-        (dtas, versions): Question<'a>,
     ) -> Result<PermitChunks<'a>, ClientError> {
         let each = usize::from(days.days.max(1));
         let mut most = MAX_CHUNK_PERMITS;
         if identities.len() > 1 {
-            let signer = client.signer()?;
-            let infos = dtas.iter().map(|dta| async move {
-                let info = dta.authority(signer).await;
-                info.map_err(|source| failed(dta, source))
-            });
-            let infos = try_join_all(infos).await?;
-            let limits = infos.iter().filter_map(|info| info.customer.as_ref());
+            let infos = question.authorities().await?;
+            let limits = infos.iter().filter_map(|(_, info)| info.customer.as_ref());
             let limits = limits.map(|customer| customer.limits.permits_at_once as usize);
             most = limits.min().unwrap_or(most);
         }
@@ -84,9 +77,7 @@ impl<'a> PermitChunks<'a> {
         let batches: Vec<_> = identities.chunks(at_once).collect();
         Ok(PermitChunks {
             client,
-            dtas,
-            versions,
-            by,
+            question,
             days,
             batches: batches.into_iter(),
             reply: None,
@@ -100,33 +91,19 @@ impl<'a> PermitChunks<'a> {
     /// As [`Client::client_share`]. Do not call this again after an error. Start a new list with the remaining
     /// identities.
     pub async fn next(&mut self) -> Result<Option<Issued<Chunk>>, ClientError> {
-        loop {
-            let Some(mut replies) = self.reply.take() else {
-                let Some(batch) = self.batches.next() else {
-                    return Ok(None);
-                };
-                self.reply = Some(self.ask(self.requests(batch)).await?);
-                continue;
-            };
-            if replies.next == replies.requests[0].chunk_count() {
-                continue;
-            }
-            let results = join_all(replies.streams.iter_mut().map(PermitStream::next)).await;
-            if replies.progress && results.iter().any(is_cut) {
-                let mut requests = replies.requests;
-                for request in &mut requests {
-                    request.first_chunk = replies.next;
-                }
-                self.reply = Some(self.ask(requests).await?);
-                continue;
-            }
-            let identities = replies.requests[0].identities_of(replies.next).len();
-            let chunk = self.combined(identities, results)?;
-            replies.next += 1;
-            replies.progress = true;
-            self.reply = Some(replies);
-            return Ok(Some(chunk));
-        }
+        let unread =
+            |replies: &Replies| replies.request.first_chunk < replies.request.chunk_count();
+        let (mut replies, chunks) = match self.reply.take().filter(unread) {
+            Some(replies) => self.read_on(replies).await?,
+            None => match self.batches.next() {
+                Some(batch) => self.ask(self.request(batch)).await?,
+                None => return Ok(None),
+            },
+        };
+        let chunk = self.combined(&replies, chunks)?;
+        replies.request.first_chunk += 1;
+        self.reply = Some(replies);
+        Ok(Some(chunk))
     }
 
     /// Fetches all remaining permits.
@@ -161,48 +138,98 @@ impl<'a> PermitChunks<'a> {
         all.ok_or(ClientError::Permits)
     }
 
-    fn requests(&self, identities: &[IdentityHex]) -> Vec<TimePermitRequest> {
-        let request = |version: &Option<KeyVersion>| TimePermitRequest {
+    fn request(&self, identities: &[IdentityHex]) -> TimePermitRequest {
+        TimePermitRequest {
             identities: identities.to_vec(),
             from: self.days.from,
             days: self.days.days,
-            key: *version,
+            key: None,
             recipient: None,
             encoding: None,
             proof: true,
             first_chunk: 0,
-        };
-        self.versions.iter().map(request).collect()
+        }
     }
 
-    async fn ask(&self, requests: Vec<TimePermitRequest>) -> Result<Replies<'a>, ClientError> {
-        let asked = self.dtas.iter().zip(&self.by).zip(&requests);
-        let opened = asked.map(|((dta, by), request)| async move {
-            let stream = dta.permit_stream(*by, request).await;
-            stream.map_err(|source| failed(dta, source))
-        });
-        let streams = try_join_all(opened).await?;
-        Ok(Replies {
-            next: requests[0].first_chunk,
-            requests,
-            streams,
-            progress: false,
-        })
+    /// Sends the request, and reads each reply's first chunk.
+    async fn ask(
+        &self,
+        request: TimePermitRequest,
+    ) -> Result<(Replies, Vec<Verified<VerifiedChunk>>), ClientError> {
+        let call = |Asked { dta, by, version }| {
+            let request = TimePermitRequest {
+                key: version,
+                ..request.clone()
+            };
+            async move {
+                let mut stream = dta.permit_stream(&by, &request).await?;
+                let first = stream.next().await?;
+                Ok((stream, first))
+            }
+        };
+        let answers = self.question.enough(call).await?;
+        let (streams, chunks) = answers.into_iter().map(|(_, answer)| answer).unzip();
+        Ok((Replies { request, streams }, chunks))
+    }
+
+    /// Reads each reply's next chunk, or asks again from that chunk on.
+    async fn read_on(
+        &mut self,
+        mut replies: Replies,
+    ) -> Result<(Replies, Vec<Verified<VerifiedChunk>>), ClientError> {
+        let results = join_all(replies.streams.iter_mut().map(PermitStream::next)).await;
+        let (is_cut, mut chunks) = (results.iter().any(is_cut), Vec::new());
+        for (stream, result) in replies.streams.iter().zip(results) {
+            if self.question.group.is_some() {
+                race::note(&stream.dta, &result);
+            }
+            match result {
+                Ok(chunk) => chunks.push(chunk),
+                Err(_) if self.do_without(&stream.dta) || is_cut => {}
+                Err(source) => return Err(failed(&stream.dta, source)),
+            }
+        }
+        if chunks.len() == replies.streams.len() {
+            return Ok((replies, chunks));
+        }
+        drop(replies.streams);
+        self.ask(replies.request).await
+    }
+
+    /// Asks this member of a group no more, if t parties remain.
+    fn do_without(&mut self, dta: &Arc<Dta>) -> bool {
+        let others = self
+            .question
+            .asked
+            .iter()
+            .filter(|one| !Arc::ptr_eq(&one.dta, dta));
+        let others = Question {
+            group: self.question.group,
+            asked: others.cloned().collect(),
+        };
+        let are_enough = others.has_t_parties();
+        if are_enough {
+            self.question = others;
+        }
+        are_enough
     }
 
     fn combined(
         &mut self,
-        identities: usize,
-        results: Vec<Result<Verified<VerifiedChunk>, DtaError>>,
+        Replies { request, streams }: &Replies,
+        chunks: Vec<Verified<VerifiedChunk>>,
     ) -> Result<Issued<Chunk>, ClientError> {
-        let (of_dtas, keys) = self.client.collect(&self.dtas, results)?;
+        let dtas = || streams.iter().map(|stream| &*stream.dta);
+        let (of_dtas, keys) = self
+            .client
+            .collect(self.question.group, dtas().zip(chunks).collect())?;
         let versions = keys.versions();
         // The request named no key, and a D-TA rotated its key between chunks. All permits must use the same keys.
         if *self.keys.get_or_insert_with(|| versions.clone()) != versions {
             return Err(ClientError::Permits);
         }
         let mut revoked: Vec<Revoked> = Vec::new();
-        for (dta, chunk) in self.dtas.iter().zip(&of_dtas) {
+        for (dta, chunk) in dtas().zip(&of_dtas) {
             for one in &chunk.revoked {
                 if !revoked.iter().any(|known| known.identity == one.identity) {
                     revoked.push(Revoked {
@@ -213,9 +240,9 @@ impl<'a> PermitChunks<'a> {
                 }
             }
         }
-        let permits = combine_permits(of_dtas, &revoked)?;
+        let permits = combine_permits(&keys, of_dtas, &revoked)?;
         Ok(keys.issued(Chunk {
-            identities,
+            identities: request.identities_of(request.first_chunk).len(),
             permits,
             revoked,
         }))
@@ -231,8 +258,9 @@ fn is_cut<T>(result: &Result<T, DtaError>) -> bool {
     }
 }
 
-/// Adds the permits of all D-TAs for each identity and day. Skips identities that any D-TA has revoked.
+/// Combines the D-TAs' permits for each identity and day. Skips identities that any D-TA has revoked.
 fn combine_permits(
+    keys: &Keys,
     of_dtas: Vec<VerifiedChunk>,
     revoked: &[Revoked],
 ) -> Result<Vec<Permit>, ClientError> {
@@ -258,7 +286,7 @@ fn combine_permits(
         combined.push(Permit {
             identity,
             day,
-            permit: TimePermit::combine(&permits)?,
+            permit: keys.combine(permits)?,
         });
     }
 }

@@ -23,7 +23,7 @@
 //! ```
 //!
 //! Paths are relative to `customer.toml`. The operators supply the pins out of band. No two D-TAs may have the same
-//! authority id or commitment.
+//! authority id or commitment, but for the machines of one party in a [`Group`](crate::Group).
 
 mod error;
 mod file;
@@ -61,7 +61,7 @@ pub struct Config {
     pub seen_dir: PathBuf,
     /// The D-TAs, in the order of the file: at least one.
     pub dtas: Vec<DtaPins>,
-    /// Which master keys of these D-TAs may be combined.
+    /// Which master keys of these D-TAs may be combined, and whether they form a group.
     pub together: Together,
 }
 
@@ -130,12 +130,29 @@ impl Config {
                 return Err(ConfigError::value(key, "must be 1 or more"));
             }
         }
+        let numbers: Vec<_> = file.dta.iter().map(|dta| dta.number).collect();
         let dtas = file
             .dta
             .into_iter()
             .map(|dta| dta.check(directory))
             .collect::<Result<Vec<_>, _>>()?;
-        check_distinct(&dtas)?;
+        check_distinct(&dtas, file.group.is_some())?;
+        let together = match file.group {
+            Some(_) if !file.together.is_empty() => {
+                return Err(ConfigError::value(
+                    "together",
+                    "cannot be used with [group]",
+                ));
+            }
+            Some(group) => Together::in_group(group.check(&dtas, &numbers)?),
+            None if numbers.iter().any(Option::is_some) => {
+                return Err(ConfigError::value(
+                    "group",
+                    "is missing, but a D-TA has a `number`",
+                ));
+            }
+            None => Together::check(file.together, &dtas)?,
+        };
         Ok(Config {
             key: match file.key_file {
                 Some(file) => Some(read_signing_key(&directory.join(file))?),
@@ -149,7 +166,7 @@ impl Config {
             seen_dir: file
                 .seen_dir
                 .map_or_else(|| usual_seen_dir(directory), |named| directory.join(named)),
-            together: Together::check(file.together, &dtas)?,
+            together,
             dtas,
         })
     }
@@ -192,7 +209,8 @@ fn usual_seen_dir(directory: &Path) -> PathBuf {
     }
 }
 
-fn check_distinct(dtas: &[DtaPins]) -> Result<(), ConfigError> {
+/// A group has its own rules for commitments.
+fn check_distinct(dtas: &[DtaPins], are_a_group: bool) -> Result<(), ConfigError> {
     for (at, second) in dtas.iter().enumerate() {
         for first in &dtas[..at] {
             let shared = first.keys.values().any(|one| {
@@ -207,7 +225,7 @@ fn check_distinct(dtas: &[DtaPins]) -> Result<(), ConfigError> {
                 "authority id"
             } else if first.node_key == second.node_key {
                 "node key"
-            } else if shared {
+            } else if shared && !are_a_group {
                 "commitment"
             } else {
                 continue;

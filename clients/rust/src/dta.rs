@@ -15,11 +15,11 @@ use mpin::{
     ClientShare, Commitment, Identity, IdentityPoint, KeyContext, KnowledgeProof, ServerShare,
     ShareProof, Statement,
 };
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use wire::api::{
     AUTHORITY_PATH, AuthorityIdHex, AuthorityInfo, CLIENT_SHARES_PATH, ClientShareReply,
     ClientShareRequest, CommitmentHex, IdentityHex, KeyVersion, MasterKeyInfo, ProofHex,
-    RecipientHex, SERVER_SHARES_PATH, ServerShareReply, ServerShareRequest, Suite,
+    RecipientHex, SERVER_SHARES_PATH, SPLITS_PATH, ServerShareReply, ServerShareRequest, Suite,
     share_proof_context,
 };
 use wire::keys::{SigningKey, VerifyingKey};
@@ -30,6 +30,7 @@ use wire::ticket::{Confirmation, Thumbprint, Ticket};
 use crate::config::{DtaPins, KeyPin};
 use crate::connection::Connection;
 use crate::error::{ClientError, DtaError};
+use crate::race::Standing;
 use crate::retry::Retry;
 use crate::seen::{SeenLog, SeenResponseKey};
 use crate::tickets::TicketOrder;
@@ -46,6 +47,8 @@ pub(crate) struct Dta {
     log: Arc<SeenLog>,
     seen_key: SeenResponseKey,
     response_key: Mutex<Option<VerifyingKey>>,
+    /// Kept only for a member of a group.
+    pub(crate) standing: watch::Sender<Standing>,
 }
 
 /// Call settings common to all D-TAs.
@@ -90,6 +93,7 @@ impl Dta {
             timeout: manner.timeout,
             retry: manner.retry,
             response_key: Mutex::new(None),
+            standing: watch::Sender::default(),
         })
     }
 
@@ -134,6 +138,20 @@ impl Dta {
         &self.pins.name
     }
 
+    /// How long one attempt may take.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Sends one round of a split, which may be repeated. Returns the body of the verified reply.
+    pub(crate) async fn split_round(&self, by: &By, body: Vec<u8>) -> Result<Vec<u8>, DtaError> {
+        Ok(self
+            .call(by, Ask::post(SPLITS_PATH, body))
+            .await?
+            .body
+            .to_vec())
+    }
+
     /// The pinned master keys.
     pub(crate) fn pinned(&self) -> &BTreeMap<KeyVersion, KeyPin> {
         &self.pins.keys
@@ -142,7 +160,7 @@ impl Dta {
     /// Fetches a client share and verifies its proof against the pinned commitment.
     pub(crate) async fn client_share(
         &self,
-        by: By<'_>,
+        by: &By,
         identity: &IdentityHex,
         key: Option<KeyVersion>,
     ) -> Result<Verified<ClientShare>, DtaError> {
@@ -174,7 +192,7 @@ impl Dta {
 
     pub(crate) async fn sealed_client_share(
         &self,
-        signer: &SigningKey,
+        by: &By,
         identity: &IdentityHex,
         recipient: RecipientHex,
     ) -> Result<SealedShare, DtaError> {
@@ -187,10 +205,7 @@ impl Dta {
             proof: true,
         };
         let answer = self
-            .call(
-                By::Key(signer),
-                Ask::post(CLIENT_SHARES_PATH, request.to_json()),
-            )
+            .call(by, Ask::post(CLIENT_SHARES_PATH, request.to_json()))
             .await?;
         Ok(SealedShare {
             dta: self.name().to_owned(),
@@ -204,7 +219,7 @@ impl Dta {
     /// Fetches a server share and checks it against the pinned commitment with a pairing.
     pub(crate) async fn server_share(
         &self,
-        signer: &SigningKey,
+        by: &By,
         key: Option<KeyVersion>,
     ) -> Result<Verified<ServerShare>, DtaError> {
         let request = |recipient| ServerShareRequest {
@@ -213,9 +228,7 @@ impl Dta {
             encoding: None,
         };
         let body = self
-            .post(By::Key(signer), SERVER_SHARES_PATH, |to| {
-                request(to).to_json()
-            })
+            .post(by, SERVER_SHARES_PATH, |to| request(to).to_json())
             .await?;
         let reply = ServerShareReply::parse(&body)?;
         let pin = self.pin(key, reply.key, &reply.commitment)?;
@@ -234,8 +247,8 @@ impl Dta {
     }
 
     /// Fetches the D-TA's information about itself and the caller. Verifies the proof of knowledge of every commitment.
-    pub(crate) async fn authority(&self, signer: &SigningKey) -> Result<AuthorityInfo, DtaError> {
-        let answer = self.call(By::Key(signer), Ask::get(AUTHORITY_PATH)).await?;
+    pub(crate) async fn authority(&self, by: &By) -> Result<AuthorityInfo, DtaError> {
+        let answer = self.call(by, Ask::get(AUTHORITY_PATH)).await?;
         let info = AuthorityInfo::parse(&answer.body)?;
         if let Some(customer) = &info.customer {
             for key in &customer.keys {

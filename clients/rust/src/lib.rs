@@ -1,10 +1,11 @@
-//! The library for customers. It signs requests, verifies replies, and adds the shares of several D-TAs.
+//! The library for customers. It signs requests, verifies replies, and combines the shares of several D-TAs.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`config`] | `customer.toml`: each D-TA's address and pins |
 //! | [`mpin_id`] | a salted `mpin_id`; a D-TA sees only its hash |
 //! | [`Client`] | asks one or all D-TAs for shares and permits |
+//! | [`Group`] | D-TAs of which any t parties serve |
 //!
 //! The client trusts nothing from the network without checking it. The TLS certificate only determines who can read the
 //! request.
@@ -41,10 +42,13 @@ mod connection;
 mod dial;
 mod dta;
 mod error;
+mod group;
 pub mod mpin_id;
+mod race;
 mod retry;
 mod revoke;
 mod seen;
+mod sync;
 mod tickets;
 mod tls;
 mod together;
@@ -56,9 +60,11 @@ pub use config::{Config, Endpoint};
 pub use dial::dial_http1;
 pub use dta::SealedShare;
 pub use error::{ClientError, DtaError};
+pub use group::Group;
 pub use retry::Retry;
 pub use revoke::{Answered, Revocations};
 pub use seen::{LogError, ResponseKeyError};
+pub use sync::{MOST_SYNCED, Synced};
 pub use tickets::{TicketOrder, Tickets};
 pub use together::{Together, Which};
 pub use wire::api::{IdentityHex, KeyVersion, PermitDate, Suite};

@@ -1,15 +1,26 @@
 //! Revokes identities at D-TAs, and lifts revocations.
 //!
-//! A login needs the permits of all D-TAs, so a revocation takes effect as soon as one of them enforces it. Each D-TA
-//! is asked separately, so one that is down does not stop the others.
+//! Without a group, a login needs the permits of all D-TAs, so a revocation takes effect as soon as one of them enforces
+//! it. In a group it takes k - t + 1 parties: see [`Group::in_force`](crate::Group::in_force). Each D-TA is asked
+//! separately, so one that is down does not stop the others.
+
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::Instant;
 use wire::api::{
     FieldError, IdentityHex, LiftRequest, PermitDate, RevocationInfo, RevocationList, RevokeRequest,
 };
 
-use crate::call::{Client, Source, failed};
-use crate::error::ClientError;
+use crate::call::{Asked, Client, Question, Source, failed};
+use crate::dta::Dta;
+use crate::error::{ClientError, DtaError};
+use crate::race::Race;
+use crate::together::Which;
+
+/// How long the other members of a group get once a revocation is in force. Each must write it to disk and have its
+/// HSM sign.
+const FOR_THE_REST: Duration = Duration::from_secs(2);
 
 /// The revocations of one D-TA.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +38,9 @@ impl Client {
     /// Stops permits for this identity from the given day on, by default today. Each D-TA returns the effective day:
     /// the day after the last permit that it may have issued.
     ///
+    /// In a group this returns soon after the revocation is in force. A member that has not answered by then counts as
+    /// timed out, and gets the revocation from [`Client::sync_revocations`].
+    ///
     /// # Errors
     /// [`ClientError::UnknownDta`], [`ClientError::NoKey`]. A refusal by one D-TA is in that D-TA's answer.
     pub async fn revoke(
@@ -35,21 +49,26 @@ impl Client {
         from: Option<PermitDate>,
         source: Source<'_>,
     ) -> Result<Vec<Answered<RevocationInfo>>, ClientError> {
-        let request = RevokeRequest {
-            identity: *identity,
-            from,
+        let (question, identity) = (self.signed(source, Which::Only)?, *identity);
+        let call = |Asked { dta, by, .. }| async move {
+            dta.revoke(&by, &RevokeRequest { identity, from }).await
         };
-        let (signer, dtas) = (self.signer()?, self.select(source)?);
-        let request = &request;
-        let asked = dtas.iter().map(|dta| async move {
-            let answer = dta.revoke(signer, request).await;
-            let answer = answer.map_err(|source| failed(dta, source));
-            (dta.name().to_owned(), answer)
-        });
-        Ok(join_all(asked).await)
+        let Some(group) = question.group else {
+            return Ok(question.each(call).await);
+        };
+        let (mut race, begun) = (Race::start(group, &question.asked, call), Instant::now());
+        race.ask_everyone();
+        while group
+            .in_force_by(|dta| Some(race.answer_of(dta)?.effective_from))
+            .is_none()
+            && race.advance().await
+        {}
+        race.linger(FOR_THE_REST).await;
+        Ok(race.outcomes(begun.elapsed()).map(answered).collect())
     }
 
-    /// Lifts a revocation, so that this identity gets permits again.
+    /// Lifts a revocation, so that this identity gets permits again. In a group, every member must lift it, or the
+    /// next sync revokes it again.
     ///
     /// # Errors
     /// As [`Client::revoke`].
@@ -58,17 +77,11 @@ impl Client {
         identity: &IdentityHex,
         source: Source<'_>,
     ) -> Result<Vec<Answered<RevocationInfo>>, ClientError> {
-        let request = LiftRequest {
+        let request = &LiftRequest {
             identity: *identity,
         };
-        let (signer, dtas) = (self.signer()?, self.select(source)?);
-        let request = &request;
-        let asked = dtas.iter().map(|dta| async move {
-            let answer = dta.lift(signer, request).await;
-            let answer = answer.map_err(|source| failed(dta, source));
-            (dta.name().to_owned(), answer)
-        });
-        Ok(join_all(asked).await)
+        let call = |Asked { dta, by, .. }| async move { dta.lift(&by, request).await };
+        Ok(self.signed(source, Which::Only)?.each(call).await)
     }
 
     /// Lists the revoked identities at each D-TA.
@@ -79,14 +92,32 @@ impl Client {
         &self,
         source: Source<'_>,
     ) -> Result<Vec<Answered<Revocations>>, ClientError> {
-        let (signer, dtas) = (self.signer()?, self.select(source)?);
-        let asked = dtas.iter().map(|dta| async move {
-            let answer = dta.revocations(signer).await;
-            let answer = answer.map_err(|source| failed(dta, source));
-            (dta.name().to_owned(), answer)
-        });
-        Ok(join_all(asked).await)
+        let call = |Asked { dta, by, .. }| async move { dta.revocations(&by).await };
+        Ok(self.signed(source, Which::Only)?.each(call).await)
     }
+}
+
+impl Question<'_> {
+    /// Waits for every D-TA's answer.
+    async fn each<T, Call>(&self, call: impl Fn(Asked) -> Call) -> Vec<Answered<T>>
+    where
+        Call: Future<Output = Result<T, DtaError>>,
+    {
+        let results = join_all(self.asked.iter().cloned().map(call)).await;
+        self.asked
+            .iter()
+            .map(|one| &*one.dta)
+            .zip(results)
+            .map(answered)
+            .collect()
+    }
+}
+
+fn answered<T>((dta, result): (&Dta, Result<T, DtaError>)) -> Answered<T> {
+    (
+        dta.name().to_owned(),
+        result.map_err(|source| failed(dta, source)),
+    )
 }
 
 /// The identity after which the next page begins, or `None` after the last page. A page must start where the request

@@ -1,9 +1,12 @@
 //! Tickets: a customer's server signs them, and a user's device redeems them.
 
+use std::sync::Arc;
+
 use wire::api::{AuthorityIdHex, IdentityHex, RecipientHex};
 use wire::sealed::RecipientKey;
 use wire::ticket::{Grant, read_audience};
 
+use crate::dta::By;
 use crate::error::ClientError;
 
 /// The parameters for new tickets.
@@ -22,7 +25,7 @@ pub struct TicketOrder {
 /// A device's tickets, one per D-TA, and the key that they are bound to.
 #[derive(Debug)]
 pub struct Tickets {
-    key: RecipientKey,
+    key: Arc<RecipientKey>,
     tickets: Vec<(AuthorityIdHex, String)>,
 }
 
@@ -43,18 +46,16 @@ impl Tickets {
             Ok((audience, ticket.to_owned()))
         });
         let tickets = read.collect::<Result<_, ClientError>>()?;
-        Ok(Tickets { key, tickets })
+        Ok(Tickets {
+            key: Arc::new(key),
+            tickets,
+        })
     }
 
-    /// The device's key.
-    pub(crate) fn key(&self) -> &RecipientKey {
-        &self.key
-    }
-
-    /// The ticket for this D-TA. If there are several, takes the last, which is the newest.
-    pub(crate) fn of(&self, authority: AuthorityIdHex) -> Option<&str> {
+    /// The last ticket for this authority, as a credential.
+    pub(crate) fn of(&self, authority: AuthorityIdHex) -> Option<By> {
         let mut tickets = self.tickets.iter().rev();
-        let found = tickets.find(|(audience, _)| *audience == authority);
-        found.map(|(_, ticket)| ticket.as_str())
+        let (_, ticket) = tickets.find(|(audience, _)| *audience == authority)?;
+        Some(By::Ticket(ticket.as_str().into(), Arc::clone(&self.key)))
     }
 }

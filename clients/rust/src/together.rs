@@ -18,6 +18,7 @@ use std::fmt;
 use wire::api::KeyVersion;
 
 use crate::config::{ConfigError, DtaPins};
+use crate::group::Group;
 
 /// Selects the master keys to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -48,6 +49,7 @@ impl From<KeyVersion> for Which<'_> {
 pub struct Together {
     tables: BTreeMap<String, BTreeMap<String, KeyVersion>>,
     several_pinned: bool,
+    group: Option<Group>,
 }
 
 impl Together {
@@ -63,7 +65,21 @@ impl Together {
         Ok(Self {
             tables: tables.into_iter().map(check).collect::<Result<_, _>>()?,
             several_pinned: dtas.iter().any(|dta| dta.keys.len() > 1),
+            group: None,
         })
+    }
+
+    /// The members of a group have one key each, and those belong together.
+    pub(crate) fn in_group(group: Group) -> Self {
+        Self {
+            group: Some(group),
+            ..Self::default()
+        }
+    }
+
+    /// The group, if the keys are parts of one.
+    pub fn group(&self) -> Option<&Group> {
+        self.group.as_ref()
     }
 
     /// The names of the tables.

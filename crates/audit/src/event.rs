@@ -248,9 +248,12 @@ pub enum Event {
         /// SHA-256 of the escrow's header, when there is a domain set.
         #[serde(skip_serializing_if = "Option::is_none")]
         escrow: Option<Hash>,
-        /// Why the key was created: `rotated`. Absent for a customer's first key.
+        /// Why the key was created: `rotated` or `split`. Absent for a customer's first key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
+        /// The split that this key is a part from.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        split: Option<Hash>,
     },
     /// A customer's master key was taken out of service, and its sealed secret wiped.
     MasterKeyRetired {
@@ -261,6 +264,65 @@ pub enum Event {
         key: String,
         /// `s * G1`, 48 bytes compressed.
         commitment: Hex<48>,
+        /// `split` if a finished split wiped it. Absent if an operator did.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<String>,
+        /// That split.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        split: Option<Hash>,
+    },
+    /// An operator joined a customer's split.
+    SplitJoined {
+        customer: String,
+        /// SHA-256 of the order.
+        split: Hash,
+        /// The order.
+        order: Value,
+        /// The operator's names for the order's members.
+        members: Vec<String>,
+        /// At a dealer, the id of the session that collects the holders' signatures.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        session: Option<String>,
+        /// The operator's numeric user id.
+        operator: u32,
+    },
+    /// A holder agreed that this D-TA deals its key to the members of a split.
+    SplitSigned {
+        split: Hash,
+        session: String,
+        /// The holder's slot in the current set.
+        slot: u8,
+        holder: String,
+        /// What the holder signed: a hash over the session, the split and the members' names.
+        consent: Hash,
+        signature: Hex<64>,
+    },
+    /// The holders' session for a split ended, and nothing was dealt.
+    SplitClosed {
+        split: Hash,
+        session: String,
+        /// Why: `expired`, `locked`, `stop` or `operator`.
+        reason: String,
+    },
+    /// A master key was dealt. Any t parties of the split can now compute it.
+    SplitDealt {
+        #[serde(flatten)]
+        request: SignedRequest,
+        split: Hash,
+        /// The version of the key.
+        key: String,
+        /// The hash of the openings that the values are sealed to.
+        openings: Hash,
+    },
+    /// Every member of a split has kept its part, so the keys before it were wiped here.
+    SplitFinished {
+        #[serde(flatten)]
+        change: CustomerChange,
+        split: Hash,
+        /// The version of this D-TA's part.
+        key: String,
+        /// The wiped keys. A `master-key-retired` follows for each.
+        wiped: Vec<String>,
     },
     /// A backup was created and exported.
     BackupMade {

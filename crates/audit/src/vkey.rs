@@ -98,6 +98,16 @@ impl VerifierKey {
         })
     }
 
+    /// The raw bytes of each key: 32 for Ed25519, 65 for P-256.
+    pub fn public_keys(&self) -> impl Iterator<Item = &[u8]> {
+        std::iter::once(&self.key)
+            .chain(&self.others)
+            .map(|key| match key {
+                PublicKey::Ed25519(bytes) => bytes.as_slice(),
+                PublicKey::P256(bytes) => bytes.as_slice(),
+            })
+    }
+
     /// The log's origin, which is the key's name.
     pub fn origin(&self) -> &Origin {
         &self.origin

@@ -4,6 +4,7 @@
 //! shares are in `unlock`, customers in `customers`. Operations wait for the disk and the HSM, so run them on a
 //! blocking thread.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use base::time::unix_seconds;
 use control::operator::{Answer, ClockReply, Hindrance, ManifestChainReply, Op, StatusReport};
 use quorum::Timestamp;
 use service::link::{PublicKeyRow, Snapshot};
-use state::StateDir;
+use state::{CustomerId, StateDir};
 use tokio::sync::watch;
 use wire::{Problem, ProblemType};
 
@@ -88,6 +89,10 @@ pub(crate) struct ControllerState {
     pub(crate) newest_key: Option<quorum::Name>,
     /// An open drill, or a backup that was uploaded for one.
     pub(crate) drills: Drills,
+    /// Each customer's split, until it has given this D-TA a part.
+    pub(crate) splits: BTreeMap<CustomerId, split::Pending>,
+    /// The registry's generation in the last backup.
+    pub(crate) backed_up: Option<u64>,
 }
 
 impl Controller {
@@ -108,13 +113,16 @@ impl Controller {
                 retire_again: Some(Instant::now()),
                 newest_key: None,
                 drills: Drills::default(),
+                splits: BTreeMap::new(),
+                backed_up: None,
             }),
         }
     }
 
-    /// Adds the revocations recorded in the log.
-    pub(crate) fn with_revocation_book(self, book: RevocationBook) -> Self {
+    /// Adds what the log records: revocations, and the generation of the last backup.
+    pub(crate) fn with_log(self, book: RevocationBook, backed_up: Option<u64>) -> Self {
         self.occupy().revocation_book = book;
+        self.occupy().backed_up = backed_up;
         self
     }
 
@@ -217,6 +225,10 @@ impl Controller {
             | Op::HsmFinish { .. }
             | Op::HsmGone { .. }
             | Op::HsmAbort {}) => self.manage_hsms(&mut controller, op, uid),
+            op @ (Op::SplitGet { .. }
+            | Op::SplitJoin { .. }
+            | Op::SplitSign { .. }
+            | Op::SplitAbort { .. }) => self.manage_splits(&mut controller, op, uid),
             op => self.manage_customers(&mut controller, op, uid),
         };
         // Record the files' new lengths.
@@ -295,6 +307,7 @@ impl Controller {
         operator: Option<u32>,
     ) {
         self.shared.vault.seal();
+        controller.splits.clear();
         let why = if operator.is_some() { "locked" } else { reason };
         self.close_drill(controller, why);
         let event = match &controller.phase {
@@ -318,7 +331,12 @@ impl Controller {
         self.abort_change(controller, why);
     }
 
-    fn expire(&self, controller: &mut ControllerState) {
+    pub(crate) fn expire(&self, controller: &mut ControllerState) {
+        let now = unix_seconds();
+        controller
+            .splits
+            .values_mut()
+            .for_each(|pending| pending.expire(now));
         if controller.change.as_mut().is_some_and(OpenChange::expire) {
             self.abort_change(controller, "expired");
         }

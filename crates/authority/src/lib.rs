@@ -24,6 +24,7 @@ mod issue;
 mod problems;
 mod registry;
 mod serve;
+mod splits;
 mod start;
 mod status;
 #[cfg(test)]
@@ -189,6 +190,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         plans,
         revocations,
         last_backup,
+        backed_up,
     } = found;
     let chain = state.chain().clone();
     let authority_id = chain.authority_id().to_string();
@@ -248,7 +250,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         state,
         unlogged,
     );
-    let controller = Arc::new(controller.with_revocation_book(revocations));
+    let controller = Arc::new(controller.with_log(revocations, backed_up));
     let setup = Setup {
         names,
         identification,

@@ -46,6 +46,7 @@ pub(crate) fn problem(error: ChangeError) -> Problem {
         | ChangeError::AlreadyRevoked { .. }
         | ChangeError::AlreadyRetired { .. }
         | ChangeError::LastKey { .. }
+        | ChangeError::OfAGroup { .. }
         | ChangeError::TooManyRevocations
         | ChangeError::TooManyOfCustomer { .. }
         | ChangeError::NoMoreVersions { .. } => ProblemType::Conflict,

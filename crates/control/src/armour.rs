@@ -39,19 +39,24 @@ pub enum Armoured {
     /// An authority's request to its holders to add or remove an HSM.
     HsmRequest,
     HsmAnswer,
+    /// An authority's request to its holders to deal a customer's key to a group.
+    SplitRequest,
+    SplitAnswer,
     /// `NAME.holder.pub`
     Holder,
     Approval,
 }
 
 impl Armoured {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Request,
         Self::Answer,
         Self::ChangeRequest,
         Self::ReshareAnswer,
         Self::HsmRequest,
         Self::HsmAnswer,
+        Self::SplitRequest,
+        Self::SplitAnswer,
         Self::Holder,
         Self::Approval,
     ];
@@ -64,6 +69,8 @@ impl Armoured {
             Self::ReshareAnswer => "RESHARE ANSWER",
             Self::HsmRequest => "HSM REQUEST",
             Self::HsmAnswer => "HSM ANSWER",
+            Self::SplitRequest => "SPLIT REQUEST",
+            Self::SplitAnswer => "SPLIT ANSWER",
             Self::Holder => "HOLDER",
             Self::Approval => "APPROVAL",
         }
@@ -78,6 +85,8 @@ impl Armoured {
             Self::ReshareAnswer => "a reshare answer",
             Self::HsmRequest => "an HSM change request",
             Self::HsmAnswer => "an HSM change answer",
+            Self::SplitRequest => "a split request",
+            Self::SplitAnswer => "a split answer",
             Self::Holder => "a holder's public file",
             Self::Approval => "an approval",
         }
@@ -159,8 +168,12 @@ impl Armoured {
     /// The kind of the newest request in `text`.
     #[must_use]
     pub fn request_in(text: &[u8]) -> Option<Self> {
-        let is_request =
-            |kind: &Self| matches!(kind, Self::Request | Self::ChangeRequest | Self::HsmRequest);
+        let is_request = |kind: &Self| {
+            matches!(
+                kind,
+                Self::Request | Self::ChangeRequest | Self::HsmRequest | Self::SplitRequest
+            )
+        };
         ours(text)
             .ok()?
             .iter()

@@ -6,6 +6,7 @@ use crate::approval::{CannotApprove, NotApproved};
 use crate::change::hsms::HsmAnswerFault;
 use crate::change::reshare::AnswerFault;
 use crate::change::{ExamineError, OtherPlan, RequestFault};
+use crate::consent::ConsentFault;
 use crate::drill::DrillError;
 use crate::holder::HolderPublicError;
 use crate::session::{AnswerTextError, RequestError};
@@ -16,6 +17,7 @@ base::into_error! {
     RequestError => |_| Exit::Refused,
     DrillError => |_| Exit::Refused,
     HsmAnswerFault => |_| Exit::Refused,
+    ConsentFault => |_| Exit::Refused,
     RequestFault => |_| Exit::Refused,
     AnswerFault => |_| Exit::Refused,
     OtherPlan => |_| Exit::Refused,

@@ -8,6 +8,7 @@
 //! | [`plan`], [`approval`], [`apart`] | the reviewed plan, its approvers' signatures, and who may not hold two sets |
 //! | [`session`] | the authority's request for shares, and the envelope that answers it |
 //! | [`change`] | a change of the manifest: a reshare, or an HSM more or less |
+//! | [`consent`] | what holders sign before a customer's key is dealt to a group |
 //! | [`confirmation`], [`drill`] | what admin and domain holders sign |
 //! | [`steps`], [`transcript`], [`held_by`], [`logbook`] | what a ceremony records |
 //! | [`armour`] | documents as text that survives mail |
@@ -21,6 +22,7 @@ pub mod approval;
 pub mod armour;
 pub mod change;
 pub mod confirmation;
+pub mod consent;
 pub mod drill;
 mod exits;
 pub mod held_by;

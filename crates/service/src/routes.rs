@@ -3,7 +3,7 @@
 use hyper::Method;
 use wire::api::{
     AUTHORITY_PATH, CLIENT_SHARES_PATH, LIFT_PATH, MAX_BODY, MAX_TIME_PERMITS_BODY,
-    REVOCATIONS_PATH, SERVER_SHARES_PATH, TIME_PERMITS_PATH,
+    REVOCATIONS_PATH, SERVER_SHARES_PATH, SPLITS_PATH, TIME_PERMITS_PATH,
 };
 use wire::signature::RequestParts;
 use wire::ticket::{TicketOperation, carried_ticket};
@@ -24,6 +24,8 @@ pub enum Call {
     Revocations,
     /// `POST /v1/revocations/lift`
     Lift,
+    /// `POST /v1/splits`
+    Split,
     /// `GET /v1/authority`
     Authority,
 }
@@ -56,13 +58,14 @@ impl Call {
         }
     }
 
-    pub(super) const ALL: [Call; 7] = [
+    pub(super) const ALL: [Call; 8] = [
         Call::ClientShare,
         Call::ServerShare,
         Call::TimePermits,
         Call::Revoke,
         Call::Revocations,
         Call::Lift,
+        Call::Split,
         Call::Authority,
     ];
 
@@ -103,7 +106,9 @@ impl Call {
     /// The maximum body length, in bytes.
     pub fn body_limit(self) -> usize {
         match self {
-            Self::ClientShare | Self::ServerShare | Self::Revoke | Self::Lift => MAX_BODY,
+            Self::ClientShare | Self::ServerShare | Self::Revoke | Self::Lift | Self::Split => {
+                MAX_BODY
+            }
             Self::TimePermits => MAX_TIME_PERMITS_BODY,
             Self::Revocations | Self::Authority => 0,
         }
@@ -119,9 +124,12 @@ impl Call {
         match self {
             Self::ClientShare => Some(TicketOperation::ClientShare),
             Self::TimePermits => Some(TicketOperation::TimePermit),
-            Self::ServerShare | Self::Authority | Self::Revoke | Self::Revocations | Self::Lift => {
-                None
-            }
+            Self::ServerShare
+            | Self::Authority
+            | Self::Revoke
+            | Self::Revocations
+            | Self::Lift
+            | Self::Split => None,
         }
     }
 
@@ -134,6 +142,7 @@ impl Call {
             Self::Revoke => "revoke",
             Self::Revocations => "revocations",
             Self::Lift => "lift",
+            Self::Split => "split",
             Self::Authority => "authority",
         }
     }
@@ -145,6 +154,7 @@ impl Call {
             Self::TimePermits => TIME_PERMITS_PATH,
             Self::Revoke | Self::Revocations => REVOCATIONS_PATH,
             Self::Lift => LIFT_PATH,
+            Self::Split => SPLITS_PATH,
             Self::Authority => AUTHORITY_PATH,
         }
     }
@@ -156,7 +166,8 @@ impl Call {
             | Self::ServerShare
             | Self::TimePermits
             | Self::Revoke
-            | Self::Lift => Method::POST,
+            | Self::Lift
+            | Self::Split => Method::POST,
         }
     }
 }

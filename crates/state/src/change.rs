@@ -10,6 +10,7 @@ use mpin::{KeyContext, MasterSecret, Suite};
 use quorum::{DomainSet, Timestamp};
 use rusqlite::{TransactionBehavior, params};
 use serde::Serialize;
+use split::Part;
 
 use crate::customer::{
     Customer, CustomerStatus, KeyAlgorithm, KeyState, MasterKey, Role, SigningKey,
@@ -289,6 +290,7 @@ impl Puts {
             customer: &id,
             version: KeyVersion::FIRST,
             suite,
+            part: None,
         };
         let made = master_key(key, domain, new, now)?;
         self.master_key(&made.key);
@@ -370,9 +372,11 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) customer: &'a CustomerId,
     pub(crate) version: KeyVersion,
     pub(crate) suite: Suite,
+    /// What a split gave this D-TA. Without it, the secret is a fresh one.
+    pub(crate) part: Option<(Part, MasterSecret)>,
 }
 
-/// A fresh master secret with its proof of knowledge, sealed, and escrowed to the domain set where there is one.
+/// A master secret with its proof of knowledge, sealed, and escrowed to the domain set where there is one.
 pub(crate) fn master_key(
     sealing: &SealingKey,
     domain: Option<&DomainSet>,
@@ -383,8 +387,12 @@ pub(crate) fn master_key(
         customer,
         version,
         suite,
+        part,
     } = new;
-    let secret: MasterSecret = MasterSecret::random().map_err(|_| SealError::Random)?;
+    let (part, secret) = match part {
+        Some((part, secret)) => (Some(part), secret),
+        None => (None, MasterSecret::random().map_err(|_| SealError::Random)?),
+    };
     let context = KeyContext {
         authority: sealing.context().authority.as_bytes(),
         customer: customer.as_str(),
@@ -418,6 +426,7 @@ pub(crate) fn master_key(
         state: KeyState::Live,
         created: now,
         retired_at: None,
+        part,
         sealed: Some(sealed),
         escrow,
     };

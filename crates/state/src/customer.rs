@@ -7,6 +7,7 @@ use std::str::FromStr;
 use mpin::Suite;
 use quorum::Timestamp;
 use serde::{Deserialize, Serialize};
+use split::Part;
 
 use crate::escrow::EscrowedSecret;
 use crate::names::{CustomerId, KeyId, KeyVersion, UnknownName};
@@ -235,6 +236,9 @@ pub struct MasterKey {
     pub created: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_at: Option<Timestamp>,
+    /// Set if the key is this D-TA's part of a group's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<Part>,
     /// The secret. Wiped when the key is retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed: Option<SealedSecret>,

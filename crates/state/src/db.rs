@@ -12,8 +12,8 @@ use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 
 use crate::error::StateError;
 
-/// The version of the schema below.
-pub(crate) const SCHEMA_VERSION: i64 = 3;
+/// The version of the schema below. Version 4 has the tables of version 3, but a master key may be a part.
+pub(crate) const SCHEMA_VERSION: i64 = 4;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 

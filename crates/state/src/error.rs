@@ -228,6 +228,10 @@ pub enum ChangeError {
     AlreadyRetired { id: CustomerId, version: KeyVersion },
     #[error("master key {version} is the only key in service for customer {id}")]
     LastKey { id: CustomerId, version: KeyVersion },
+    #[error(
+        "master key {version} of customer {id} is part of a group's key, or is needed until a split is finished"
+    )]
+    OfAGroup { id: CustomerId, version: KeyVersion },
     #[error("customer {id} has run out of master key versions")]
     NoMoreVersions { id: CustomerId },
     #[error(transparent)]
@@ -262,6 +266,9 @@ impl ChangeError {
             Self::LastKey { .. } => {
                 "create its successor first with `dta customer rotate`; to stop serving the customer, use `dta customer suspend`"
             }
+            Self::OfAGroup { .. } => {
+                "the customer's `dta request split --finish` wipes old keys; if this D-TA has left the group, or the split was given up, pass --force"
+            }
             Self::SuiteNotAllowed { .. } => "allow the suite in the customer's policy, or use RO",
             Self::TooManyRevocations | Self::TooManyOfCustomer { .. } => {
                 "lift the revocations of devices that are enrolled only under a retired master key"
@@ -283,6 +290,7 @@ impl ChangeError {
             | Self::KeyExists { .. }
             | Self::AlreadyRetired { .. }
             | Self::LastKey { .. }
+            | Self::OfAGroup { .. }
             | Self::TooManyRevocations
             | Self::TooManyOfCustomer { .. }
             | Self::AlreadyRevoked { .. } => 6,

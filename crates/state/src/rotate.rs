@@ -1,13 +1,14 @@
-//! Rotates and retires a customer's master keys.
+//! A customer's master keys come and go: by rotation and retirement, or by a split.
 //!
-//! After [`StateDir::rotate_master_key`], the new key is live and earlier unretired keys are old. All are served, so
-//! requests must name a version. [`StateDir::retire_master_key`] takes a key out of service and wipes its sealed secret
-//! and escrow. Its row and commitment stay, so that no version is reused. Each operation is one atomic transaction.
+//! After [`StateDir::rotate_master_key`] or [`StateDir::add_part`], the new key is live and earlier unretired keys are
+//! old. All are served. Retiring a key takes it out of service and wipes its sealed secret and escrow. Its row and
+//! commitment stay, so that no version is reused. Each operation is one atomic transaction.
 
-use mpin::Suite;
+use mpin::{MasterSecret, Suite};
 use quorum::Timestamp;
+use split::Part;
 
-use crate::change::{Change, NewMasterKey, NewVersion, known, master_key};
+use crate::change::{Change, NewMasterKey, NewVersion, Puts, known, master_key};
 use crate::customer::{Customer, KeyState, MasterKey};
 use crate::dir::StateDir;
 use crate::error::ChangeError;
@@ -28,11 +29,36 @@ impl StateDir {
         suite: Option<Suite>,
         now: Timestamp,
     ) -> Result<Change<NewMasterKey>, ChangeError> {
+        self.add_master_key(key, id, suite, None, now)
+    }
+
+    /// Stores what a split gave this D-TA as the customer's next master key.
+    ///
+    /// # Errors
+    /// As [`StateDir::rotate_master_key`].
+    pub fn add_part(
+        &mut self,
+        key: &SealingKey,
+        id: &CustomerId,
+        suite: Suite,
+        part: (Part, MasterSecret),
+        now: Timestamp,
+    ) -> Result<Change<NewMasterKey>, ChangeError> {
+        self.add_master_key(key, id, Some(suite), Some(part), now)
+    }
+
+    fn add_master_key(
+        &mut self,
+        key: &SealingKey,
+        id: &CustomerId,
+        suite: Option<Suite>,
+        part: Option<(Part, MasterSecret)>,
+        now: Timestamp,
+    ) -> Result<Change<NewMasterKey>, ChangeError> {
         let domain = self.domain().cloned();
         self.change(key, |registry, puts| {
             let customer = known(registry, id)?;
-            let (latest, live) = latest_and_live(registry, id);
-            let version = match latest {
+            let version = match registry.master_keys_of(id).last() {
                 None => KeyVersion::FIRST,
                 Some(latest) => latest
                     .version
@@ -40,7 +66,7 @@ impl StateDir {
                     .ok_or_else(|| ChangeError::NoMoreVersions { id: id.clone() })?,
             };
             let suite = suite
-                .or(live.map(|live| live.suite))
+                .or(registry.served_keys_of(id).last().map(|live| live.suite))
                 .unwrap_or(customer.policy.suites.first().copied().unwrap_or(Suite::Ro));
             for served in registry.served_keys_of(id) {
                 if served.state == KeyState::Live {
@@ -59,6 +85,7 @@ impl StateDir {
                 customer: id,
                 version,
                 suite,
+                part,
             };
             let made = master_key(key, domain.as_ref(), new, now)?;
             puts.master_key(&made.key);
@@ -70,7 +97,8 @@ impl StateDir {
     /// remaining key becomes live again, which undoes a rotation.
     ///
     /// # Errors
-    /// When there is no such key, it is already retired or is the only one in service, or the change cannot be written.
+    /// When there is no such key, it is already retired, it is the only one in service, a group may need it, or the
+    /// change cannot be written.
     pub fn retire_master_key(
         &mut self,
         key: &SealingKey,
@@ -78,33 +106,82 @@ impl StateDir {
         version: KeyVersion,
         now: Timestamp,
     ) -> Result<Change<MasterKey>, ChangeError> {
-        let change = self.change(key, |registry, puts| {
-            known(registry, id)?;
-            let (id, customer) = (|| id.clone(), id);
-            let found = registry
-                .master_key(customer, version)
-                .ok_or_else(|| ChangeError::UnknownMasterKey { id: id(), version })?;
-            if !found.is_served() {
-                return Err(ChangeError::AlreadyRetired { id: id(), version });
-            }
-            let others = registry
-                .served_keys_of(customer)
-                .filter(|other| other.version != version);
-            let successor = others
-                .last()
-                .ok_or_else(|| ChangeError::LastKey { id: id(), version })?;
-            if found.state == KeyState::Live {
-                puts.master_key(&in_state(successor, KeyState::Live));
-            }
-            let retired = MasterKey {
-                retired_at: Some(now),
-                sealed: None,
-                escrow: None,
-                ..in_state(found, KeyState::Retired)
+        self.wiping(key, |registry, puts| {
+            let found = served(registry, id, version)?;
+            let replaces_it = |part: &Part| {
+                part.finished_at.is_none()
+                    && part
+                        .replaces
+                        .is_some_and(|key| key.number() == version.number())
             };
-            puts.master_key(&retired);
-            Ok(retired)
-        })?;
+            let mut parts = registry.served_keys_of(id).filter_map(|key| key.part);
+            if found.part.is_some() || parts.any(|part| replaces_it(&part)) {
+                let id = id.clone();
+                return Err(ChangeError::OfAGroup { id, version });
+            }
+            puts.retire_one(registry, found, now)
+        })
+    }
+
+    /// Like [`StateDir::retire_master_key`], but also if a group may need the key. A part may be the last key.
+    ///
+    /// # Errors
+    /// The others of [`StateDir::retire_master_key`].
+    pub fn retire_by_force(
+        &mut self,
+        key: &SealingKey,
+        id: &CustomerId,
+        version: KeyVersion,
+        now: Timestamp,
+    ) -> Result<Change<MasterKey>, ChangeError> {
+        self.wiping(key, |registry, puts| {
+            puts.retire_one(registry, served(registry, id, version)?, now)
+        })
+    }
+
+    /// Marks the split of a part as finished, and retires the keys in `wipe`, which it returns.
+    ///
+    /// # Errors
+    /// When one of the keys is not in service, or the change cannot be written.
+    pub fn finish_split(
+        &mut self,
+        key: &SealingKey,
+        id: &CustomerId,
+        part: KeyVersion,
+        wipe: &[KeyVersion],
+        now: Timestamp,
+    ) -> Result<Change<Vec<MasterKey>>, ChangeError> {
+        self.wiping(key, |registry, puts| {
+            let mut finished = served(registry, id, part)?.clone();
+            if let Some(part) = &mut finished.part {
+                part.finished_at.get_or_insert(now.unix_seconds());
+            }
+            let wiped = wipe
+                .iter()
+                .map(|version| Ok(puts.retire(served(registry, id, *version)?, now)));
+            let wiped = wiped.collect::<Result<_, ChangeError>>()?;
+            match registry
+                .served_keys_of(id)
+                .filter(|key| !wipe.contains(&key.version))
+                .last()
+            {
+                Some(latest) if latest.version != part => {
+                    puts.master_key(&in_state(latest, KeyState::Live))
+                }
+                _ => finished.state = KeyState::Live,
+            }
+            puts.master_key(&finished);
+            Ok(wiped)
+        })
+    }
+
+    /// A change that wipes secrets, from the write-ahead log too.
+    fn wiping<T>(
+        &mut self,
+        key: &SealingKey,
+        make: impl FnOnce(&Registry, &mut Puts) -> Result<T, ChangeError>,
+    ) -> Result<Change<T>, ChangeError> {
+        let change = self.change(key, make)?;
         // The key is already retired, and returning an error would imply otherwise. If this fails, the data in the
         // write-ahead log is still sealed, and the next open empties the log.
         let _ = self.empty_log();
@@ -112,12 +189,51 @@ impl StateDir {
     }
 }
 
-fn latest_and_live<'a>(
+impl Puts {
+    fn retire_one(
+        &mut self,
+        registry: &Registry,
+        found: &MasterKey,
+        now: Timestamp,
+    ) -> Result<MasterKey, ChangeError> {
+        let (id, version) = (found.customer.clone(), found.version);
+        match registry
+            .served_keys_of(&found.customer)
+            .filter(|other| other.version != version)
+            .last()
+        {
+            None if found.part.is_none() => return Err(ChangeError::LastKey { id, version }),
+            Some(latest) if found.state == KeyState::Live => {
+                self.master_key(&in_state(latest, KeyState::Live))
+            }
+            _ => {}
+        }
+        Ok(self.retire(found, now))
+    }
+
+    fn retire(&mut self, found: &MasterKey, now: Timestamp) -> MasterKey {
+        let retired = MasterKey {
+            retired_at: Some(now),
+            sealed: None,
+            escrow: None,
+            ..in_state(found, KeyState::Retired)
+        };
+        self.master_key(&retired);
+        retired
+    }
+}
+
+fn served<'a>(
     registry: &'a Registry,
     id: &CustomerId,
-) -> (Option<&'a MasterKey>, Option<&'a MasterKey>) {
-    let latest = registry.master_keys_of(id).last();
-    (latest, registry.served_keys_of(id).last())
+    version: KeyVersion,
+) -> Result<&'a MasterKey, ChangeError> {
+    known(registry, id)?;
+    match (registry.master_key(id, version), id.clone()) {
+        (Some(found), _) if found.is_served() => Ok(found),
+        (Some(_), id) => Err(ChangeError::AlreadyRetired { id, version }),
+        (None, id) => Err(ChangeError::UnknownMasterKey { id, version }),
+    }
 }
 
 fn in_state(key: &MasterKey, state: KeyState) -> MasterKey {

@@ -205,6 +205,15 @@ impl Watch {
                 "powerful-act",
                 format!("the user PIN of {} was reset", said("hsm")),
             ),
+            "split-dealt" => say(
+                "powerful-act",
+                format!(
+                    "master key {} of {} was dealt to the members of split {}",
+                    said("key"),
+                    said("customer"),
+                    said("split")
+                ),
+            ),
             "log-key-exported" => {
                 say(
                     "powerful-act",

@@ -40,7 +40,8 @@ impl Place {
             | "admin-renewed" | "user-pin-reset" => Self::Hsms,
             "customer-added" | "customer-suspended" | "customer-resumed" | "policy-changed"
             | "key-added" | "key-revoked" | "master-key-created" | "master-key-retired"
-            | "change-recovered" => Self::Changes,
+            | "split-joined" | "split-signed" | "split-closed" | "split-dealt"
+            | "split-finished" | "change-recovered" => Self::Changes,
             "start" | "start-refused" | "stop" | "anchor-added" | "log-repaired"
             | "log-unblocked" | "unsigned-found" | "log-key-exported" | "shard-opened"
             | "clock-fault" | "clock-confirmed" | "outage" => Self::Service,

@@ -20,7 +20,7 @@ use wire::api::IdentityHex;
 use zeroize::Zeroizing;
 
 use self::part::{Head, Part};
-use super::{KeyChoice, Target, failure, wait};
+use super::{KeyChoice, Target, failure, wait_naming};
 
 /// The permits to fetch.
 pub(super) struct Order<'a> {
@@ -57,7 +57,7 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
         println!("resuming after identity {before} of {}", identities.len());
     }
     if before < identities.len() {
-        let fetched = wait(fetch_rest(order, &client, &identities, &mut part))?;
+        let fetched = wait_naming(&client, fetch_rest(order, &client, &identities, &mut part))?;
         let (done, all) = (part.identities(), identities.len());
         fetched.map_err(|error| {
             if error.downcast_ref::<ClientError>().is_some_and(failure::is_final) {

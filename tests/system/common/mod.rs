@@ -6,6 +6,7 @@ pub mod customer;
 pub mod evil_proxy;
 pub mod faulty_hsm;
 pub mod golden;
+pub mod group;
 pub mod h2;
 pub mod http;
 pub(crate) mod kills;

@@ -71,7 +71,7 @@ fn gather(
     let set = &chain.current().unlock;
     let need = usize::from(set.threshold().m());
     if args.holder_keys.is_empty() && alone && args.asks() {
-        return Ok(call_signers(set)?);
+        return Ok(call_signers(set, need)?);
     }
     let opened = open_keys(&args.holder_keys, &args.passphrase_files)?;
     let keys: Vec<_> = args.holder_keys.iter().cloned().zip(opened).collect();
@@ -84,11 +84,13 @@ fn gather(
     Ok(keys)
 }
 
-/// Calls M holders of the set in turn to sign. Each needs a key but no share.
-fn call_signers(set: &SetDescription) -> Result<Vec<(PathBuf, HolderSecrets)>, PrompterError> {
+/// Calls `need` holders of the set in turn to sign. Each needs a key but no share.
+pub(crate) fn call_signers(
+    set: &SetDescription,
+    need: usize,
+) -> Result<Vec<(PathBuf, HolderSecrets)>, PrompterError> {
     Needed::KEY_FILE.check()?;
     let _quiet = Quiet::begin();
-    let need = usize::from(set.threshold().m());
     let mut keys: Vec<(PathBuf, HolderSecrets)> = Vec::new();
     let mut keyboard = Keyboard::default();
     while keys.len() < need {

@@ -89,6 +89,9 @@ impl ConfigError {
                 Some("compare it with the sample in docs/api.md".into())
             }
             ConfigError::UnknownKey { nearest, .. } => Some(format!("did you mean `{nearest}`?")),
+            ConfigError::Value { key, .. } if key.starts_with("group") || key.ends_with(": number") => {
+                Some("use the file as `dta request split` wrote it; only a split adds or removes a member".into())
+            }
             ConfigError::Value { .. } => {
                 Some("copy the value exactly as the D-TA's operators published it".into())
             }

@@ -11,6 +11,7 @@ use wire::api::CommitmentHex;
 use wire::keys::VerifyingKey;
 
 use super::{ConfigError, DtaPins, Endpoint, KeyPin, read};
+use crate::group::Group;
 use crate::retry::Retry;
 use crate::tls::Roots;
 
@@ -28,6 +29,25 @@ pub(super) struct File {
     pub(super) dta: Vec<DtaTable>,
     #[serde(default)]
     pub(super) together: BTreeMap<String, BTreeMap<String, String>>,
+    pub(super) group: Option<GroupTable>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct GroupTable {
+    threshold: u8,
+    commitment: String,
+}
+
+impl GroupTable {
+    pub(super) fn check(
+        &self,
+        dtas: &[DtaPins],
+        numbers: &[Option<u8>],
+    ) -> Result<Group, ConfigError> {
+        let whole = commitment(&self.commitment)
+            .map_err(|reason| ConfigError::value("group.commitment", reason))?;
+        Group::check(self.threshold, whole, dtas, numbers)
+    }
 }
 
 fn default_timeout_seconds() -> u64 {
@@ -45,6 +65,7 @@ fn default_deadline_seconds() -> u64 {
 #[derive(Deserialize)]
 pub(super) struct DtaTable {
     name: String,
+    pub(super) number: Option<u8>,
     url: String,
     ca_file: Option<PathBuf>,
     authority: String,
@@ -134,11 +155,14 @@ impl DtaTable {
 impl KeyTable {
     fn check(&self) -> Result<KeyPin, (&'static str, String)> {
         let suite = self.suite.parse().map_err(|reason| ("suite", reason))?;
-        let bytes: CommitmentHex = self.commitment.parse().map_err(|r| ("commitment", r))?;
-        let commitment = Commitment::from_compressed(bytes.as_bytes())
-            .map_err(|error| ("commitment", error.to_string()))?;
+        let commitment = commitment(&self.commitment).map_err(|reason| ("commitment", reason))?;
         Ok(KeyPin { suite, commitment })
     }
+}
+
+fn commitment(text: &str) -> Result<Commitment, String> {
+    let bytes: CommitmentHex = text.parse()?;
+    Commitment::from_compressed(bytes.as_bytes()).map_err(|error| error.to_string())
 }
 
 fn p256(pem: &str) -> Result<VerifyingKey, String> {
@@ -154,6 +178,9 @@ fn p256(pem: &str) -> Result<VerifyingKey, String> {
 /// Refuses an unknown key, and names it with its tables.
 pub(super) fn check_names(table: &toml::Table) -> Result<(), ConfigError> {
     check_table::<File>(table, "")?;
+    if let Some(group) = table.get("group").and_then(toml::Value::as_table) {
+        check_table::<GroupTable>(group, "group.")?;
+    }
     let dtas = table.get("dta").and_then(toml::Value::as_array);
     for dta in dtas.into_iter().flatten().filter_map(toml::Value::as_table) {
         check_table::<DtaTable>(dta, "dta.")?;

@@ -25,12 +25,24 @@ use crate::retry::Repeat;
 use crate::seen::Before;
 
 /// The credential for a request.
-#[derive(Clone, Copy)]
-pub(crate) enum By<'a> {
+#[derive(Clone)]
+pub(crate) enum By {
     /// The customer's signing key.
-    Key(&'a SigningKey),
+    Key(Arc<SigningKey>),
     /// A ticket, and the device key that it is bound to.
-    Ticket(&'a str, &'a RecipientKey),
+    Ticket(Arc<str>, Arc<RecipientKey>),
+}
+
+impl By {
+    /// The key that a reply is sealed to: a fresh one for each request or, with a ticket, the device's.
+    pub(super) fn recipient(&self) -> Result<Arc<RecipientKey>, DtaError> {
+        if let Self::Ticket(_, device) = self {
+            return Ok(Arc::clone(device));
+        }
+        let mut random = Zeroizing::new([0; 32]);
+        getrandom::fill(random.as_mut()).map_err(|_| DtaError::Random)?;
+        Ok(Arc::new(RecipientKey::derive(&random)))
+    }
 }
 
 /// The header fields that authorise a request, and the values that its reply must be bound to.
@@ -85,31 +97,26 @@ impl Ask {
 }
 
 impl Dta {
-    /// Makes a call and decrypts its sealed reply. Sealing hides the share from the proxy that terminates TLS. The
-    /// recipient key is fresh for each request; with a ticket, it is the device's key.
+    /// Makes a call and decrypts its sealed reply. Sealing hides the share from the proxy that terminates TLS.
     pub(super) async fn post(
         &self,
-        by: By<'_>,
+        by: &By,
         path: &'static str,
         body: impl FnOnce(RecipientHex) -> Vec<u8>,
     ) -> Result<Zeroizing<Vec<u8>>, DtaError> {
-        let fresh = fresh_recipient()?;
-        let recipient = match by {
-            By::Key(_) => &fresh,
-            By::Ticket(_, device) => device,
-        };
+        let recipient = by.recipient()?;
         let body = body(recipient.public());
         let answer = self.call(by, Ask::post(path, body)).await?;
-        Ok(SealedReply::parse(&answer.body)?.open(recipient, &answer.context)?)
+        Ok(SealedReply::parse(&answer.body)?.open(&recipient, &answer.context)?)
     }
 
     /// Makes a call, with time limits and retries. Returns the successful, verified reply.
-    pub(super) async fn call(&self, by: By<'_>, ask: Ask) -> Result<Answer, DtaError> {
+    pub(super) async fn call(&self, by: &By, ask: Ask) -> Result<Answer, DtaError> {
         let attempt = || self.exchange(by, ask.clone());
         self.retry.run(ask.repeat, self.timeout, attempt).await
     }
 
-    async fn exchange(&self, by: By<'_>, ask: Ask) -> Result<Answer, DtaError> {
+    async fn exchange(&self, by: &By, ask: Ask) -> Result<Answer, DtaError> {
         let response_key = self.response_key().await?;
         let mut allowed = self.allow(by, &ask)?;
         let Ask {
@@ -136,7 +143,7 @@ impl Dta {
     }
 
     /// Adds the signature or ticket to a request. Send it immediately.
-    pub(super) fn allow(&self, by: By<'_>, ask: &Ask) -> Result<AllowedRequest, DtaError> {
+    pub(super) fn allow(&self, by: &By, ask: &Ask) -> Result<AllowedRequest, DtaError> {
         let before = self.log.before()?;
         match by {
             By::Key(signer) => self.sign(signer, ask, before),
@@ -269,13 +276,6 @@ impl Dta {
         *self.response_key.lock().await = Some(key.clone());
         Ok(key)
     }
-}
-
-/// Generates a recipient key for a single sealed reply.
-pub(super) fn fresh_recipient() -> Result<RecipientKey, DtaError> {
-    let mut random = Zeroizing::new([0; 32]);
-    getrandom::fill(random.as_mut()).map_err(|_| DtaError::Random)?;
-    Ok(RecipientKey::derive(&random))
 }
 
 fn verify(

@@ -1,6 +1,8 @@
 //! Time permits of one D-TA, chunk by chunk. Each chunk is decrypted, and its signature and proof are checked, before
 //! the caller gets it.
 
+use std::sync::Arc;
+
 use http::Method;
 use mpin::{Day, Identity, PermitPoint, Statement, TimePermit};
 use wire::api::{
@@ -12,7 +14,7 @@ use wire::keys::VerifyingKey;
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
-use super::exchange::{Ask, fresh_recipient};
+use super::exchange::Ask;
 use super::{By, Dta, Verified, suite};
 use crate::connection::{Lines, Message};
 use crate::error::DtaError;
@@ -32,11 +34,11 @@ pub(crate) struct VerifiedChunk {
 }
 
 /// A reply that is being read.
-pub(crate) struct PermitStream<'a> {
-    dta: &'a Dta,
+pub(crate) struct PermitStream {
+    pub(crate) dta: Arc<Dta>,
     request: TimePermitRequest,
     /// A key generated for this request or, with a ticket, the device's key.
-    recipient: Recipient<'a>,
+    recipient: Arc<RecipientKey>,
     context: ReplyContext,
     response_key: VerifyingKey,
     lines: Lines,
@@ -46,43 +48,26 @@ pub(crate) struct PermitStream<'a> {
     key: Option<KeyVersion>,
 }
 
-enum Recipient<'a> {
-    Fresh(RecipientKey),
-    Device(&'a RecipientKey),
-}
-
-impl Recipient<'_> {
-    fn key(&self) -> &RecipientKey {
-        match self {
-            Self::Fresh(key) => key,
-            Self::Device(key) => key,
-        }
-    }
-}
-
 impl Dta {
     /// Requests sealed permits with proofs, starting at the request's first chunk.
-    pub(crate) async fn permit_stream<'a>(
-        &'a self,
-        by: By<'a>,
+    pub(crate) async fn permit_stream(
+        self: &Arc<Self>,
+        by: &By,
         request: &TimePermitRequest,
-    ) -> Result<PermitStream<'a>, DtaError> {
+    ) -> Result<PermitStream, DtaError> {
         let attempt = || self.open_stream(by, request);
         self.retry.run(Repeat::Freely, self.timeout, attempt).await
     }
 
-    async fn open_stream<'a>(
-        &'a self,
-        by: By<'a>,
+    async fn open_stream(
+        self: &Arc<Self>,
+        by: &By,
         request: &TimePermitRequest,
-    ) -> Result<PermitStream<'a>, DtaError> {
+    ) -> Result<PermitStream, DtaError> {
         let response_key = self.response_key().await?;
-        let recipient = match by {
-            By::Key(_) => Recipient::Fresh(fresh_recipient()?),
-            By::Ticket(_, device) => Recipient::Device(device),
-        };
+        let recipient = by.recipient()?;
         let request = TimePermitRequest {
-            recipient: Some(recipient.key().public()),
+            recipient: Some(recipient.public()),
             ..request.clone()
         };
         let ask = Ask::post(TIME_PERMITS_PATH, request.to_json());
@@ -108,7 +93,7 @@ impl Dta {
             });
         }
         Ok(PermitStream {
-            dta: self,
+            dta: Arc::clone(self),
             next: request.first_chunk,
             request,
             recipient,
@@ -120,7 +105,7 @@ impl Dta {
     }
 }
 
-impl PermitStream<'_> {
+impl PermitStream {
     /// The next chunk. The caller knows the number of chunks from the request.
     ///
     /// # Errors
@@ -164,7 +149,7 @@ impl PermitStream<'_> {
     async fn believed(&mut self, line: &ChunkLine) -> Result<Zeroizing<Vec<u8>>, DtaError> {
         if let Err(ChunkError::OtherKey { .. }) = line.verify(&self.context, &self.response_key) {
             // The D-TA was unlocked again since we fetched its response key. Verify once more with the current key.
-            let dta = self.dta;
+            let dta = &self.dta;
             let fresh = tokio::time::timeout(dta.timeout, dta.fetch_response_key()).await;
             self.response_key = fresh.map_err(|_| DtaError::Timeout(dta.timeout))??;
         }
@@ -176,7 +161,7 @@ impl PermitStream<'_> {
         if line.position() != due {
             return Err(DtaError::OtherPermits);
         }
-        Ok(SealedReply::parse(sealed)?.open(self.recipient.key(), &self.context)?)
+        Ok(SealedReply::parse(sealed)?.open(&self.recipient, &self.context)?)
     }
 
     /// Checks that the chunk has exactly the requested permits, except those of revoked identities. Verifies their

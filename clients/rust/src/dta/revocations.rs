@@ -4,7 +4,6 @@ use wire::api::{
     LIFT_PATH, LiftRequest, REVOCATIONS_PATH, RevocationInfo, RevocationList, RevocationQuery,
     RevokeRequest,
 };
-use wire::keys::SigningKey;
 
 use super::exchange::Ask;
 use super::{By, Dta};
@@ -16,19 +15,17 @@ impl Dta {
     /// Revokes an identity. Returns the revocation as the D-TA enforces it.
     pub(crate) async fn revoke(
         &self,
-        signer: &SigningKey,
+        by: &By,
         request: &RevokeRequest,
     ) -> Result<RevocationInfo, DtaError> {
         let ask = Ask::post(REVOCATIONS_PATH, request.to_json());
-        Ok(RevocationInfo::parse(
-            &self.call(By::Key(signer), ask).await?.body,
-        )?)
+        Ok(RevocationInfo::parse(&self.call(by, ask).await?.body)?)
     }
 
     /// Lifts a revocation and returns it.
     pub(crate) async fn lift(
         &self,
-        signer: &SigningKey,
+        by: &By,
         request: &LiftRequest,
     ) -> Result<RevocationInfo, DtaError> {
         // A repeated request would find nothing to lift.
@@ -36,20 +33,18 @@ impl Dta {
             repeat: Repeat::IfNotDone,
             ..Ask::post(LIFT_PATH, request.to_json())
         };
-        Ok(RevocationInfo::parse(
-            &self.call(By::Key(signer), ask).await?.body,
-        )?)
+        Ok(RevocationInfo::parse(&self.call(by, ask).await?.body)?)
     }
 
     /// Fetches all revocations, page by page.
-    pub(crate) async fn revocations(&self, signer: &SigningKey) -> Result<Revocations, DtaError> {
+    pub(crate) async fn revocations(&self, by: &By) -> Result<Revocations, DtaError> {
         let (mut all, mut query) = (Revocations::default(), RevocationQuery::default());
         loop {
             let ask = Ask {
                 query: query.to_text(),
                 ..Ask::get(REVOCATIONS_PATH)
             };
-            let page = RevocationList::parse(&self.call(By::Key(signer), ask).await?.body)?;
+            let page = RevocationList::parse(&self.call(by, ask).await?.body)?;
             query.after = next_page(query.after, &page)?;
             all.named.extend(page.revocations);
             all.unnamed = page.unnamed;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod chunks;
+mod group;
 mod issue;
 mod log;
 mod retry;

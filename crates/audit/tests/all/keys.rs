@@ -22,11 +22,14 @@ fn every_event() -> Vec<Event> {
             commitment: Hex([0xc2; 48]),
             escrow: Some(Hex([0xe5; 32])),
             reason: Some("rotated".to_owned()),
+            split: None,
         },
         Event::MasterKeyRetired {
             change: change(13),
             key: "k1".to_owned(),
             commitment: Hex([0xc0; 48]),
+            reason: None,
+            split: None,
         },
         Event::BackupMade {
             backup: Hex([0xba; 32]),

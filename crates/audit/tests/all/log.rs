@@ -472,6 +472,7 @@ fn a_change_counts_once_it_has_all_its_entries_and_a_start_proves_none() {
         commitment: Hex([1; 48]),
         escrow: None,
         reason: None,
+        split: None,
     };
     let start = Event::Start {
         version: "0".to_owned(),

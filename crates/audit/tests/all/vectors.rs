@@ -103,6 +103,7 @@ fn every_event() -> Vec<Event> {
             commitment: Hex([0xc0; 48]),
             escrow: Some(Hex([0xe5; 32])),
             reason: None,
+            split: None,
         },
         Event::ChangeRecovered {
             change: "customer-suspended".to_owned(),

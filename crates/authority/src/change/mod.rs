@@ -1,4 +1,5 @@
-//! Changes of the manifest: a reshare, or an HSM more or less. At most one is open.
+//! Changes of the manifest: a reshare, or an HSM more or less. At most one is open, and none while the holders are
+//! asked for a split.
 //!
 //! Both go the same way. `order` checks the plan and its approvals. The kind of change prepares a proposal and collects
 //! the holders' answers. `commit` switches to the signed manifest in one transaction, and logs it. `retire` destroys the
@@ -11,6 +12,7 @@ pub(crate) mod owed;
 pub(crate) mod plan_book;
 mod reshare;
 mod retire;
+pub(crate) mod signatures;
 
 use std::time::Instant;
 
@@ -28,6 +30,7 @@ use self::hsms::Changing;
 use self::reshare::Resharing;
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
+use crate::splits::Consenting;
 
 pub(crate) use self::commit::event_of_transcript;
 
@@ -66,6 +69,8 @@ trait Kind {
 pub(crate) enum OpenChange {
     Reshare(Box<Resharing>),
     Hsms(Box<Changing>),
+    /// It changes no manifest, but the holders must stay the same until the key is dealt.
+    Split(Box<Consenting>),
 }
 
 impl OpenChange {
@@ -74,6 +79,7 @@ impl OpenChange {
         match self {
             Self::Reshare(resharing) => resharing.expire(),
             Self::Hsms(changing) => changing.expire(),
+            Self::Split(consenting) => consenting.signatures.expire(),
         }
     }
 }
@@ -97,6 +103,7 @@ impl Controller {
                 log(Event::ReshareClosed { session, reason });
                 self.retire_keys(controller);
             }
+            Some(OpenChange::Split(consenting)) => log(consenting.closed(reason)),
             Some(OpenChange::Hsms(changing)) => {
                 let session = changing.id();
                 log(Event::HsmChangeClosed { session, reason });
@@ -113,7 +120,7 @@ impl Controller {
 }
 
 impl ControllerState {
-    fn refuse_open_change(&self) -> Result<(), Problem> {
+    pub(crate) fn refuse_open_change(&self) -> Result<(), Problem> {
         let (detail, remedy) = match self.change {
             None => return Ok(()),
             Some(OpenChange::Reshare(_)) => (
@@ -124,6 +131,7 @@ impl ControllerState {
                 "a change of HSMs is already open",
                 "finish it, or end it with `dta hsm abort`",
             ),
+            Some(OpenChange::Split(ref consenting)) => return Err(consenting.is_in_the_way()),
         };
         Err(conflict(detail, Some(remedy)))
     }
@@ -136,7 +144,7 @@ impl ControllerState {
     }
 }
 
-fn conflict(detail: impl ToString, remedy: Option<&str>) -> Problem {
+pub(crate) fn conflict(detail: impl ToString, remedy: Option<&str>) -> Problem {
     with_remedy(
         Problem::new(ProblemType::Conflict, detail.to_string()),
         remedy,

@@ -8,7 +8,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use audit::{Event, IdentityTag, RefusedRequest, Request as LoggedRequest};
+use audit::{Event, IdentityTag, RefusedRequest, Request as LoggedRequest, SignedRequest};
 use base::{Hash, Hex};
 use hyper::header::ORIGIN;
 use hyper::http::request::Parts;
@@ -31,6 +31,7 @@ use super::rates::{Meter, Rates, Standing};
 use super::replay::{Burn, Once, ReplayCache};
 use super::window;
 use crate::registry::revoke::Order;
+use crate::splits::SplitCall;
 use crate::unlock::keyring::{Caller, Keyring, Master, identity};
 
 /// The authority's own names. They are never taken from a request.
@@ -92,6 +93,8 @@ pub(crate) enum Decision {
     Answer(Vec<u8>),
     /// Pass this change to the controller, which logs it.
     Change(Box<Order>),
+    /// Pass this round of a split to the controller.
+    Split(Box<SplitCall>),
     /// The caller asked for its own details. Nothing is issued or logged.
     Introduce(Box<CustomerInfo>),
     /// An unsigned request for this authority's details.
@@ -193,6 +196,7 @@ impl<'a> Case<'a> {
             Call::Revoke => return self.revoke(),
             Call::Revocations => return self.revocations(),
             Call::Lift => return self.lift(),
+            Call::Split => return self.split(),
             Call::Authority => unreachable!("answered above"),
         };
         Ok(Decision::Issue(issued))
@@ -377,6 +381,30 @@ impl<'a> Case<'a> {
             logged,
             context,
         })
+    }
+
+    /// The key must have every role whose power a split hands to others.
+    fn split(&mut self) -> Result<Decision, Problem> {
+        for role in [Role::Enrol, Role::ServerShare, Role::Revoke] {
+            self.require_role(&[role])?;
+        }
+        let request = split::Request::parse(self.arrived.body)?;
+        self.charge(Meter::Introductions, 1)?;
+        Ok(Decision::Split(Box::new(SplitCall {
+            customer: self.caller.customer.id.clone(),
+            signed: self.signed_request(),
+            request,
+        })))
+    }
+
+    /// The request, as the entry of a change names it.
+    pub(crate) fn signed_request(&self) -> SignedRequest {
+        SignedRequest {
+            customer: self.caller.customer.id.to_string(),
+            keyid: self.credential.keyid().to_owned(),
+            nonce: self.credential.nonce().to_string(),
+            expires: self.credential.expires(),
+        }
     }
 
     fn check_permits(&self, request: &TimePermitRequest) -> Result<(), Problem> {

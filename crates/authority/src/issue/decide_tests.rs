@@ -87,7 +87,7 @@ fn name(decision: &Decision) -> String {
         Decision::Limited(problem) => format!("a counted refusal, {problem}"),
         Decision::Issue(_) => "a share".to_owned(),
         Decision::Answer(_) => "an answer".to_owned(),
-        Decision::Change(_) => "a change".to_owned(),
+        Decision::Change(_) | Decision::Split(_) => "a change".to_owned(),
         Decision::Permits(_) => "permits".to_owned(),
         Decision::Greet | Decision::Introduce(_) => "an introduction".to_owned(),
     }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{AppendError, BurntNonce, Event, Log, LogState, Receipt, Timestamp};
+use audit::{AppendError, BurntNonce, Event, Log, LogState, Receipt, RefusedRequest, Timestamp};
 use base::Hex;
 use base::sync::lock;
 use base::time::unix_seconds;
@@ -33,7 +33,7 @@ use service::refusals::RefusalCounter;
 use service::routes::{Call, Claim};
 use state::CustomerId;
 use tracing::{Instrument, Span};
-use wire::api::{AuthorityInfo, CustomerInfo, NodeKeyInfo};
+use wire::api::{AuthorityInfo, CustomerInfo, NodeKeyInfo, RevocationInfo};
 use wire::keys::VerifyingKey;
 use wire::signature::{SKEW_SECONDS, claimed_keyid};
 use wire::ticket::claimed_ticket_keyid;
@@ -48,6 +48,7 @@ use crate::controller::Controller;
 use crate::hsm::node::ThisNode;
 use crate::problems::{audit_unavailable, hindered, overloaded};
 use crate::registry::revoke::{Order, What, controller_is_busy};
+use crate::splits::SplitCall;
 use crate::status::StatusSource;
 use crate::unlock::keyring::Keyring;
 use crate::unlock::vault::Vault;
@@ -80,7 +81,7 @@ pub(crate) struct Setup {
     pub(crate) log: Arc<Log>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) status: Arc<StatusSource>,
-    /// Makes the changes that customers ask for: revocations and their lifting.
+    /// Makes the changes that customers ask for: revocations, their lifting, and splits.
     pub(crate) controller: Arc<Controller>,
 }
 
@@ -276,7 +277,7 @@ impl Issuer {
         let arrived = arrived(call, &head, &body);
         // Before anything is charged.
         let further = match call {
-            Call::Revoke | Call::Lift => Some(self.enter_changes(&party)?),
+            Call::Revoke | Call::Lift | Call::Split => Some(self.enter_changes(&party)?),
             Call::TimePermits if body.len() > BULK_BODY => Some(self.enter_bulk(&party)?),
             _ => None,
         };
@@ -316,13 +317,53 @@ impl Issuer {
                 return self.refuse_late(arrived, request, problem).await;
             }
         }
+        let change = move |controller: &Controller| {
+            let outcome = controller.carry_out(&order, deadline);
+            drop(held);
+            Ok((order, outcome?))
+        };
+        let answer = |controller: &Controller, (order, info): (Box<Order>, RevocationInfo)| {
+            controller.cover_order(&order).map(|()| info.to_json())
+        };
+        self.at_controller(arrived, request, (place, deadline), change, answer)
+            .await
+    }
+
+    /// Has the controller carry out a round of a split, and signs the result.
+    async fn split(
+        self: &Arc<Self>,
+        arrived: &Arrived<'_>,
+        call: Box<SplitCall>,
+        place: Place<Party>,
+    ) -> Result<Reply, Problem> {
+        let request = late_refusal::of_change(&call.signed);
+        let deadline = Instant::now() + CHANGE_PATIENCE;
+        let change =
+            move |controller: &Controller| Ok((controller.take_round(&call, deadline)?, call));
+        let answer = |controller: &Controller, (says, call): (split::Says, Box<SplitCall>)| {
+            Ok(base::json::canonical(&controller.sign_round(&call, says)?))
+        };
+        self.at_controller(arrived, request, (place, deadline), change, answer)
+            .await
+    }
+
+    /// Makes a `change` when its turn comes. The next change may begin while `answer` waits for the HSM.
+    async fn at_controller<T: 'static>(
+        &self,
+        arrived: &Arrived<'_>,
+        request: RefusedRequest,
+        (place, deadline): (Place<Party>, Instant),
+        change: impl FnOnce(&Controller) -> Result<T, Problem> + Send + 'static,
+        answer: impl FnOnce(&Controller, T) -> Result<Vec<u8>, Problem> + Send + 'static,
+    ) -> Result<Reply, Problem> {
+        let controller = Arc::clone(&self.setup.controller);
         let turn = tokio::time::timeout_at(deadline.into(), place.turn());
         let turn = turn.await.map_err(|_| controller_is_busy())?;
         // This work cannot be cancelled, so it keeps its turn and place until it is done.
         let work = tokio::task::spawn_blocking(move || {
-            let outcome = controller.carry_out(&order, deadline);
-            drop((held, turn));
-            outcome.and_then(|info| controller.cover_order(&order).map(|()| info))
+            let outcome = change(&controller);
+            drop(turn);
+            answer(&controller, outcome?)
         });
         let outcome = work.await.map_err(|panic| {
             tracing::error!(%panic, "a change failed with an internal error");
@@ -332,7 +373,7 @@ impl Issuer {
             )
         })?;
         match outcome {
-            Ok(info) => self.sign_now(arrived, Draft::answer(info.to_json())),
+            Ok(body) => self.sign_now(arrived, Draft::answer(body)),
             Err(problem) => self.refuse_late(arrived, request, problem).await,
         }
     }
@@ -471,6 +512,10 @@ impl Issuer {
                 Decision::Change(order) => {
                     let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;
                     return Ok(holding(place, self.change(arrived, order, line).map(whole)));
+                }
+                Decision::Split(call) => {
+                    let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;
+                    return Ok(holding(place, self.split(arrived, call, line).map(whole)));
                 }
                 Decision::Permits(order) if further.is_none() && order.are_few() => {
                     return Ok(self.give(*order, place, arrived, standing).boxed());

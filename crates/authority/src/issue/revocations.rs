@@ -1,6 +1,6 @@
 //! Decisions on revoked identities: refusing permits, revoking, lifting and listing.
 
-use audit::{IdentityTag, LogKey, SignedRequest};
+use audit::{IdentityTag, LogKey};
 use control::operator::{Answer, REVOCATIONS_AT_ONCE};
 use mpin::{IdentityPoint, Suite};
 use serde_json::Value;
@@ -139,12 +139,7 @@ impl Case<'_> {
             what,
             points: points.each_ref().map(|point| mark(&point.to_compressed())),
             tags: points.iter().map(|point| self.tag(point)).collect(),
-            request: SignedRequest {
-                customer: self.caller.customer.id.to_string(),
-                keyid: self.credential.keyid().to_owned(),
-                nonce: self.credential.nonce().to_string(),
-                expires: self.credential.expires(),
-            },
+            request: self.signed_request(),
             not_enforced_against: self.caller.not_enforced_against(),
         }
     }

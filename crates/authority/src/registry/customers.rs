@@ -6,7 +6,7 @@
 //! unlogged change and logs it as recovered.
 
 use audit::{CustomerChange, Event, Roots};
-use base::Hex;
+use base::{Hash, Hex};
 use control::operator::{
     Answer, CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport, malformed,
 };
@@ -30,16 +30,24 @@ use crate::unlock::keyring::{describe_roles, describe_status, describe_suite, re
 /// Who changed what, for the log.
 pub(crate) struct Author {
     pub(crate) customer: CustomerId,
-    operator: u32,
+    operator: Option<u32>,
 }
 
 impl Author {
+    /// The customer itself, by a signed request.
+    pub(crate) fn customer(customer: &CustomerId) -> Self {
+        Self {
+            customer: customer.clone(),
+            operator: None,
+        }
+    }
+
     pub(crate) fn change<T>(&self, change: &Change<T>) -> CustomerChange {
         CustomerChange {
             customer: self.customer.to_string(),
             generation: change.generation,
             roots: roots(change.roots),
-            operator: Some(self.operator),
+            operator: self.operator,
         }
     }
 }
@@ -65,7 +73,7 @@ impl Controller {
         let author = |name: &str| -> Result<Author, Problem> {
             Ok(Author {
                 customer: customer_id(name)?,
-                operator: uid,
+                operator: Some(uid),
             })
         };
         let done = match op {
@@ -93,7 +101,9 @@ impl Controller {
             Op::Revocations { name, after } => self.list_revocations(&customer_id(&name)?, after),
             Op::PolicySet { name, policy } => self.set_policy(controller, &author(&name)?, policy),
             Op::CustomerRotate { name, suite } => self.rotate(controller, &author(&name)?, suite),
-            Op::CustomerRetire { name, key } => self.retire(controller, &author(&name)?, key),
+            Op::CustomerRetire { name, key, force } => {
+                self.retire(controller, &author(&name)?, key, force)
+            }
             Op::KeyAdd {
                 name,
                 order,
@@ -207,7 +217,11 @@ impl Controller {
                 self.serve(change.registry, None)?;
             }
             CustomerStatus::Suspended => {
-                self.restrict(controller, change.registry, Event::CustomerSuspended(said))?;
+                self.restrict(
+                    controller,
+                    change.registry,
+                    vec![Event::CustomerSuspended(said)],
+                )?;
             }
         }
         self.show(controller, &author.customer)
@@ -245,7 +259,7 @@ impl Controller {
             change: change_said,
             keyid: keyid.to_string(),
         };
-        self.restrict(controller, change.registry, event)?;
+        self.restrict(controller, change.registry, vec![event])?;
         self.show(controller, &author.customer)
     }
 
@@ -279,7 +293,7 @@ impl Controller {
         let missing = self.shared.vault.with(|keyring| {
             registry
                 .master_keys()
-                .find(|master| master.is_served() && !keyring.has_master(master))
+                .find(|master| master.is_served() && keyring.secret_of(master).is_none())
                 .cloned()
         })?;
         let master = match missing {
@@ -299,10 +313,10 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
         registry: Registry,
-        event: Event,
+        events: Vec<Event>,
     ) -> Result<(), Problem> {
         let served = self.serve(registry, None);
-        self.log_change(controller, vec![event])?;
+        self.log_change(controller, events)?;
         served
     }
 
@@ -353,7 +367,9 @@ impl Controller {
             policy: None,
             revocations: 0,
             issued: Vec::new(),
-            customer_toml: here.customer_toml(masters().filter(|key| key.is_served())),
+            // Only a split pins a part, together with its group.
+            customer_toml: here
+                .customer_toml(masters().filter(|key| key.is_served() && key.part.is_none())),
         }
     }
 
@@ -391,7 +407,7 @@ impl Controller {
         };
         let narrow = before.meet(&policy);
         let narrowed = change.registry.with_policy(&author.customer, narrow);
-        self.restrict(controller, narrowed, event)?;
+        self.restrict(controller, narrowed, vec![event])?;
         self.serve(change.registry, None)?;
         self.show(controller, &author.customer)
     }
@@ -456,6 +472,22 @@ pub(crate) fn master_created(
         commitment: Hex(key.commitment),
         escrow: key.escrow_header_hash(chain.authority_id()).map(Hex),
         reason: reason.map(str::to_owned),
+        split: key.part.map(|part| part.split),
+    }
+}
+
+/// `split` is the one whose finish wiped the key, if no operator did.
+pub(crate) fn master_retired(
+    change: CustomerChange,
+    key: &MasterKey,
+    split: Option<Hash>,
+) -> Event {
+    Event::MasterKeyRetired {
+        change,
+        key: key.version.to_string(),
+        commitment: Hex(key.commitment),
+        reason: split.map(|_| "split".to_owned()),
+        split,
     }
 }
 
@@ -508,6 +540,6 @@ pub(crate) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> 
     ))
 }
 
-fn customer_id(name: &str) -> Result<CustomerId, Problem> {
+pub(crate) fn customer_id(name: &str) -> Result<CustomerId, Problem> {
     name.parse().map_err(malformed)
 }

@@ -8,7 +8,7 @@
 //! earlier permits are in the ledger. Then it is made durable, logged and answered. Lifting takes effect last. A crash
 //! leaves either the old state or the new one.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
 use audit::{Event, IdentityTag, Roots, SignedRequest};
@@ -98,20 +98,30 @@ impl Controller {
         order: &Order,
         deadline: Instant,
     ) -> Result<RevocationInfo, Problem> {
+        let mut controller = self.occupy_for(&order.request, deadline)?;
+        match order.what {
+            What::Revoke(from) => self.revoke(&mut controller, order, from),
+            What::Lift => self.lift(&mut controller, order),
+        }
+    }
+
+    /// Takes the controller for a customer's signed request, if that is still allowed once the controller is free.
+    pub(crate) fn occupy_for(
+        &self,
+        request: &SignedRequest,
+        deadline: Instant,
+    ) -> Result<MutexGuard<'_, ControllerState>, Problem> {
         let mut controller = self.occupy_by(deadline).ok_or_else(controller_is_busy)?;
         controller.phase.unlocked()?;
         self.check_files(&mut controller)?;
-        in_time(order)?;
+        in_time(request)?;
         if controller.unread {
             let found = read(&controller)?;
             self.serve_revocations(&mut controller, found);
         }
         self.settle(&mut controller)?;
-        self.still_allowed(order)?;
-        match order.what {
-            What::Revoke(from) => self.revoke(&mut controller, order, from),
-            What::Lift => self.lift(&mut controller, order),
-        }
+        self.still_allowed(request)?;
+        Ok(controller)
     }
 
     /// Waits for a checkpoint over an order that was carried out.
@@ -130,9 +140,9 @@ impl Controller {
     }
 
     /// Repeats the checks, because an operator may have changed something while the order waited for the controller.
-    fn still_allowed(&self, order: &Order) -> Result<(), Problem> {
+    fn still_allowed(&self, request: &SignedRequest) -> Result<(), Problem> {
         self.shared.vault.with(|keyring| {
-            let keyid = order.request.keyid.as_str();
+            let keyid = request.keyid.as_str();
             let refused = |kind, detail: &str| Err(Problem::new(kind, detail));
             match keyring.caller(keyid) {
                 Some(caller) if caller.signing_key.revoked_at.is_none() => {
@@ -202,10 +212,16 @@ impl Controller {
         // identity.
         let carried = restored_revocations::name_for(order);
         self.remove(controller, order, carried, |made| event(Some(made)))?;
-        // The reported day may be later than the enforced one, because an unsigned entry may record a real permit.
+        // The reported day may be later than the enforced one. An unsigned entry may record a real permit, and the group
+        // before a split may have issued one without this D-TA.
         let ledger = &self.shared.ledger;
         let rumoured = ledger.rumoured_until(order.customer.as_str(), &order.tags);
-        info.effective_from = date(rumoured.map_or(now.from, |last| now.from.max(last + 1)))?;
+        let of_groups =
+            |keyring: &Keyring| keyring.free_of_old_groups(&order.customer, unix_seconds());
+        let free = rumoured
+            .map(|last| last + 1)
+            .max(self.shared.vault.with(of_groups)?);
+        info.effective_from = date(free.map_or(now.from, |free| now.from.max(free)))?;
         Ok(info)
     }
 
@@ -339,8 +355,8 @@ pub(crate) fn controller_is_busy() -> Problem {
 }
 
 /// Refuses an expired order: its sender has given up and may no longer want it.
-fn in_time(order: &Order) -> Result<(), Problem> {
-    let (expires, now) = (order.request.expires, unix_seconds());
+fn in_time(request: &SignedRequest) -> Result<(), Problem> {
+    let (expires, now) = (request.expires, unix_seconds());
     if now <= expires.saturating_add(SKEW_SECONDS) {
         return Ok(());
     }

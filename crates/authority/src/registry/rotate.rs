@@ -1,13 +1,11 @@
 //! Rotates a customer's master keys: makes a new one, serves it alongside the old, and retires an old one.
 
-use audit::Event;
-use base::Hex;
 use control::operator::{Answer, malformed};
-use state::NewMasterKey;
+use state::{NewMasterKey, StateDir};
 use wire::Problem;
 use wire::api::{KeyVersion, Suite};
 
-use super::customers::{Author, allowed, master_created, mpin_suite};
+use super::customers::{Author, allowed, master_created, master_retired, mpin_suite};
 use crate::controller::{Controller, ControllerState, now};
 use crate::problems::problem;
 use crate::unlock::keyring::describe_master;
@@ -49,19 +47,24 @@ impl Controller {
         controller: &mut ControllerState,
         author: &Author,
         version: KeyVersion,
+        force: bool,
     ) -> Result<Answer, Problem> {
         let sealing_key = &controller.phase.unlocked()?.key;
         let version = version.to_string().parse().map_err(malformed)?;
-        let change = controller
-            .state
-            .retire_master_key(sealing_key, &author.customer, version, now()?)
-            .map_err(problem)?;
-        let event = Event::MasterKeyRetired {
-            change: author.change(&change),
-            key: version.to_string(),
-            commitment: Hex(change.made.commitment),
+        let retire = match force {
+            true => StateDir::retire_by_force,
+            false => StateDir::retire_master_key,
         };
-        self.restrict(controller, change.registry, event)?;
+        let change = retire(
+            &mut controller.state,
+            sealing_key,
+            &author.customer,
+            version,
+            now()?,
+        )
+        .map_err(problem)?;
+        let event = master_retired(author.change(&change), &change.made, None);
+        self.restrict(controller, change.registry, vec![event])?;
         self.show(controller, &author.customer)
     }
 }

@@ -19,6 +19,7 @@ use crate::hsm::node::ThisNode;
 use crate::hsm::probe::Probe;
 use crate::hsm::token::Token;
 use crate::issue::issuer::Issuer;
+use crate::unlock::keyring::Keyring;
 
 /// File descriptors for handshakes, proxies, operators and the log, with room to spare.
 pub const NEEDED_FILES: u64 = 1_024;
@@ -151,6 +152,14 @@ impl Monitored for Metrics {
             log.checkpoint_age.as_secs_f64(),
         );
         measure_duties(scrape, &status.with_hsm(None));
+        // A sealed authority has not checked its registry.
+        if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_part) {
+            scrape.gauge(
+                "dta_split_unfinished_seconds",
+                "Age of the oldest part whose split is not finished, or 0.",
+                oldest.map_or(0, |made| unix_seconds().saturating_sub(made)) as f64,
+            );
+        }
         scrape.clock_difference(status.clock_difference());
         scrape.file_limit(NEEDED_FILES);
         scrape.limit("locked-memory", self.lacks_memory);
@@ -160,6 +169,16 @@ impl Monitored for Metrics {
         self.measure_hsms(scrape).await;
         self.measure_disks(scrape).await;
     }
+}
+
+/// When it was stored, in Unix seconds.
+fn oldest_unfinished_part(keyring: &Keyring) -> Option<u64> {
+    let served = keyring
+        .registry()
+        .master_keys()
+        .filter(|key| key.is_served());
+    let unfinished = served.filter(|key| key.part.is_some_and(|part| part.finished_at.is_none()));
+    unfinished.map(|key| key.created.unix_seconds()).min()
 }
 
 /// Metrics for open sessions and for tasks that people must carry out.

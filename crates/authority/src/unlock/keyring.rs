@@ -14,7 +14,8 @@ use state::{
     Revocations,
 };
 use wire::api::{
-    CommitmentHex, CustomerInfo, IdentityHex, KeyVersion, Limits, MasterKeyInfo, Role, Suite,
+    CommitmentHex, CustomerInfo, IdentityHex, KeyVersion, Limits, MasterKeyInfo, PermitDate, Role,
+    Suite,
 };
 use wire::keys::{KeyError, SigningKey, VerifyingKey};
 use wire::signature::ResponseCertificate;
@@ -41,6 +42,7 @@ pub(crate) struct Master {
     pub(crate) info: MasterKeyInfo,
     pub(crate) suite: mpin::Suite,
     pub(crate) secret: MasterSecret,
+    pub(crate) is_part: bool,
 }
 
 /// The key that signs replies. It is made at unlock and certified by the node key.
@@ -118,6 +120,7 @@ impl Keyring {
             suite: key.suite,
             secret,
             info,
+            is_part: key.part.is_some(),
         };
         self.masters
             .entry(key.customer.clone())
@@ -125,12 +128,29 @@ impl Keyring {
             .insert(master.info.key, master);
     }
 
-    /// Whether the keyring has this master key's secret.
-    pub(crate) fn has_master(&self, key: &MasterKey) -> bool {
-        let version = describe_master(key).key;
-        self.masters
-            .get(&key.customer)
-            .is_some_and(|of| of.contains_key(&version))
+    /// This master key's secret, if the keyring has it.
+    pub(crate) fn secret_of(&self, key: &MasterKey) -> Option<&MasterSecret> {
+        let master = self
+            .masters
+            .get(&key.customer)?
+            .get(&describe_master(key).key)?;
+        Some(&master.secret)
+    }
+
+    /// The first day for which no earlier group can have issued a permit to this customer. `None` if it has no part.
+    pub(crate) fn free_of_old_groups(&self, customer: &CustomerId, now: u64) -> Option<u32> {
+        let parts = self
+            .registry
+            .served_keys_of(customer)
+            .filter_map(|key| key.part);
+        let last = parts.map(|part| part.finished_at.unwrap_or(now)).max()?;
+        let window = self
+            .registry
+            .customer(customer)?
+            .policy
+            .permit_window_days
+            .days();
+        Some(PermitDate::from_unix_seconds(last)?.day_number() + window)
     }
 
     pub(crate) fn registry(&self) -> &Registry {
@@ -172,7 +192,7 @@ impl Keyring {
 }
 
 impl<'a> Caller<'a> {
-    /// Selects the master key for a request.
+    /// Selects the master key for a request. A part is useless on its own, so it is given only by name.
     ///
     /// # Errors
     /// `key-unknown` for a version that is not served, `key-required` when several are.
@@ -181,7 +201,7 @@ impl<'a> Caller<'a> {
             let names: Vec<_> = self.masters.keys().map(KeyVersion::to_string).collect();
             names.join(", ")
         };
-        let mut masters = self.masters.values();
+        let mut masters = self.masters.values().filter(|master| !master.is_part);
         match (wanted, masters.next(), masters.next()) {
             (Some(version), _, _) => self.masters.get(&version).ok_or_else(|| {
                 let detail = format!(
@@ -191,11 +211,11 @@ impl<'a> Caller<'a> {
                 Problem::new(ProblemType::KeyUnknown, detail)
             }),
             (None, Some(only), None) => Ok(only),
-            (None, None, _) => Err(Problem::new(
+            (None, None, _) if self.masters.is_empty() => Err(Problem::new(
                 ProblemType::KeyUnknown,
                 "there is no master key",
             )),
-            (None, Some(_), Some(_)) => {
+            (None, _, _) => {
                 let detail = format!("set `key` to one of the master keys {}", served());
                 Err(Problem::new(ProblemType::KeyRequired, detail))
             }
@@ -266,6 +286,7 @@ pub(crate) fn report_master(key: &MasterKey) -> MasterKeyReport {
             KeyState::Old => MasterKeyState::Old,
             KeyState::Retired => MasterKeyState::Retired,
         },
+        part: key.part,
     }
 }
 

@@ -60,6 +60,9 @@ pub struct MasterKeyReport {
     #[serde(flatten)]
     pub info: wire::api::MasterKeyInfo,
     pub state: MasterKeyState,
+    /// Set if the key is this D-TA's part of a group's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<split::Part>,
 }
 
 /// A master key's stage in its life cycle.

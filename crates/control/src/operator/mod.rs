@@ -11,6 +11,7 @@ mod hindrance;
 mod hsm;
 mod op;
 mod reshare;
+mod splits;
 mod status;
 
 use serde::de::DeserializeOwned;
@@ -36,6 +37,7 @@ pub use hsm::{
 };
 pub use op::{Op, OrderApproval};
 pub use reshare::{ReshareDone, ResharePapersReply, ReshareProgress, ReshareReply, WaiverReport};
+pub use splits::{ConsentReport, JoinedSplit, SplitReport};
 pub use status::{
     AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmState, OpenDrill,
     OwedKey, SessionReply, SessionReport, SetReport, ShareReply, StatusReport,
@@ -141,6 +143,7 @@ answers!(
     SealedReply,
     SessionReply,
     ShareReply,
+    SplitReport,
     StatusReport
 );
 

@@ -1,7 +1,9 @@
 //! What an operator can ask for.
 
+use base::Hash;
 use quorum::ManifestSignature;
 use serde::{Deserialize, Serialize};
+use split::Vouched;
 use state::Policy;
 use wire::api::{IdentityHex, KeyVersion, RecipientHex, Role, Suite};
 
@@ -210,7 +212,34 @@ pub enum Op {
         name: String,
         /// The master key to retire.
         key: KeyVersion,
+        /// Retire it even if a group may need it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        force: bool,
     },
+    /// A customer's split that has not given this D-TA its part yet: [`SplitReport`](super::SplitReport).
+    SplitGet { name: String },
+    /// Joins a customer's split. At a dealer, this also asks the holders: [`SplitReport`](super::SplitReport).
+    SplitJoin {
+        /// The customer's name.
+        name: String,
+        /// The hash of the order whose words the operator has compared.
+        split: Hash,
+        /// The machines of each party, as their own operators described them.
+        parties: Vec<Vec<Vouched>>,
+        /// Minutes for the holders to sign and the key to be dealt, 1 to 1440. Defaults to 1440.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u16>,
+    },
+    /// Submits a holder's consent to the joined split: [`SplitReport`](super::SplitReport).
+    SplitSign {
+        /// The customer's name.
+        name: String,
+        /// The session that the holder answers, 32 hex digits.
+        session: String,
+        signature: ManifestSignature,
+    },
+    /// Leaves the joined split: [`SplitReport`](super::SplitReport).
+    SplitAbort { name: String },
     /// Registers an additional signing key from an order: [`CustomerReport`](super::CustomerReport).
     KeyAdd {
         /// The customer's name.

@@ -58,6 +58,13 @@ fn a_request_is_one_line_and_comes_back() {
         Op::CustomerRetire {
             name: "acme".into(),
             key: KeyVersion::new(1).unwrap(),
+            force: true,
+        },
+        Op::SplitJoin {
+            name: "acme".into(),
+            split: base::sha256(b"an order"),
+            parties: vec![Vec::new()],
+            minutes: None,
         },
         Op::Backup {},
         Op::LogKey {

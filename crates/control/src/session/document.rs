@@ -55,15 +55,18 @@ pub enum SessionPurpose {
     HsmAdd,
     /// Remove an HSM. M holders sign the manifest; nobody presents a share.
     HsmRemove,
+    /// Deal a customer's key to a group. M holders sign the order; nobody presents a share.
+    Split,
 }
 
 impl SessionPurpose {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Unlock,
         Self::Reshare,
         Self::Drill,
         Self::HsmAdd,
         Self::HsmRemove,
+        Self::Split,
     ];
 
     /// The effect of a holder's answer, in one sentence.
@@ -75,6 +78,7 @@ impl SessionPurpose {
             Self::Drill => "A backup is opened as a test, and nothing goes live.",
             Self::HsmAdd => "The D-TA gets one more HSM.",
             Self::HsmRemove => "An HSM is removed from the D-TA.",
+            Self::Split => "A customer's key leaves the D-TA, spread over a group of D-TAs.",
         }
     }
 
@@ -87,6 +91,7 @@ impl SessionPurpose {
             Self::Drill => "drill",
             Self::HsmAdd => "hsm-add",
             Self::HsmRemove => "hsm-remove",
+            Self::Split => "split",
         }
     }
 }
@@ -100,7 +105,7 @@ impl fmt::Display for SessionPurpose {
 /// An unknown purpose.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a session purpose; expected `unlock`, `reshare`, `drill`, `hsm-add` or `hsm-remove`"
+    "{0:?} is not a session purpose; expected `unlock`, `reshare`, `drill`, `hsm-add`, `hsm-remove` or `split`"
 )]
 pub struct UnknownPurpose(String);
 

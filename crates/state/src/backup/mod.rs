@@ -3,7 +3,7 @@
 //! Its secrets are sealed under K, as in `state.db`, and escrowed to the domain set. Opening them takes either the HSM
 //! and the quorum, or the domain quorum.
 //!
-//! The file has three lines: a fixed first line, the document as canonical JSON, and a trailer. The trailer holds the
+//! The file has three lines: one with its version, the document as canonical JSON, and a trailer. The trailer holds the
 //! SHA-256 of the first two lines, and a signature and a MAC over that hash. The node key's signature shows anybody
 //! which D-TA the backup belongs to. The MAC key derives from the **backup key** and the master secrets. So the MAC
 //! proves that an unlocked D-TA made the file, not just somebody who could write files or sign with the HSM.
@@ -34,7 +34,7 @@ use crate::seal::{SealContext, SealedKey, SealingKey};
 
 /// The purpose of the node key's signature on a backup. The message is the hash.
 pub const BACKUP: Purpose = Purpose::new("dta backup v1");
-const FIRST_LINE: &[u8] = b"dta backup v1";
+const FIRST_LINES: [&[u8]; 2] = [b"dta backup v1", b"dta backup v2"];
 /// The maximum size of a backup file.
 pub const LONGEST_BACKUP: usize = 62 * 1024 * 1024;
 
@@ -105,7 +105,7 @@ impl Backup {
 
     /// Builds the file from these two lines, without checking them.
     pub fn join(document: &[u8], trailer: &[u8]) -> Vec<u8> {
-        [FIRST_LINE, b"\n", document, b"\n", trailer, b"\n"].concat()
+        [first_line(document), b"\n", document, b"\n", trailer, b"\n"].concat()
     }
 
     /// The file's SHA-256, as `sha256sum` prints it. The audit log identifies a backup by this hash.
@@ -231,10 +231,17 @@ pub(crate) fn open_masters<E>(
     served.map(open).collect()
 }
 
+/// Version 2 differs only in that a master key is a part. A backup without one stays readable for earlier releases.
+fn first_line(document: &[u8]) -> &'static [u8] {
+    // Rows are JSON inside JSON strings, and no other row has a member of this name.
+    const PART: &[u8] = br#",\"part\":{"#;
+    FIRST_LINES[usize::from(document.windows(PART.len()).any(|bytes| bytes == PART))]
+}
+
 /// SHA-256 of the first two lines.
 fn hash(document: &[u8]) -> [u8; 32] {
     Sha256::new()
-        .chain_update(FIRST_LINE)
+        .chain_update(first_line(document))
         .chain_update(b"\n")
         .chain_update(document)
         .chain_update(b"\n")
@@ -246,8 +253,10 @@ fn hash(document: &[u8]) -> [u8; 32] {
 fn split(bytes: &[u8]) -> Result<(&[u8], &[u8]), BackupError> {
     let lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();
     match lines.as_slice() {
-        [first, document, trailer, b""] if *first == FIRST_LINE => Ok((document, trailer)),
-        [first, ..] if first.starts_with(b"dta backup v") && *first != FIRST_LINE => {
+        [first, document, trailer, b""] if *first == first_line(document) => {
+            Ok((document, trailer))
+        }
+        [first, ..] if first.starts_with(b"dta backup v") && !FIRST_LINES.contains(first) => {
             Err(BackupError::Newer)
         }
         _ => Err(BackupError::NotABackup),

@@ -216,8 +216,8 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
             "it is not a D-TA backup: expected the line `dta backup v1` and two more lines",
         ),
         (
-            text.replacen("v1", "v2", 1),
-            "its backup format version is not 1",
+            text.replacen("v1", "v3", 1),
+            "its backup format version is not 1 or 2",
         ),
         (
             text.replace(document, &document[..document.len() - 1]),

@@ -41,6 +41,8 @@ pub const TIME_PERMITS_PATH: &str = "/v1/time-permits";
 pub const REVOCATIONS_PATH: &str = "/v1/revocations";
 /// `POST`: lifts a revocation.
 pub const LIFT_PATH: &str = "/v1/revocations/lift";
+/// `POST`: one round of a split. The crate `split` has its bodies.
+pub const SPLITS_PATH: &str = "/v1/splits";
 /// `GET`: who this D-TA is. A signed request also returns what the caller may do there.
 pub const AUTHORITY_PATH: &str = "/v1/authority";
 /// The media type of every request body and every successful reply.

@@ -131,7 +131,7 @@ impl Controller {
             chain: &chain,
             change,
             token: changing.reached.as_ref().map(|(_, token)| token),
-            session: changing.session.document().session.session,
+            session: changing.signatures.document().session.session,
             steps,
             operator: changing.operator,
             tool: TOOL,

@@ -22,41 +22,33 @@ mod commit;
 mod gone;
 mod prepare;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use audit::{Event, HsmEvent, Participant, Roots};
 use base::Hex;
 use control::apart::{ApartError, keep_from_approvers};
 use control::change::SignedProposal;
 use control::change::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
-use control::operator::{
-    AcceptedShare, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op,
-};
+use control::operator::{Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op};
 use control::plan::{HsmPlan, PlannedChange};
-use control::session::QuorumSession;
 use control::transcript::{CeremonyKind, TranscriptToken};
 use hsm::{HsmClient, HsmError};
-use quorum::{
-    HsmKey, Manifest, ManifestSignature, Name, NodeKey, NodeSignature, Purpose, ShareIndex,
-    SignedManifest,
-};
+use quorum::{HsmKey, Manifest, ManifestSignature, Name, NodeKey, NodeSignature, SignedManifest};
 use state::StateDir;
 use wire::{Problem, ProblemType};
 
 use super::order::Order;
-use super::{Kind, OpenChange, session_report};
+use super::signatures::Signatures;
+use super::{Kind, OpenChange};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::{TokenError, with_remedy};
 
 /// A change of HSMs that is waiting for its holders.
 pub(crate) struct Changing {
     order: Order<HsmPlan>,
-    session: QuorumSession,
     proposal: SignedProposal,
     node_signature: NodeSignature,
-    signatures: BTreeMap<ShareIndex, ManifestSignature>,
+    signatures: Signatures,
     /// The HSM being added or removed, and its node.
     hsm: HsmKey,
     node: NodeKey,
@@ -69,7 +61,7 @@ pub(crate) struct Changing {
 impl Changing {
     /// Whether the change has expired.
     pub(super) fn expire(&mut self) -> bool {
-        self.session.expire(Instant::now())
+        self.signatures.expire()
     }
 
     /// The event to log before any holder is asked.
@@ -85,7 +77,7 @@ impl Changing {
     }
 
     pub(super) fn id(&self) -> String {
-        self.session.document().session.session.to_string()
+        self.signatures.id()
     }
 
     fn manifest(&self) -> &Manifest {
@@ -99,66 +91,25 @@ impl Changing {
     fn signed(&self) -> SignedManifest {
         SignedManifest {
             manifest: self.manifest().clone(),
-            signatures: self.signatures.values().cloned().collect(),
+            signatures: self.signatures.all().cloned().collect(),
             node_signature: Some(self.node_signature.clone()),
         }
     }
 
     fn progress(&self) -> HsmProgress {
-        let m = self.manifest().unlock.threshold().m();
-        let have = u8::try_from(self.signatures.len()).unwrap_or(u8::MAX);
-        let signed = self
-            .signatures
-            .values()
-            .map(|signature| AcceptedShare::new(signature.index, &signature.name));
-        HsmProgress {
-            missing: m.saturating_sub(have),
-            signed: signed.collect(),
-            session: session_report(&self.session),
-        }
+        self.signatures.progress()
     }
 
     fn describe(&self) -> HsmChangeReply {
         self.order
-            .reply(&self.session, &self.proposal, self.progress())
-    }
-
-    /// Verifies a holder's signature over the proposed manifest. Returns `None` if that holder has already signed.
-    fn examine(
-        &self,
-        session: &str,
-        signature: &ManifestSignature,
-    ) -> Result<Option<ManifestSignature>, Problem> {
-        if session != self.id() {
-            let detail = "this answer is for a different change of HSMs, not the open one";
-            let problem = Problem::new(ProblemType::ShareRefused, detail);
-            let remedy = "send the holder the request for the open change";
-            return Err(with_remedy(problem, Some(remedy)));
-        }
-        let hash = self.manifest().hash();
-        // A change of HSMs keeps the set, so these are the current holders.
-        let holder = self.manifest().unlock.holder(signature.index);
-        let good = holder.is_some_and(|holder| {
-            let signed = &signature.signature;
-            holder.name == signature.name
-                && holder
-                    .sign_key
-                    .verify(Purpose::MANIFEST, hash.as_bytes(), signed)
-                    .is_ok()
-        });
-        if !good {
-            let detail = "this is not a holder's signature over the proposed manifest";
-            return Err(Problem::new(ProblemType::ShareRefused, detail));
-        }
-        let known = self.signatures.contains_key(&signature.index);
-        Ok((!known).then(|| signature.clone()))
+            .reply(self.signatures.session(), &self.proposal, self.progress())
     }
 
     /// Accepts a signature that has been verified and logged.
     fn take(&mut self, signature: ManifestSignature) -> Result<(), Problem> {
         self.order.note(steps::signature(&signature.name))?;
         tracing::info!(holder = %signature.name, "hsm: a holder has signed");
-        self.signatures.insert(signature.index, signature);
+        self.signatures.take(signature);
         Ok(())
     }
 
@@ -229,7 +180,7 @@ impl Controller {
             Op::HsmSign { session, signature } => {
                 let changing = open(controller)?;
                 // Submitting a signature twice changes nothing.
-                if let Some(signature) = changing.examine(&session, &signature)? {
+                if changing.signatures.examine(&session, &signature)? {
                     self.log(Event::HsmChangeSigned {
                         session: changing.id(),
                         slot: signature.index.get(),

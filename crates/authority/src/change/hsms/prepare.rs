@@ -1,16 +1,16 @@
 //! Starts a change of HSMs: makes keys on a new token, writes the manifest, and opens
 //! the session for signing it.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use base::Hex;
 use control::change::hsms::{node_name, node_on, steps};
 use control::change::{self, SignedProposal};
 use control::plan::{HsmPlan, PlannedChange};
 use control::transcript::TranscriptToken;
 use hsm::fitness::Fitness;
 use hsm::{HsmClient, HsmError, NodeKeyAlg, SealKey, Timeouts};
-use quorum::{HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey};
+use quorum::{HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey, Purpose};
 use state::{AnchorError, AnchorObject, SealContext, seal_key_label};
 use wire::{Problem, ProblemType};
 
@@ -18,6 +18,7 @@ use super::{Changing, destroy_new_keys, hsm};
 use crate::change::conflict;
 use crate::change::order::{Order, describe};
 use crate::change::retire::Retired;
+use crate::change::signatures::{Signatures, Subject};
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::with_remedy;
 
@@ -190,15 +191,22 @@ impl Controller {
         let session = self.session_for(controller, order)?;
         let current = controller.state.chain().current().hash();
         order.note(change::steps::manifest(manifest.hash(), current))?;
+        let subject = Subject {
+            purpose: Purpose::MANIFEST,
+            hash: Hex(*manifest.hash().as_bytes()),
+            occasion: "change of HSMs",
+            document: "proposed manifest",
+        };
+        // A change of HSMs keeps the set, so these are the current holders.
+        let set = manifest.unlock.clone();
         let sign = |bytes: &[u8]| self.sign_as_node(bytes);
         let (proposal, node_signature) =
             SignedProposal::sign(manifest, order.plan.hash, &session, sign)?;
         Ok(Changing {
             order: checked.order,
-            session,
             proposal,
             node_signature,
-            signatures: BTreeMap::new(),
+            signatures: Signatures::new(session, set, subject),
             hsm,
             node,
             reached: checked.reached,

@@ -4,6 +4,8 @@
 //! does not know the state before the first entry it reads, or the registry after a restore. It reports only what it is
 //! sure of.
 
+mod splits;
+
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
@@ -11,6 +13,7 @@ use std::sync::LazyLock;
 use serde::Serialize;
 use serde_json::Value;
 
+use self::splits::Splits;
 use crate::entry::{self, Field};
 use crate::{Entry, Event, Hex, Participant, Set, Timestamp};
 
@@ -114,6 +117,7 @@ pub(crate) struct History {
     /// The new holders who confirmed the open reshare.
     confirmed: Vec<Participant>,
     registry: Registry,
+    splits: Splits,
     /// The newer map comes first.
     nonces: [HashMap<(Mark, Mark), Use>; 2],
 }
@@ -189,6 +193,9 @@ impl History {
     }
 
     fn follow(&mut self, index: u64, event: Event) -> Option<String> {
+        if let Some(what) = self.splits.follow(&event, self.set.as_ref()) {
+            return Some(what);
+        }
         match event {
             Event::CeremonyInit { .. } | Event::CeremonyRecover { .. } if index > 0 => {
                 return Some(

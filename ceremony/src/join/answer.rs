@@ -1,0 +1,104 @@
+//! A holder signs for a split. This needs only the request and the holder's key: no share, no socket and no network.
+
+use std::path::Path;
+
+use base::Result;
+use base::error::refused;
+use control::consent::{CONSENT, Consent, ConsentRequest};
+use control::session::SessionPurpose;
+use quorum::{ManifestSignature, Version1};
+use serde_json::{Value, json};
+
+use super::group;
+use crate::keys::HolderSecrets;
+use crate::terminal::{console, screens};
+use crate::unlock::answering::{self, Outbox};
+use crate::unlock::asking::{agree, tell_lines};
+use crate::unlock::{Asked, SeenFile, recognise};
+use crate::words;
+
+/// The holder's own operator could put any keys behind the names, so the words must come from everybody else.
+const COMPARE: &str = "Compare all 24 words with the customer and with every other party. Each party must tell you \
+    that it has joined, and under which number. Your signature lets this D-TA's key go to these parties, even if the \
+    split never ends.";
+
+/// A holder with an opened key.
+pub(crate) struct Signer<'a> {
+    pub(crate) key: &'a HolderSecrets,
+    pub(crate) key_file: &'a Path,
+    /// `--seen`
+    pub(crate) seen: Option<&'a Path>,
+    /// Whether the holder is at the terminal, and must confirm.
+    pub(crate) asks: bool,
+}
+
+impl Signer<'_> {
+    /// Writes the answer as armoured text, for any channel.
+    pub(crate) fn write_answer(&self, request: &ConsentRequest, outbox: Outbox<'_>) -> Result {
+        let (consent, report) = self.sign(request)?;
+        outbox.deliver(&consent.to_armour(), report, |file| {
+            vec![format!(
+                "Wrote {file}; send it to the operator over any channel."
+            )]
+        })
+    }
+
+    /// Checks the request against what this holder has seen, shows it, and signs it. Also returns what was asked, for
+    /// `--json`.
+    pub(super) fn sign(&self, request: &ConsentRequest) -> Result<(Consent, Value)> {
+        let memory = SeenFile::of(self.key_file, self.seen);
+        let seen = memory.load()?;
+        let recognised = recognise(Asked {
+            session: &request.session,
+            chain: &request.chain,
+            purpose: SessionPurpose::Split,
+            now: screens::wall_clock(),
+            seen: &seen,
+        })?;
+        let set = &request.chain.current().unlock;
+        let slot = set
+            .holder_by_key(&self.key.public().sign_key)
+            .ok_or_else(|| {
+                refused(format!(
+                    "{} is not a current holder of {}",
+                    self.key.name(),
+                    recognised.authority()
+                ))
+                .remedy_is("use the holder key whose public key is in the manifest")
+            })?;
+        let mut lines = answering::describe(&recognised, Some(slot));
+        lines.extend(group::describe(&request.order, &request.members));
+        lines.extend(group::read_out(&request.order));
+        for note in answering::notes(&recognised) {
+            lines.extend(console::wrapped("note: ", &note));
+        }
+        lines.extend(console::wrapped("", COMPARE));
+        tell_lines(&lines)?;
+        if self.asks {
+            agree()?;
+        }
+        memory.save(&recognised.remember())?;
+        let signature = ManifestSignature {
+            index: slot.index,
+            name: slot.name.clone(),
+            signature: self.key.sign(CONSENT, &request.hash().0),
+        };
+        let split = request.order.hash();
+        let report = json!({
+            "asked": answering::asked(&recognised),
+            "split": split,
+            "words": words::of_hash(&split.0),
+            "order": request.order,
+            "members": request.members,
+        });
+        let session = request.session.session.session;
+        Ok((
+            Consent {
+                v: Version1,
+                session,
+                signature,
+            },
+            report,
+        ))
+    }
+}

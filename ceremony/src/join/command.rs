@@ -1,0 +1,301 @@
+//! The flags and the steps of `dta customer join`.
+
+#![allow(clippy::print_stdout)]
+
+use std::path::PathBuf;
+
+use base::error::{refused, usage};
+use base::{Error, Result};
+use control::consent::{Consent, ConsentRequest};
+use control::operator::{JoinedSplit, Op, SplitReport};
+use split::Order;
+
+use super::answer::Signer;
+use super::group;
+use crate::change::hsms::call_signers;
+use crate::cli::share_args::open_keys;
+use crate::cli::socket::{SocketArgs, manifest_chain};
+use crate::terminal::{Needed, console, print_json, screens};
+use crate::unlock::asking::{read_text, tell_lines, write_request_file};
+use crate::words;
+
+/// How many of the order's words the operator types: 132 bits.
+const TYPED_WORDS: usize = 12;
+
+const WORDS: Needed = Needed {
+    what: "the first 12 words that the customer read to you",
+    instead: "pass them with --words",
+};
+
+/// Join a customer's split, which makes this D-TA a member of a group.
+///
+/// The customer begins with `dta request split`, and reads its words to you. Get each member's .vkey file from that
+/// member's own operator, never from the customer. If this D-TA hands on its key, M holders must also sign: at this
+/// terminal, or elsewhere with `dta answer`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta customer join acme --party east.vkey --party north.vkey --party west.vkey\n  \
+    dta customer join acme --party east.vkey,east2.vkey --party north.vkey\n\n\
+    Then, for remote holders:\n  \
+    dta customer join acme --request --out request.txt\n  \
+    dta answer request.txt --holder-key alice.holder --out alice.txt\n  \
+    dta customer join acme --submit alice.txt")]
+#[command(group = clap::ArgGroup::new("step").args(["parties", "request", "submit", "show", "abort"]))]
+pub struct JoinArgs {
+    /// The customer's name.
+    name: String,
+    /// One party's machines: the output of `dta audit vkey` of each, with commas between the files. Repeat for every
+    /// party, your own too.
+    #[arg(long = "party", value_name = "FILES")]
+    parties: Vec<String>,
+    /// The first 12 words that the customer read to you. By default the tool prompts for them.
+    #[arg(long, value_name = "WORDS", requires = "parties")]
+    words: Option<String>,
+    /// How long the holders' signatures count, 1 to 1440 minutes. Every other member must have joined by then
+    /// [default: 1440].
+    #[arg(long, requires = "parties", value_parser = clap::value_parser!(u16).range(1..=1440))]
+    minutes: Option<u16>,
+    /// The key file of a holder who signs here; repeat for each. By default the tool offers to call the holders to the
+    /// terminal.
+    #[arg(long = "holder-key", value_name = "FILE", conflicts_with_all = ["request", "submit", "show", "abort"])]
+    holder_keys: Vec<PathBuf>,
+    /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
+    #[arg(
+        long = "passphrase-file",
+        value_name = "FILE",
+        requires = "holder_keys"
+    )]
+    passphrase_files: Vec<PathBuf>,
+    /// Write a public request for remote holders.
+    #[arg(long, requires = "out")]
+    request: bool,
+    /// With --request: the new file for it.
+    #[arg(long, value_name = "FILE", requires = "request")]
+    out: Option<PathBuf>,
+    /// Submit a remote holder's answer (`-`: standard input).
+    #[arg(long, value_name = "FILE")]
+    submit: Option<PathBuf>,
+    /// Show how far the split is, and who has signed.
+    #[arg(long)]
+    show: bool,
+    /// Leave the split. A key that was already dealt stays dealt.
+    #[arg(long)]
+    abort: bool,
+    #[command(flatten)]
+    socket: SocketArgs,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs `dta customer join`.
+pub fn run_join(args: &JoinArgs) -> Result {
+    let name = args.name.clone();
+    let mut report = match (&args.submit, args.abort) {
+        (Some(file), _) => args.give(Consent::from_armour(&read_text(file)?)?)?,
+        (None, true) => args.socket.call(Op::SplitAbort { name })?,
+        (None, false) => args.socket.call(Op::SplitGet { name })?,
+    };
+    if let Some(out) = &args.out {
+        let request = args.request_of(&report)?;
+        let until = request.session.session.expires;
+        return write_request_file(out, (&request.to_armour(), until), args.json);
+    }
+    if !(args.show || args.abort || args.submit.is_some()) {
+        report = args.join_and_sign(report)?;
+    }
+    if args.json {
+        return print_json(&report);
+    }
+    args.print(&report);
+    Ok(())
+}
+
+impl JoinArgs {
+    fn join_and_sign(&self, mut report: SplitReport) -> Result<SplitReport> {
+        if !self.parties.is_empty() {
+            report = self.join(&report)?;
+        } else if report.joined.is_none() {
+            return Err(usage("--party is needed")
+                .remedy_is("pass --party with the .vkey files of each party"));
+        }
+        let consent = report
+            .joined
+            .as_ref()
+            .and_then(|joined| joined.consent.as_ref());
+        let missing = consent.map_or(0, |consent| consent.progress.missing);
+        if missing == 0 {
+            return Ok(report);
+        }
+        let request = self.request_of(&report)?;
+        let asks = self.passphrase_files.is_empty() && console::can_ask();
+        let keys = if self.holder_keys.is_empty()
+            && asks
+            && console::ask_yes("Are the holders here to sign?")?
+        {
+            call_signers(&request.chain.current().unlock, missing.into())?
+        } else {
+            let opened = open_keys(&self.holder_keys, &self.passphrase_files)?;
+            self.holder_keys.iter().cloned().zip(opened).collect()
+        };
+        for (key_file, key) in &keys {
+            let signer = Signer {
+                key,
+                key_file,
+                seen: None,
+                asks,
+            };
+            report = self.give(signer.sign(&request)?.0)?;
+        }
+        Ok(report)
+    }
+
+    fn join(&self, report: &SplitReport) -> Result<SplitReport> {
+        let parties = self.parties.iter().map(|list| group::read_party(list));
+        let parties = parties.collect::<Result<Vec<_>>>()?;
+        let joined = report.joined.as_ref().map(|joined| &joined.order);
+        let order = report.offered.as_ref().or(joined).ok_or_else(|| {
+            refused(format!("customer {} has sent no order for a split", self.name))
+                .remedy_is("the customer begins with `dta request split`; after a restart here, it must ask again")
+        })?;
+        let names = order.name_members(&parties).map_err(|refusal| {
+            refused(refusal).remedy_is(
+                "pass one --party for each party, and name each file after its D-TA; if the files are right, do not \
+                 join, and tell the other operators",
+            )
+        })?;
+        tell_lines(&group::describe(order, &names))?;
+        // The words are not on the screen yet, so they can only come from the customer.
+        match &self.words {
+            Some(typed) => compare(typed, order)?,
+            None => compare(
+                &console::ask("The customer's first 12 words: ", WORDS)?,
+                order,
+            )?,
+        }
+        self.socket.call(Op::SplitJoin {
+            name: self.name.clone(),
+            split: order.hash(),
+            parties,
+            minutes: self.minutes,
+        })
+    }
+
+    fn give(&self, consent: Consent) -> Result<SplitReport> {
+        self.socket.call(Op::SplitSign {
+            name: self.name.clone(),
+            session: consent.session.to_string(),
+            signature: consent.signature,
+        })
+    }
+
+    fn request_of(&self, report: &SplitReport) -> Result<ConsentRequest> {
+        let Some(JoinedSplit {
+            order,
+            members,
+            consent: Some(consent),
+            ..
+        }) = report.joined.clone()
+        else {
+            let remedy = format!(
+                "`dta customer join {} --show` shows how far the split is",
+                self.name
+            );
+            return Err(
+                refused("no split of this customer is waiting for holders").remedy_is(remedy)
+            );
+        };
+        Ok(ConsentRequest::new(
+            consent.session,
+            manifest_chain(&self.socket)?,
+            order,
+            members,
+        )?)
+    }
+
+    fn print(&self, report: &SplitReport) {
+        let name = &self.name;
+        let say = |text: String| screens::print_wrapped("", &text);
+        if let Some(joined) = &report.joined {
+            // Whoever has just joined has seen the group.
+            let group = self
+                .parties
+                .is_empty()
+                .then(|| group::describe(&joined.order, &joined.members));
+            for line in group
+                .into_iter()
+                .flatten()
+                .chain(group::read_out(&joined.order))
+            {
+                println!("{line}");
+            }
+            for signed in joined
+                .consent
+                .iter()
+                .flat_map(|consent| &consent.progress.signed)
+            {
+                println!("signed {}", signed.holder);
+            }
+            say(self.what_next(joined));
+        }
+        match (&report.joined, &report.offered) {
+            _ if self.abort => say(format!("This D-TA has left the split of {name}.")),
+            (_, Some(_)) => say(format!(
+                "An order of {name} is waiting for you to join, with --party."
+            )),
+            (None, None) => say(format!(
+                "No split of {name} is under way. `dta customer show {name}` lists its parts."
+            )),
+            (Some(_), None) => {}
+        }
+    }
+
+    fn what_next(&self, joined: &JoinedSplit) -> String {
+        let Some(consent) = &joined.consent else {
+            return match joined.must_deal {
+                true => "The holders' session has ended. Join again to open a new one.".to_owned(),
+                false => "Joined. Once the customer has its new file, run `dta backup`.".to_owned(),
+            };
+        };
+        let until = consent.session.session.expires;
+        match consent.progress.missing_in_words() {
+            Some(missing) => format!(
+                "Joined, but {missing} by {until}. Here: `dta customer join {0} --holder-key FILE`. Elsewhere: `dta \
+                 customer join {0} --request --out FILE`.",
+                self.name
+            ),
+            None => format!(
+                "Joined and signed. The key is dealt if all members have joined by {until}. Once the customer has its \
+                 new file, run `dta backup`."
+            ),
+        }
+    }
+}
+
+/// Accepts 12 words or more, whole or by their first four letters. Never tells which word differs.
+fn compare(typed: &str, order: &Order) -> Result {
+    let typed: Vec<_> = words::split(typed).map(words::number_of).collect();
+    let own = words::of_hash(&order.hash().0);
+    let own: Vec<_> = words::split(&own).map(words::number_of).collect();
+    let again =
+        |error: Error| error.remedy_is("have the customer read the words again, six at a time");
+    if typed.len() < TYPED_WORDS {
+        return Err(again(usage(format!(
+            "found {} words, but {TYPED_WORDS} are needed",
+            typed.len()
+        ))));
+    }
+    if let Some(at) = typed.iter().position(Option::is_none) {
+        return Err(again(refused(format!(
+            "word {} is not on the list of words",
+            at + 1
+        ))));
+    }
+    match own.starts_with(&typed) {
+        true => Ok(()),
+        false => Err(refused("the check `words` failed: the order that this D-TA received has other words").remedy_is(
+            "have the customer read them again; if they still differ, somebody else has sent an order with the \
+             customer's signing key",
+        )),
+    }
+}

@@ -1,0 +1,298 @@
+//! A group serves while any t parties are honest, and the others are named.
+
+use client::{Client, ClientError, Config, DayRange, DtaError, Source};
+use mpin::group::Weight;
+use mpin::{Day, Identity, IdentityPoint, MasterSecret, PermitPoint, Suite};
+use wire::api::{IdentityHex, PermitDate, RevocationInfo};
+use wire::sealed::RecipientKey;
+
+use crate::server::{Setup, TestDta, Trick};
+use crate::{ALICE, Customer};
+
+const NAMES: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
+
+struct Group {
+    customer: Customer,
+    whole: MasterSecret,
+    dtas: Vec<TestDta>,
+    config: String,
+}
+
+impl Group {
+    /// Any two parties. Each member has one of these numbers.
+    async fn of(numbers: &[u8]) -> Self {
+        let (customer, whole) = (Customer::new(), <MasterSecret>::random().unwrap());
+        let parts = whole.deal(&Weight::one(), 2, 4).unwrap().values;
+        let mut dtas = Vec::new();
+        for (name, number) in NAMES.into_iter().zip(numbers) {
+            let master =
+                MasterSecret::from_be_bytes(&parts[usize::from(*number) - 1].to_be_bytes())
+                    .unwrap();
+            dtas.push(
+                customer
+                    .dta(Setup {
+                        master,
+                        ..Setup::named(name)
+                    })
+                    .await,
+            );
+        }
+        // No test waits for this timeout: a call that needed a silent member would hang.
+        let mut config = customer
+            .config(&Vec::from_iter(&dtas))
+            .replace("timeout_seconds = 2", "timeout_seconds = 50");
+        for (name, number) in NAMES.into_iter().zip(numbers) {
+            config = config.replace(
+                &format!("name = \"{name}\"\n"),
+                &format!("name = \"{name}\"\nnumber = {number}\n"),
+            );
+        }
+        config += &format!(
+            "[group]\nthreshold = 2\ncommitment = \"{}\"\n",
+            whole.commitment()
+        );
+        Self {
+            customer,
+            whole,
+            dtas,
+            config,
+        }
+    }
+
+    fn client(&self) -> Client {
+        self.customer.try_client(&self.config).unwrap()
+    }
+
+    async fn gives_the_whole_share(&self, client: &Client) {
+        let issued = client
+            .client_share(&ALICE, None, Source::All)
+            .await
+            .unwrap();
+        let point = IdentityPoint::hash(Suite::Ro, &Identity::from_bytes(*ALICE.as_bytes()));
+        assert_eq!(
+            issued.share.to_compressed(),
+            self.whole.client_share(&point).to_compressed()
+        );
+        assert_eq!(
+            (issued.commitment, issued.keys.len()),
+            (self.whole.commitment(), self.dtas.len())
+        );
+    }
+
+    /// Nine identities for 31 days are two chunks.
+    async fn gives_the_whole_permits(&self, client: &Client) {
+        let people = Vec::from_iter((0..9).map(|n| IdentityHex::from_bytes([n; 32])));
+        let days = DayRange {
+            from: day(20_777),
+            days: 31,
+        };
+        let permits = client
+            .time_permits(&people, days, None, Source::All)
+            .await
+            .unwrap()
+            .share;
+        assert_eq!(permits.len(), 9 * 31);
+        for one in [&permits[0], &permits[278]] {
+            let identity = Identity::from_bytes(*one.identity.as_bytes());
+            let point = PermitPoint::hash(Suite::Ro, Day::new(one.day.day_number()), &identity);
+            assert_eq!(
+                one.permit.to_compressed(),
+                self.whole.time_permit(&point).to_compressed()
+            );
+        }
+    }
+}
+
+fn day(number: u32) -> PermitDate {
+    PermitDate::from_day_number(number).unwrap()
+}
+
+#[tokio::test]
+async fn each_member_in_turn_may_hang_be_sealed_or_lie_and_is_named() {
+    let group = Group::of(&[1, 2, 3]).await;
+    for dta in &group.dtas {
+        for (trick, said) in [
+            (Trick::Silent, "has not answered yet"),
+            (Trick::Sealed, "is locked (sealed)"),
+            (Trick::OtherSecret, "does not match the pinned commitment"),
+            (Trick::Unsigned, "cannot be trusted"),
+        ] {
+            dta.play(trick);
+            let client = group.client();
+            group.gives_the_whole_share(&client).await;
+            let is_named = |troubles: Vec<(String, String)>| matches!(&troubles[..], [(name, trouble)] if name == dta.name && trouble.contains(said));
+            let mut patience = 0..100;
+            while !is_named(client.troubles().await) {
+                assert!(
+                    patience.next().is_some(),
+                    "{trick:?}: {:?}",
+                    client.troubles().await
+                );
+            }
+            let server = client.server_share(None, Source::All).await.unwrap();
+            server.share.verify(&group.whole.commitment()).unwrap();
+            assert!(client.authorities(Source::All).await.unwrap().len() >= 2);
+        }
+        dta.play(Trick::None);
+    }
+}
+
+#[tokio::test]
+async fn permits_go_on_without_a_member_that_fails_before_or_in_the_middle_of_its_reply() {
+    let group = Group::of(&[1, 2, 3]).await;
+    for (dta, trick) in group
+        .dtas
+        .iter()
+        .zip([Trick::Cut, Trick::OtherPerson, Trick::Silent])
+    {
+        dta.play(trick);
+        group.gives_the_whole_permits(&group.client()).await;
+        dta.play(Trick::None);
+    }
+    // With no party to spare, the one that was cut short is asked again.
+    group.dtas[0].play(Trick::CutOnce);
+    group.dtas[1].play(Trick::Sealed);
+    group.gives_the_whole_permits(&group.client()).await;
+}
+
+#[tokio::test]
+async fn two_machines_of_one_party_count_once() {
+    let group = Group::of(&[1, 1, 2]).await;
+    group.dtas[0].play(Trick::Silent);
+    group.gives_the_whole_share(&group.client()).await;
+    group.dtas[2].play(Trick::Refuse);
+    let error = group
+        .client()
+        .client_share(&ALICE, None, Source::All)
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(&error, ClientError::Dta { dta, source } if dta == "gamma" && matches!(**source, DtaError::Refused(_)))
+    );
+}
+
+#[tokio::test]
+async fn calls_do_not_pile_up_at_a_member_that_hangs_but_it_is_asked_when_it_is_needed() {
+    let group = Group::of(&[1, 2, 3]).await;
+    let client = group.client();
+    client
+        .client_share(&ALICE, None, Source::One("gamma"))
+        .await
+        .unwrap();
+    group.dtas[2].play(Trick::Silent);
+    for _ in 0..150 {
+        group.gives_the_whole_share(&client).await;
+    }
+    // 64 are abandoned there. A few more go to it if the others are slow.
+    assert!(group.dtas[2].calls() < 120, "{}", group.dtas[2].calls());
+    group.dtas[2].play(Trick::None);
+    group.dtas[0].play(Trick::Silent);
+    group.gives_the_whole_share(&client).await;
+}
+
+#[tokio::test]
+async fn sealed_shares_come_from_t_parties_at_least_and_from_all_for_the_patient() {
+    let group = Group::of(&[1, 2, 3]).await;
+    let (client, recipient) = (group.client(), RecipientKey::derive(&[7; 32]).public());
+    assert_eq!(
+        client
+            .sealed_client_shares_patiently(&ALICE, recipient)
+            .await
+            .unwrap()
+            .len(),
+        3
+    );
+    group.dtas[1].play(Trick::Silent);
+    let shares = client
+        .sealed_client_shares(&ALICE, recipient)
+        .await
+        .unwrap();
+    assert!(shares.iter().map(|share| &share.dta).eq(["alpha", "gamma"]));
+}
+
+#[tokio::test]
+async fn a_revocation_is_in_force_once_the_parties_without_it_are_too_few() {
+    let client = Group::of(&[1, 1, 2, 3]).await.client();
+    let in_force = |days: [Option<u32>; 4]| {
+        let answer = |from| RevocationInfo {
+            identity: ALICE,
+            effective_from: day(from),
+            revoked_at: 0,
+            not_enforced_against: Vec::new(),
+        };
+        let answers = NAMES.into_iter().zip(days).map(|(name, from)| {
+            (
+                name.to_owned(),
+                from.map(answer).ok_or(ClientError::Permits),
+            )
+        });
+        client
+            .group()
+            .unwrap()
+            .in_force(&Vec::from_iter(answers))
+            .map(PermitDate::day_number)
+    };
+    assert_eq!(in_force([Some(1), Some(7), Some(5), Some(9)]), Some(7));
+    assert_eq!(in_force([Some(1), None, Some(5), Some(9)]), Some(9));
+    assert_eq!(in_force([Some(1), None, Some(5), None]), None);
+}
+
+#[tokio::test]
+async fn a_file_that_is_no_group_is_refused_with_the_reason() {
+    let group = Group::of(&[1, 2, 3]).await;
+    let (whole, part) = (
+        group.whole.commitment().to_string(),
+        group.dtas[2].commitment.to_string(),
+    );
+    let other = <MasterSecret>::random().unwrap().commitment().to_string();
+    let table = &group.config[group.config.find("[group]").unwrap()..];
+    for (from, to, said) in [
+        (
+            "threshold = 2",
+            "threshold = 4",
+            "the threshold must be from 2 to the number of parties, which is 3",
+        ),
+        (
+            "threshold = 2",
+            "threshold = 3",
+            "fewer parties than the threshold",
+        ),
+        (
+            "threshold = 2",
+            "treshold = 2",
+            "unknown key `group.treshold`",
+        ),
+        (
+            "number = 2\n",
+            "",
+            "`dta beta: number`: every member of a group needs one",
+        ),
+        ("number = 2", "number = 4", "no member has number 2"),
+        (
+            "number = 3",
+            "number = 2",
+            "the members with number 2 have different commitments",
+        ),
+        (&part, &other, "the commitments of number 3 and"),
+        (&whole, &other, "do not interpolate to the group's"),
+        (&whole, "00", "`group.commitment`"),
+        (table, "", "`group`: is missing, but a D-TA has a `number`"),
+        (
+            "[group]",
+            "[together.x]\nalpha = \"k1\"\n[group]",
+            "`together`: cannot be used with [group]",
+        ),
+        (
+            "[group]",
+            &format!("[dta.keys.k2]\nsuite = \"RO\"\ncommitment = \"{other}\"\n[group]"),
+            "has exactly one",
+        ),
+    ] {
+        let error = Config::parse(
+            &group.config.replace(from, to),
+            group.customer.directory.path(),
+        )
+        .unwrap_err();
+        assert!(error.to_string().contains(said), "{to}: {error}");
+    }
+}

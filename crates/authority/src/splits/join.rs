@@ -1,0 +1,256 @@
+//! `dta customer join`: the operator joins a split, and at a dealer M holders consent.
+//!
+//! Consent lasts for one dealing, and only while its session is open. A start never reads it back from the log.
+
+use audit::Event;
+use base::{Hash, Hex};
+use control::consent::{CONSENT, consent_hash};
+use control::operator::{Answer, ConsentReport, JoinedSplit, Op, SplitReport};
+use control::session::{LONGEST_LIFETIME, QuorumSession, SessionPurpose};
+use quorum::ManifestSignature;
+use split::{Order, Vouched};
+use state::CustomerId;
+use wire::{Problem, ProblemType};
+
+use super::id_of;
+use crate::change::signatures::{Signatures, Subject};
+use crate::change::{OpenChange, conflict};
+use crate::controller::{Controller, ControllerState};
+use crate::hsm::token::with_remedy;
+use crate::registry::customers::customer_id;
+use crate::unlock::shares::opening_problem;
+
+/// A dealer asks its holders.
+pub(crate) struct Consenting {
+    customer: CustomerId,
+    split: Hash,
+    pub(crate) signatures: Signatures,
+}
+
+impl Consenting {
+    /// The split, once M holders have signed.
+    pub(super) fn given(&self) -> Option<Hash> {
+        (self.signatures.progress().missing == 0).then_some(self.split)
+    }
+
+    pub(crate) fn closed(&self, reason: String) -> Event {
+        let (split, session) = (self.split, self.signatures.id());
+        Event::SplitClosed {
+            split,
+            session,
+            reason,
+        }
+    }
+
+    /// The refusal of anything else that needs the holders.
+    pub(crate) fn is_in_the_way(&self) -> Problem {
+        let customer = &self.customer;
+        let remedy = format!(
+            "wait until its key is dealt, or end it with `dta customer join {customer} --abort`"
+        );
+        conflict(
+            format!("the holders are being asked for a split of customer {customer}"),
+            Some(&remedy),
+        )
+    }
+}
+
+impl ControllerState {
+    /// The open session for this customer's split.
+    pub(super) fn consenting(&mut self, customer: &CustomerId) -> Option<&mut Consenting> {
+        match &mut self.change {
+            Some(OpenChange::Split(consenting)) if consenting.customer == *customer => {
+                Some(consenting)
+            }
+            _ => None,
+        }
+    }
+
+    fn report_split(&mut self, customer: &CustomerId) -> SplitReport {
+        let consent = self.consenting(customer).map(|consenting| ConsentReport {
+            session: consenting.signatures.document().clone(),
+            progress: consenting.signatures.progress(),
+        });
+        let Some(pending) = self.splits.get(customer) else {
+            return SplitReport::default();
+        };
+        let joined = pending.joined().map(|(order, members)| JoinedSplit {
+            order: order.clone(),
+            members: members.to_vec(),
+            must_deal: order.dealer(id_of(self.state.chain())).is_some() && !pending.has_dealt(),
+            consent,
+        });
+        SplitReport {
+            offered: pending.offered().cloned(),
+            joined,
+        }
+    }
+}
+
+impl Controller {
+    /// Performs an operation on a split for the user `uid`.
+    pub(crate) fn manage_splits(
+        &self,
+        controller: &mut ControllerState,
+        op: Op,
+        uid: u32,
+    ) -> Result<Answer, Problem> {
+        let (Op::SplitGet { name }
+        | Op::SplitJoin { name, .. }
+        | Op::SplitSign { name, .. }
+        | Op::SplitAbort { name }) = &op
+        else {
+            return Err(Problem::new(ProblemType::NotFound, "unknown operation"));
+        };
+        let customer = &customer_id(name)?;
+        controller.phase.unlocked()?;
+        self.settle(controller)?;
+        // Refuses an unknown customer.
+        self.as_member(controller, customer, |_, _| Ok(()))?;
+        match op {
+            Op::SplitJoin {
+                split,
+                parties,
+                minutes,
+                ..
+            } => {
+                self.join(controller, customer, (split, &parties), minutes, uid)?;
+            }
+            Op::SplitSign {
+                session, signature, ..
+            } => self.take_consent(controller, customer, &session, signature)?,
+            Op::SplitAbort { .. } => self.leave(controller, customer)?,
+            _ => {}
+        }
+        Ok(controller.report_split(customer).into())
+    }
+
+    /// Joining again changes nothing, but opens a new session if the last one has expired.
+    fn join(
+        &self,
+        controller: &mut ControllerState,
+        customer: &CustomerId,
+        (split, parties): (Hash, &[Vec<Vouched>]),
+        minutes: Option<u16>,
+        uid: u32,
+    ) -> Result<(), Problem> {
+        let (order, members) = self.as_member(controller, customer, |pending, this| {
+            pending.examine(this, split, parties)
+        })?;
+        let before = controller.report_split(customer).joined;
+        let before = before.filter(|before| before.order == order);
+        if before.is_some_and(|before| !before.must_deal || before.consent.is_some()) {
+            return Ok(());
+        }
+        // The customer has begun anew, so the holders' word for its earlier order is void.
+        if controller.consenting(customer).is_some() {
+            self.abort_change(controller, "operator");
+        }
+        let consenting = match order.dealer(id_of(controller.state.chain())) {
+            Some(_) => Some(self.ask_holders(controller, customer, (&order, &members), minutes)?),
+            None => None,
+        };
+        self.log(Event::SplitJoined {
+            customer: customer.to_string(),
+            split,
+            order: serde_json::json!(order),
+            members: members.clone(),
+            session: consenting
+                .as_ref()
+                .map(|consenting| consenting.signatures.id()),
+            operator: uid,
+        })?;
+        self.as_member(controller, customer, |pending, _| {
+            pending.join(order, members)
+        })?;
+        if let Some(consenting) = consenting {
+            controller.change = Some(OpenChange::Split(Box::new(consenting)));
+        }
+        tracing::info!(%customer, %split, "split: joined");
+        Ok(())
+    }
+
+    fn ask_holders(
+        &self,
+        controller: &ControllerState,
+        customer: &CustomerId,
+        (order, members): (&Order, &[String]),
+        minutes: Option<u16>,
+    ) -> Result<Consenting, Problem> {
+        controller.refuse_open_change()?;
+        // Nothing is dealt until every other member has joined, which may take hours.
+        let lifetime = minutes.map_or(Ok(LONGEST_LIFETIME), |_| self.lifetime(minutes))?;
+        let opening = self.opening(controller, SessionPurpose::Split, lifetime)?;
+        let session = QuorumSession::open(opening, |bytes| self.shared.token.sign(bytes))
+            .map_err(opening_problem)?;
+        let subject = Subject {
+            purpose: CONSENT,
+            hash: consent_hash(&session.document().session, order, members),
+            occasion: "session",
+            document: "joined split",
+        };
+        let set = controller.state.chain().current().unlock.clone();
+        Ok(Consenting {
+            customer: customer.clone(),
+            split: order.hash(),
+            signatures: Signatures::new(session, set, subject),
+        })
+    }
+
+    /// Submitting a signature twice changes nothing.
+    fn take_consent(
+        &self,
+        controller: &mut ControllerState,
+        customer: &CustomerId,
+        session: &str,
+        signature: ManifestSignature,
+    ) -> Result<(), Problem> {
+        let Some(Consenting {
+            split, signatures, ..
+        }) = controller.consenting(customer)
+        else {
+            return Err(nothing_open(
+                customer,
+                "no split of this customer is waiting for holders",
+            ));
+        };
+        if signatures.examine(session, &signature)? {
+            self.log(Event::SplitSigned {
+                split: *split,
+                session: signatures.id(),
+                slot: signature.index.get(),
+                holder: signature.name.to_string(),
+                consent: signatures.hash(),
+                signature: Hex(*signature.signature.as_bytes()),
+            })?;
+            signatures.take(signature);
+        }
+        Ok(())
+    }
+
+    fn leave(
+        &self,
+        controller: &mut ControllerState,
+        customer: &CustomerId,
+    ) -> Result<(), Problem> {
+        let is_asking = controller.consenting(customer).is_some();
+        match controller.splits.get_mut(customer) {
+            Some(pending) if is_asking || pending.joined().is_some() => pending.leave(),
+            _ => {
+                return Err(nothing_open(
+                    customer,
+                    "this D-TA has joined no split of this customer",
+                ));
+            }
+        }
+        if is_asking {
+            self.abort_change(controller, "operator");
+        }
+        Ok(())
+    }
+}
+
+fn nothing_open(customer: &CustomerId, detail: &str) -> Problem {
+    let remedy = format!("`dta customer join {customer} --show` shows how far the split is");
+    with_remedy(Problem::new(ProblemType::NotFound, detail), Some(&remedy))
+}

@@ -1,0 +1,153 @@
+//! The holders' consent to a split. A customer's key leaves a D-TA only with the signatures of M of them.
+//!
+//! Request and answer are public: canonical JSON in [armour](Armoured).
+//!
+//! ```text
+//! request  {"chain":[SIGNED MANIFEST,...],"members":[NAME,...],"order":ORDER,"session":SIGNED SESSION,"v":1}
+//! answer   {"session":"32 hex","signature":{"index":1,"name":"alice","signature":"128 hex"},"v":1}
+//! ```
+
+use base::{Hash, Hex, json, sha256};
+use quorum::{ChainError, ManifestChain, ManifestSignature, Purpose, SignedManifest, Version1};
+use serde::{Deserialize, Serialize};
+use split::{Order, Refusal, check_names};
+use wire::api::AuthorityIdHex;
+
+use crate::armour::{ArmourError, Armoured};
+use crate::session::{SessionDocument, SessionId, SignedSession};
+
+/// The domain separator for a holder's signature over [`consent_hash`].
+pub const CONSENT: Purpose = Purpose::new("dta split consent v1");
+
+/// What a holder signs: this session, this order, and the names that the holder was shown for its members.
+pub fn consent_hash(session: &SessionDocument, order: &Order, members: &[String]) -> Hash {
+    let session = Hex(*session.hash().as_bytes());
+    let content =
+        serde_json::json!({ "session": session, "split": order.hash(), "members": members });
+    sha256(&json::canonical(&content))
+}
+
+/// A dealer's request to its holders.
+#[derive(Clone, Debug)]
+pub struct ConsentRequest {
+    pub session: SignedSession,
+    /// The manifest chain, verified from genesis.
+    pub chain: ManifestChain,
+    pub order: Order,
+    /// The operator's name for each of the order's members.
+    pub members: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RequestFields {
+    v: Version1,
+    session: SignedSession,
+    chain: Vec<SignedManifest>,
+    order: Order,
+    members: Vec<String>,
+}
+
+/// One holder's signature.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Consent {
+    pub v: Version1,
+    pub session: SessionId,
+    pub signature: ManifestSignature,
+}
+
+/// Why a text is not a valid request or answer.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConsentFault {
+    #[error(transparent)]
+    Armour(#[from] ArmourError),
+    #[error("not a request or an answer for a split")]
+    NotJson(#[from] serde_json::Error),
+    #[error("the request's manifest chain does not verify")]
+    Chain(#[from] ChainError),
+    #[error("the request's order is not valid")]
+    Order(#[from] Refusal),
+    #[error("the request's order asks no key of this D-TA")]
+    NoDealer,
+}
+
+impl ConsentFault {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Armour(error) => error.remedy(),
+            Self::NotJson(_) => Some("use the same version of dta as the authority"),
+            Self::Chain(_) | Self::Order(_) | Self::NoDealer => {
+                Some("do not answer; tell the operator and the other holders")
+            }
+        }
+    }
+}
+
+impl ConsentRequest {
+    /// Checks the order and the names, which come from the operator. The holder's tool checks the session later.
+    pub fn new(
+        session: SignedSession,
+        chain: ManifestChain,
+        order: Order,
+        members: Vec<String>,
+    ) -> Result<Self, ConsentFault> {
+        order.check()?;
+        check_names(&order, &members)?;
+        let request = Self {
+            session,
+            chain,
+            order,
+            members,
+        };
+        match request.order.dealer(request.authority()) {
+            Some(_) => Ok(request),
+            None => Err(ConsentFault::NoDealer),
+        }
+    }
+
+    /// The D-TA that asks.
+    pub fn authority(&self) -> AuthorityIdHex {
+        AuthorityIdHex::from_bytes(*self.chain.authority_id().as_bytes())
+    }
+
+    /// What a holder signs for this request.
+    pub fn hash(&self) -> Hash {
+        consent_hash(&self.session.session, &self.order, &self.members)
+    }
+
+    /// The request as text that can be sent over any channel.
+    #[must_use]
+    pub fn to_armour(&self) -> String {
+        let fields = RequestFields {
+            v: Version1,
+            session: self.session.clone(),
+            chain: self.chain.manifests().to_vec(),
+            order: self.order.clone(),
+            members: self.members.clone(),
+        };
+        Armoured::SplitRequest.write(&json::canonical(&fields))
+    }
+
+    /// Extracts a request from a text, and verifies its manifest chain.
+    pub fn from_armour(text: &[u8]) -> Result<Self, ConsentFault> {
+        let fields: RequestFields = serde_json::from_slice(&Armoured::SplitRequest.read(text)?)?;
+        let chain = ManifestChain::verify(fields.chain)?;
+        Self::new(fields.session, chain, fields.order, fields.members)
+    }
+}
+
+impl Consent {
+    /// The answer as text that can be sent over any channel.
+    #[must_use]
+    pub fn to_armour(&self) -> String {
+        Armoured::SplitAnswer.write(&json::canonical(self))
+    }
+
+    /// Extracts an answer from a text. The authority checks its signature later.
+    pub fn from_armour(text: &[u8]) -> Result<Self, ConsentFault> {
+        Ok(serde_json::from_slice(&Armoured::SplitAnswer.read(text)?)?)
+    }
+}

@@ -1,0 +1,37 @@
+//! Replies about a customer's split.
+
+use serde::{Deserialize, Serialize};
+use split::Order;
+
+use super::HsmProgress;
+use crate::session::SignedSession;
+
+/// The reply to every operation on a split.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SplitReport {
+    /// The customer's newest order, while it waits for the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offered: Option<Order>,
+    /// The split that the operator has joined, until this D-TA has its part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined: Option<JoinedSplit>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinedSplit {
+    pub order: Order,
+    /// The operator's name for each of its members.
+    pub members: Vec<String>,
+    /// Whether this D-TA is a dealer that has not dealt yet.
+    pub must_deal: bool,
+    /// The holders' session, while it is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consent: Option<ConsentReport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConsentReport {
+    pub session: SignedSession,
+    /// Who has signed, as for a change of HSMs.
+    pub progress: HsmProgress,
+}

@@ -1,0 +1,248 @@
+//! The bodies of `POST /v1/splits`. Everything here is public.
+
+use base::{Hash, Hex, json};
+use serde::{Deserialize, Serialize};
+use wire::api::{AuthorityIdHex, CommitmentHex, FieldError, KeyVersion};
+
+use crate::Order;
+
+/// What a member says to the other members.
+pub trait Message: Serialize {
+    /// The first line of the signed bytes, which no other use of a node key has.
+    const PURPOSE: &str;
+    /// Its name in refusals.
+    const NAME: &str;
+}
+
+macro_rules! message {
+    ($($kind:ident $name:literal),+) => {
+        $(impl Message for $kind {
+            const PURPOSE: &str = concat!("dta split ", $name, " v1");
+            const NAME: &str = $name;
+        })+
+    };
+}
+
+message!(Opening "opening", Dealing "dealing", Ready "ready", Kept "kept");
+
+/// A member has joined, and takes its values under this key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Opening {
+    /// An X25519 key whose private half is only in memory.
+    pub key: Hex<32>,
+}
+
+/// A dealer hands on its key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Dealing {
+    /// The hash of the openings that the values are sealed to.
+    pub openings: Hash,
+    /// The commitments to the polynomial's coefficients, lowest first.
+    pub commitments: Vec<CommitmentHex>,
+    /// The polynomial at each member's number, in the order of the members.
+    pub values: Vec<SealedValue>,
+}
+
+/// A scalar, sealed by HPKE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SealedValue {
+    pub enc: Hex<32>,
+    pub ciphertext: Hex<48>,
+}
+
+/// A member has stored its part, and serves it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ready {
+    /// The hash of the order, the openings and the dealings.
+    pub transcript: Hash,
+    /// The part's version at this member.
+    pub key: KeyVersion,
+    /// The commitment to the part.
+    pub commitment: CommitmentHex,
+    /// Proves that the member knows the part.
+    pub proof: Hex<64>,
+}
+
+/// A member still serves its part, and has a backup of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Kept {
+    pub transcript: Hash,
+    /// When this was so, in Unix seconds.
+    pub at: u64,
+}
+
+/// A message under its sender's node key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Signed<T> {
+    /// The hash of the order.
+    pub split: Hash,
+    /// The sender.
+    pub authority: AuthorityIdHex,
+    pub says: T,
+    pub signature: Hex<64>,
+}
+
+impl<T: Message> Signed<T> {
+    /// `sign` returns the node key's signature over its input.
+    pub fn new<E>(
+        split: Hash,
+        authority: AuthorityIdHex,
+        says: T,
+        sign: impl FnOnce(&[u8]) -> Result<[u8; 64], E>,
+    ) -> Result<Self, E> {
+        let mut signed = Self {
+            split,
+            authority,
+            says,
+            signature: Hex([0; 64]),
+        };
+        signed.signature = Hex(sign(&signed.signed_bytes())?);
+        Ok(signed)
+    }
+
+    /// The purpose, a line feed, and the canonical JSON of all but the signature.
+    pub(crate) fn signed_bytes(&self) -> Vec<u8> {
+        let Self {
+            split,
+            authority,
+            says,
+            ..
+        } = self;
+        let content = serde_json::json!({ "split": split, "authority": authority, "says": says });
+        [T::PURPOSE.as_bytes(), b"\n", &json::canonical(&content)].concat()
+    }
+}
+
+/// The body of a request: the order, and what a member needs for one round. Each list is in the order of its senders.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    pub order: Order,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub openings: Vec<Signed<Opening>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dealings: Vec<Signed<Dealing>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readies: Vec<Signed<Ready>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kepts: Vec<Signed<Kept>>,
+}
+
+/// What a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Round {
+    Open,
+    Deal,
+    Store,
+    Keep,
+    Finish,
+}
+
+impl Request {
+    /// The request of the first round.
+    pub fn of(order: Order) -> Self {
+        Self {
+            order,
+            openings: Vec::new(),
+            dealings: Vec::new(),
+            readies: Vec::new(),
+            kepts: Vec::new(),
+        }
+    }
+
+    /// Parses a body strictly.
+    pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
+        let refuse = |reason| FieldError {
+            field: "body".to_owned(),
+            reason,
+        };
+        // Serde would also take an array for an object.
+        wire::api::Fields::parse(body)?;
+        let request: Self =
+            serde_json::from_slice(body).map_err(|error| refuse(error.to_string()))?;
+        match request.round() {
+            Some(_) => Ok(request),
+            None => Err(refuse(format!("expected {}", Self::ROUNDS))),
+        }
+    }
+
+    pub(crate) const ROUNDS: &str = "the order alone, or with `openings`, with `openings` and `dealings`, with `readies`, or with `kepts`";
+
+    pub(crate) fn round(&self) -> Option<Round> {
+        match (
+            self.openings.len(),
+            self.dealings.len(),
+            self.readies.len(),
+            self.kepts.len(),
+        ) {
+            (0, 0, 0, 0) => Some(Round::Open),
+            (_, 0, 0, 0) => Some(Round::Deal),
+            (1.., _, 0, 0) => Some(Round::Store),
+            (0, 0, _, 0) => Some(Round::Keep),
+            (0, 0, 0, _) => Some(Round::Finish),
+            _ => None,
+        }
+    }
+}
+
+/// What a member waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Awaited {
+    /// `dta customer join`
+    Operator,
+    /// The signatures of M holders.
+    Holders,
+    /// `dta backup`
+    Backup,
+}
+
+/// A member's answer before its node key has signed it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Says {
+    Waiting(Awaited),
+    Opening(Opening),
+    Dealing(Dealing),
+    Ready(Ready),
+    Kept(Kept),
+    Finished,
+}
+
+impl Says {
+    /// Has the node key sign what other members will read. The rest is for the customer, who has the reply's signature.
+    pub fn signed<E>(
+        self,
+        split: Hash,
+        authority: AuthorityIdHex,
+        sign: impl FnOnce(&[u8]) -> Result<[u8; 64], E>,
+    ) -> Result<Answer, E> {
+        Ok(match self {
+            Self::Waiting(awaited) => Answer::Waiting(awaited),
+            Self::Opening(says) => Answer::Opening(Signed::new(split, authority, says, sign)?),
+            Self::Dealing(says) => Answer::Dealing(Signed::new(split, authority, says, sign)?),
+            Self::Ready(says) => Answer::Ready(Signed::new(split, authority, says, sign)?),
+            Self::Kept(says) => Answer::Kept(Signed::new(split, authority, says, sign)?),
+            Self::Finished => Answer::Finished(split),
+        })
+    }
+}
+
+/// The body of a reply: an object with one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Answer {
+    /// Ask again later.
+    Waiting(Awaited),
+    Opening(Signed<Opening>),
+    Dealing(Signed<Dealing>),
+    Ready(Signed<Ready>),
+    Kept(Signed<Kept>),
+    /// The keys before this split are wiped.
+    Finished(Hash),
+}

@@ -1,0 +1,54 @@
+//! What a member stores beside its part, and which keys a finished split makes needless.
+
+use base::Hash;
+use serde::{Deserialize, Serialize};
+use wire::api::{CommitmentHex, KeyVersion};
+
+/// Marks a master key as one party's part of a group's key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Part {
+    /// The hash of the order.
+    pub split: Hash,
+    /// The hash of the order, the openings and the dealings.
+    pub transcript: Hash,
+    /// When the order was made, in Unix seconds.
+    pub created: u64,
+    pub number: u8,
+    pub threshold: u8,
+    /// The commitment to the group's key.
+    pub commitment: CommitmentHex,
+    /// The first generation of the registry that has this part. An earlier backup lacks it.
+    pub generation: u64,
+    /// The ordinary key that this member dealt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<KeyVersion>,
+    /// When the keys before it were wiped here, in Unix seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<u64>,
+}
+
+impl Part {
+    /// The keys that finishing this part's split wipes, out of the customer's `served` ones: the older parts of the
+    /// same group, and the ordinary keys that any of them or this one replaces.
+    ///
+    /// A newer part stays. Its split may be finishing at the other members, and wiping this one there.
+    pub fn supersedes(&self, served: &[(KeyVersion, Option<Part>)]) -> Vec<KeyVersion> {
+        let is_older = |other: &Part| {
+            other.commitment == self.commitment
+                && (other.created, other.split) < (self.created, self.split)
+        };
+        let older = served
+            .iter()
+            .filter_map(|(_, part)| part.as_ref().filter(|part| is_older(part)));
+        let replaced: Vec<_> = older
+            .chain([self])
+            .filter_map(|part| part.replaces)
+            .collect();
+        let goes = |(key, part): &&(KeyVersion, Option<Part>)| match part {
+            Some(part) => is_older(part),
+            None => replaced.contains(key),
+        };
+        served.iter().filter(goes).map(|(key, _)| *key).collect()
+    }
+}

@@ -1,0 +1,53 @@
+//! Why a split cannot go on.
+
+use std::fmt;
+
+use wire::api::AuthorityIdHex;
+use wire::{Problem, ProblemType};
+
+/// A check that failed, and whose entry or message failed it. Either side may be lying.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub struct Refusal {
+    /// The name of the check, as `docs/formats/split.md` lists it.
+    pub check: &'static str,
+    pub member: Option<AuthorityIdHex>,
+    pub reason: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(check: &'static str, reason: impl ToString) -> Self {
+        Self {
+            check,
+            member: None,
+            reason: reason.to_string(),
+        }
+    }
+
+    pub(crate) fn of(check: &'static str, member: AuthorityIdHex, reason: impl ToString) -> Self {
+        Self {
+            member: Some(member),
+            ..Self::new(check, reason)
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the check `{}` failed", self.check)?;
+        if let Some(member) = self.member {
+            write!(f, " for D-TA {member}")?;
+        }
+        write!(f, ": {}", self.reason)
+    }
+}
+
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        let problem = Problem::new(ProblemType::Conflict, refusal.to_string());
+        let problem = problem.with("check", refusal.check.into());
+        match refusal.member {
+            Some(member) => problem.with("member", member.to_string().into()),
+            None => problem,
+        }
+    }
+}

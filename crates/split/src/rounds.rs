@@ -1,0 +1,256 @@
+//! The checks of each round's messages that need no secret. Members make them, and so does the customer's tool.
+
+use base::{Hash, json, sha256};
+use mpin::group::{Polynomial, check_group};
+use mpin::{Commitment, KnowledgeProof};
+use serde_json::json;
+use wire::api::{AuthorityIdHex, CommitmentHex};
+
+use crate::{Dealing, Kept, Message, Opening, Order, Ready, Refusal, Signed};
+
+/// How long a [`Kept`] counts. After that, its sender may have dropped a part whose split seemed abandoned.
+const KEPT_SECONDS: u64 = 3_600;
+/// How far another machine's clock may be ahead.
+pub(crate) const CLOCKS_DIFFER: u64 = 60;
+
+/// Dealings that passed the public checks.
+pub(crate) struct Dealt {
+    pub(crate) transcript: Hash,
+    /// Each dealer's polynomial.
+    pub(crate) polynomials: Vec<Polynomial>,
+}
+
+impl Order {
+    /// Checks that every member has opened. Returns the hash of the openings.
+    pub fn check_openings(&self, openings: &[Signed<Opening>]) -> Result<Hash, Refusal> {
+        let keys = self.said(self.everyone(), openings)?;
+        Ok(hash_of(
+            "dta split openings v1",
+            &json!({ "split": self.hash(), "openings": keys }),
+        ))
+    }
+
+    /// Checks all of the dealings but their sealed values. Returns the transcript.
+    pub fn check_dealings(
+        &self,
+        openings: &[Signed<Opening>],
+        dealings: &[Signed<Dealing>],
+    ) -> Result<Hash, Refusal> {
+        Ok(self
+            .dealt(self.check_openings(openings)?, dealings)?
+            .transcript)
+    }
+
+    pub(crate) fn dealt(
+        &self,
+        openings: Hash,
+        dealings: &[Signed<Dealing>],
+    ) -> Result<Dealt, Refusal> {
+        let dealings = self.said(self.dealers.iter().map(|dealer| dealer.authority), dealings)?;
+        let mut published = Vec::new();
+        for (dealer, dealing) in self.dealers.iter().zip(&dealings) {
+            let refuse = |check, reason: &str| Refusal::of(check, dealer.authority, reason);
+            if dealing.openings != openings {
+                return Err(refuse("same-openings", "it has dealt to other openings"));
+            }
+            if dealing.commitments.len() != usize::from(self.threshold) {
+                return Err(refuse(
+                    "commitments",
+                    "it has not one commitment for each party needed",
+                ));
+            }
+            let commitments = dealing
+                .commitments
+                .iter()
+                .map(point)
+                .collect::<Result<Vec<_>, _>>();
+            let commitments = commitments.map_err(|error| refuse("commitments", &error))?;
+            if commitments[0] != self.contribution(dealer)? {
+                return Err(refuse(
+                    "first-commitment",
+                    "it has dealt another secret than its key",
+                ));
+            }
+            if dealing.values.len() != self.members.len() {
+                return Err(refuse("value", "it has not dealt one value to each member"));
+            }
+            published.push(commitments);
+        }
+        let polynomials = || {
+            published
+                .iter()
+                .map(|commitments| Polynomial::new(commitments))
+        };
+        let sum = Polynomial::sum(polynomials()).ok_or_else(|| {
+            Refusal::new(
+                "degree",
+                "the highest commitments cancel, so fewer parties would be enough",
+            )
+        })?;
+        let parts = self.members.iter().map(|member| {
+            let zero = || Refusal::of("group", member.authority, "its part would be zero");
+            sum.at(member.number).ok_or_else(zero)
+        });
+        self.check_parts(&parts.collect::<Result<Vec<_>, _>>()?)?;
+        let content = json!({ "split": self.hash(), "openings": openings, "dealings": dealings });
+        Ok(Dealt {
+            transcript: hash_of("dta split transcript v1", &content),
+            polynomials: polynomials().collect(),
+        })
+    }
+
+    /// Checks that every member has a part from the same dealings, knows it, and that the parts form the group.
+    ///
+    /// Without the proofs, a false dealer who knows only the group's commitment would pass at t - 1 numbers.
+    pub fn check_readies(
+        &self,
+        transcript: Hash,
+        readies: &[Signed<Ready>],
+    ) -> Result<(), Refusal> {
+        let mut parts = Vec::new();
+        for (member, ready) in self.everyone().zip(self.said(self.everyone(), readies)?) {
+            same_transcript(member, ready.transcript, transcript)?;
+            let part =
+                point(&ready.commitment).map_err(|error| Refusal::of("group", member, error))?;
+            KnowledgeProof::from_bytes(&ready.proof.0)
+                .and_then(|proof| {
+                    proof.verify(&part, &proof_context(self.hash(), transcript, member))
+                })
+                .map_err(|_| {
+                    Refusal::of(
+                        "knowledge",
+                        member,
+                        "it has not proven that it knows its part",
+                    )
+                })?;
+            parts.push(part);
+        }
+        self.check_parts(&parts)
+    }
+
+    /// Checks that every member said within the last hour that it keeps its part from the same dealings.
+    pub fn check_kepts(
+        &self,
+        transcript: Hash,
+        kepts: &[Signed<Kept>],
+        now: u64,
+    ) -> Result<(), Refusal> {
+        for (member, kept) in self.everyone().zip(self.said(self.everyone(), kepts)?) {
+            same_transcript(member, kept.transcript, transcript)?;
+            if !(now.saturating_sub(KEPT_SECONDS)..=now + CLOCKS_DIFFER).contains(&kept.at) {
+                return Err(Refusal::of(
+                    "fresh",
+                    member,
+                    "its word that it keeps its part is not from the last hour",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_parts(&self, parts: &[Commitment]) -> Result<(), Refusal> {
+        let whole = point(&self.commitment).map_err(|error| Refusal::new("group", error))?;
+        let numbers = self.members.iter().map(|member| member.number);
+        let members: Vec<_> = numbers.zip(parts.iter().copied()).collect();
+        check_group(self.threshold, &whole, &members).map_err(|error| Refusal::new("group", error))
+    }
+
+    fn everyone(&self) -> impl Iterator<Item = AuthorityIdHex> {
+        self.members.iter().map(|member| member.authority)
+    }
+
+    /// What each of the senders said, if each has signed exactly one message for this split.
+    fn said<'m, T: Message>(
+        &self,
+        senders: impl Iterator<Item = AuthorityIdHex>,
+        messages: &'m [Signed<T>],
+    ) -> Result<Vec<&'m T>, Refusal> {
+        let (split, name, mut messages) = (self.hash(), T::NAME, messages.iter());
+        let mut said = Vec::new();
+        for sender in senders {
+            let Some(message) = messages
+                .next()
+                .filter(|message| message.authority == sender)
+            else {
+                return Err(Refusal::of(
+                    "complete",
+                    sender,
+                    format!("its {name} is missing from its place"),
+                ));
+            };
+            if message.split != split {
+                return Err(Refusal::of(
+                    "signature",
+                    sender,
+                    format!("its {name} is for another split"),
+                ));
+            }
+            let bytes = message.signed_bytes();
+            let mut keys = self
+                .member(sender)
+                .into_iter()
+                .flat_map(|member| &member.node_keys);
+            if !keys.any(|key| key.0.verify(&bytes, &message.signature.0).is_ok()) {
+                let reason = format!("no node key that the order has for it signed its {name}");
+                return Err(Refusal::of("signature", sender, reason));
+            }
+            said.push(&message.says);
+        }
+        match messages.next() {
+            None => Ok(said),
+            Some(more) => Err(Refusal::of(
+                "complete",
+                more.authority,
+                format!("its {name} is one too many"),
+            )),
+        }
+    }
+}
+
+fn same_transcript(member: AuthorityIdHex, theirs: Hash, ours: Hash) -> Result<(), Refusal> {
+    match theirs == ours {
+        true => Ok(()),
+        false => Err(Refusal::of(
+            "transcript",
+            member,
+            "its part is from other dealings",
+        )),
+    }
+}
+
+fn point(commitment: &CommitmentHex) -> Result<Commitment, String> {
+    Commitment::from_compressed(commitment.as_bytes()).map_err(|error| error.to_string())
+}
+
+/// Signatures are left out: ECDSA makes another each time.
+fn hash_of(purpose: &str, content: &serde_json::Value) -> Hash {
+    sha256(&[purpose.as_bytes(), b"\n", &json::canonical(content)].concat())
+}
+
+/// What a member's proof that it knows its part is bound to.
+pub(crate) fn proof_context(split: Hash, transcript: Hash, member: AuthorityIdHex) -> Vec<u8> {
+    [
+        b"dta part proof v1".as_slice(),
+        &split.0,
+        &transcript.0,
+        member.as_bytes(),
+    ]
+    .concat()
+}
+
+/// The `info` of HPKE for the value that a dealer seals to a member.
+pub(crate) fn value_info(
+    split: Hash,
+    openings: Hash,
+    dealer: AuthorityIdHex,
+    member: AuthorityIdHex,
+) -> Vec<u8> {
+    [
+        b"dta part v1".as_slice(),
+        &split.0,
+        &openings.0,
+        dealer.as_bytes(),
+        member.as_bytes(),
+    ]
+    .concat()
+}

@@ -1,0 +1,6 @@
+#![allow(clippy::unwrap_used)]
+
+mod checks;
+mod lives;
+mod model;
+mod world;

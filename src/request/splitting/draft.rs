@@ -1,0 +1,366 @@
+//! Turns the customer's configuration and the flags into an order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use base::error::{Context, failed, refused, usage};
+use base::time::unix_seconds;
+use base::{Hex, Result};
+use client::config::{DtaPins, KeyPin};
+use client::{Client, Config, Source};
+use mpin::Commitment;
+use quorum::Version1;
+use split::{Dealer, LIFE_SECONDS, Member, NodeKey, Order};
+use toml_edit::{ArrayOfTables, DocumentMut, Table};
+use wire::api::{CommitmentHex, CustomerInfo, KeyVersion};
+
+use super::SplitArgs;
+use super::journal::{Files, Journal, read_toml};
+use super::rounds::named;
+use crate::device::files::read_server_share;
+use crate::request::failure;
+
+/// The new group, as far as it follows from files and flags.
+pub(super) struct Draft {
+    before: String,
+    old: Config,
+    /// The key that is split.
+    whole: KeyPin,
+    threshold: u8,
+    /// The configuration of the new group's members, without keys, numbers or group.
+    members: String,
+    /// Each member's name and new number, in the order of `members`.
+    numbers: Vec<(String, u8)>,
+}
+
+impl Draft {
+    pub(super) fn new(args: &SplitArgs, files: &Files) -> Result<Self> {
+        let (before, wish) = (files.read()?, &args.wish);
+        let old = files.parse(&before)?;
+        let whole = key_in_use(&old)?;
+        check_flags(args, &old)?;
+        let group = old.together.group();
+        let mut document: DocumentMut = before.parse().map_err(failed)?;
+        document.remove("group");
+        let sections = document
+            .remove("dta")
+            .and_then(|all| all.into_array_of_tables().ok());
+        // Each member with its party. The parties get their numbers at the end.
+        let mut members: Vec<(Table, usize)> = Vec::new();
+        for (at, (section, dta)) in sections.into_iter().flatten().zip(&old.dtas).enumerate() {
+            let party = group.and_then(|group| group.number_of(&dta.name));
+            members.push((section, party.map_or(at, usize::from)));
+        }
+        let name_of = |section: &Table| {
+            section
+                .get("name")
+                .and_then(|name| name.as_str())
+                .unwrap_or_default()
+                .to_owned()
+        };
+        members.retain(|(section, _)| !wish.remove.contains(&name_of(section)));
+        for (at, path) in wish.add.iter().enumerate() {
+            members.push((read_section(path, files)?, old.dtas.len() + 1 + at));
+        }
+        for (name, path) in &wish.second {
+            let beside = members
+                .iter()
+                .find(|(section, _)| name_of(section) == *name);
+            let (_, party) = beside.ok_or_else(|| no_member("--second", name, &old))?;
+            members.push((read_section(path, files)?, *party));
+        }
+        let parties = BTreeSet::from_iter(members.iter().map(|(_, party)| *party));
+        let number_of =
+            |party: usize| u8::try_from(parties.range(..=party).count()).unwrap_or(u8::MAX);
+        let numbers = members
+            .iter()
+            .map(|(section, party)| (name_of(section), number_of(*party)))
+            .collect();
+        let mut sections = ArrayOfTables::new();
+        for (mut section, _) in members {
+            section.remove("keys");
+            section.remove("number");
+            section.set_position(None);
+            sections.push(section);
+        }
+        document.insert("dta", sections.into());
+        let as_now = group.map_or(u8::try_from(old.dtas.len()).unwrap_or(u8::MAX), |group| {
+            group.threshold()
+        });
+        let threshold = wish.threshold.unwrap_or(as_now);
+        Ok(Self {
+            before,
+            old,
+            whole,
+            threshold,
+            members: document.to_string(),
+            numbers,
+        })
+    }
+
+    /// Whether the split that is under way is this one.
+    pub(super) fn is_that_of(&self, journal: &Journal, dealers: &[String]) -> bool {
+        let (order, members) = (&journal.order, || {
+            journal.names.iter().zip(&journal.order.members)
+        });
+        let deals = |name| {
+            members().any(|(own, member)| own == name && order.dealer(member.authority).is_some())
+        };
+        self.threshold == order.threshold
+            && self
+                .numbers
+                .iter()
+                .map(|(name, number)| (name, *number))
+                .eq(members().map(|(name, member)| (name, member.number)))
+            && dealers.iter().all(deals)
+    }
+
+    /// Asks every member about itself, and makes the order. `last` is when the order before it was made.
+    pub(super) async fn into_journal(
+        self,
+        args: &SplitArgs,
+        files: &Files,
+        last: Option<u64>,
+    ) -> Result<Journal> {
+        let numbers: Vec<_> = self.numbers.iter().map(|(_, number)| *number).collect();
+        mpin::group::check_numbers(self.threshold, &numbers).map_err(|error| {
+            usage(error).remedy_is("choose another --threshold, or other members")
+        })?;
+        let config = files.parse(&self.members)?;
+        let pins: Vec<_> = config
+            .dtas
+            .iter()
+            .map(|dta| (dta.authority, node_keys(dta)))
+            .collect();
+        let client = Client::new(config).map_err(failure::client)?;
+        // This also verifies that each member knows its keys.
+        let infos = client
+            .authorities(Source::All)
+            .await
+            .map_err(failure::client);
+        let infos = infos.context(
+            "a split needs all its members; leave out one that is gone for good with --remove",
+        )?;
+        let mut customers = BTreeMap::new();
+        for (name, info) in infos {
+            let customer = info
+                .customer
+                .ok_or_else(|| refused(format!("D-TA {name} does not know this customer")))?;
+            customers.insert(name, customer);
+        }
+        self.check_permit_windows(&customers)?;
+        let members =
+            self.numbers
+                .iter()
+                .zip(pins)
+                .map(|((name, number), (authority, node_keys))| Member {
+                    authority,
+                    customer: customers[name].id.clone(),
+                    node_keys,
+                    number: *number,
+                });
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).map_err(failed)?;
+        // Members tell the newer of two splits by this time.
+        let created = unix_seconds().max(last.map_or(0, |last| last + 1));
+        let order = Order {
+            id: Hex(id),
+            created,
+            expires: created + LIFE_SECONDS,
+            suite: self.whole.suite,
+            threshold: self.threshold,
+            commitment: hex(self.whole.commitment),
+            members: members.collect(),
+            dealers: self.dealers(&args.wish.dealer, &customers)?,
+        };
+        let names: Vec<_> = self.numbers.into_iter().map(|(name, _)| name).collect();
+        order
+            .check()
+            .map_err(|refusal| refused(named(&refusal.to_string(), &order, &names)))?;
+        Ok(Journal {
+            v: Version1,
+            order,
+            names,
+            before: self.before,
+            members: self.members,
+            openings: Vec::new(),
+            dealings: Vec::new(),
+            readies: Vec::new(),
+            is_written: false,
+        })
+    }
+
+    /// A new member counts from its own window how long the old group's permits may last.
+    fn check_permit_windows(&self, customers: &BTreeMap<String, CustomerInfo>) -> Result {
+        let is_old = |name: &str| self.old.dtas.iter().any(|dta| dta.name == name);
+        let days = |customer: &CustomerInfo| customer.limits.permit_days;
+        let old = customers.iter().filter(|(name, _)| is_old(name));
+        let longest = old.map(|(_, customer)| days(customer)).max().unwrap_or(0);
+        match customers.iter().find(|(name, customer)| !is_old(name) && days(customer) < longest) {
+            None => Ok(()),
+            Some((name, customer)) => Err(refused(format!(
+                "the check `permit-window` failed for D-TA {name}: it issues permits for {} days, the others for {longest}",
+                days(customer)
+            ))
+            .remedy_is("ask its operator to give you the same policy as the others, with `dta customer policy set`")),
+        }
+    }
+
+    /// All of today's D-TAs, or t parties of a group that serve their pinned parts.
+    fn dealers(
+        &self,
+        chosen: &[String],
+        customers: &BTreeMap<String, CustomerInfo>,
+    ) -> Result<Vec<Dealer>> {
+        let group = self.old.together.group();
+        let mut dealers: Vec<Dealer> = Vec::new();
+        for dta in self
+            .old
+            .dtas
+            .iter()
+            .filter(|dta| chosen.is_empty() || chosen.contains(&dta.name))
+        {
+            let (key, pin) = only_key(dta)?;
+            let number = group.and_then(|group| group.number_of(&dta.name));
+            let dealer = Dealer {
+                authority: dta.authority,
+                key,
+                commitment: hex(pin.commitment),
+                number,
+            };
+            let mut served = customers
+                .get(&dta.name)
+                .into_iter()
+                .flat_map(|customer| &customer.keys);
+            if !served.any(|one| (one.key, one.commitment) == (key, dealer.commitment)) {
+                if group.is_some() && chosen.is_empty() {
+                    continue;
+                }
+                return Err(refused(format!("the check `own-key` failed for D-TA {}: it does not serve its pinned key {key}", dta.name))
+                    .remedy_is("`dta request key` shows what each D-TA serves"));
+            }
+            if number.is_none() || dealers.iter().all(|other| other.number != number) {
+                dealers.push(dealer);
+            }
+        }
+        let needed = group.map_or(dealers.len(), |group| group.threshold().into());
+        if dealers.len() < needed {
+            let what = format!(
+                "{needed} parties must hand on their parts, but only {} of the new group can",
+                dealers.len()
+            );
+            return Err(refused(what).remedy_is("keep more members, or name more with --dealer; a dealer can leave in a second split"));
+        }
+        dealers.truncate(needed);
+        Ok(dealers)
+    }
+}
+
+/// Refuses flags that do not fit the configuration, and a first split whose finish might wipe a key that devices need.
+fn check_flags(args: &SplitArgs, old: &Config) -> Result {
+    let (wish, is_first) = (&args.wish, old.together.group().is_none());
+    for (flag, names) in [("--remove", &wish.remove), ("--dealer", &wish.dealer)] {
+        if let Some(name) = names
+            .iter()
+            .find(|name| old.dtas.iter().all(|dta| dta.name != **name))
+        {
+            return Err(no_member(flag, name, old));
+        }
+        if is_first && !names.is_empty() {
+            return Err(usage(format!(
+                "{flag} does not fit a first split, in which every D-TA hands on its key and stays"
+            ))
+            .remedy_is("split without it; a second split can remove a member"));
+        }
+    }
+    match &args.server_share {
+        Some(path) => read_server_share(path)?.verify(&key_in_use(old)?.commitment).map_err(|_| {
+            refused(format!("{} is not the server share of the key that the configuration pins", path.display()))
+                .remedy_is("use the configuration and the server share that your servers use")
+        }),
+        None if is_first && !args.new => Err(usage("a first split needs --server-share or --new")
+            .remedy_is("pass the server share that your servers use, or --new if no device is enrolled under this key")),
+        None => Ok(()),
+    }
+}
+
+fn key_in_use(config: &Config) -> Result<KeyPin> {
+    if let Some(group) = config.together.group() {
+        return Ok(KeyPin {
+            suite: group.suite(),
+            commitment: group.commitment(),
+        });
+    }
+    if config.together.names().next().is_some() {
+        return Err(
+            usage("a configuration with [together] cannot be split").remedy_is(
+                "finish the rotation first, or split a second file that pins only the new keys",
+            ),
+        );
+    }
+    let pins = config
+        .dtas
+        .iter()
+        .map(|dta| Ok(only_key(dta)?.1))
+        .collect::<Result<Vec<_>>>()?;
+    if pins.iter().any(|pin| pin.suite != pins[0].suite) {
+        return Err(
+            usage("the pinned keys have different suites").remedy_is("pin keys of one suite")
+        );
+    }
+    let commitment = Commitment::combine(&Vec::from_iter(pins.iter().map(|pin| pin.commitment)));
+    Ok(KeyPin {
+        suite: pins[0].suite,
+        commitment: commitment.map_err(refused)?,
+    })
+}
+
+fn only_key(dta: &DtaPins) -> Result<(KeyVersion, KeyPin)> {
+    match Vec::from_iter(&dta.keys)[..] {
+        [(key, pin)] => Ok((*key, *pin)),
+        ref keys => Err(usage(format!(
+            "the configuration pins {} keys of D-TA {}, but a split takes one",
+            keys.len(),
+            dta.name
+        ))
+        .remedy_is("keep only the [dta.keys.VERSION] table of the key to split")),
+    }
+}
+
+/// The one `[[dta]]` section of a file. Its paths are relative to the configuration, which it will be part of.
+fn read_section(path: &Path, files: &Files) -> Result<Table> {
+    let mut document = read_toml(path)?;
+    document.retain(|key, _| key == "dta");
+    let unusable = format!("{} is not the [[dta]] section of one D-TA", path.display());
+    files
+        .parse(&document.to_string())
+        .context(unusable.clone())?;
+    let sections = document
+        .remove("dta")
+        .and_then(|all| all.into_array_of_tables().ok());
+    match <[_; 1]>::try_from(Vec::from_iter(sections.into_iter().flatten())) {
+        Ok([mut section]) => {
+            section.decor_mut().set_prefix("\n");
+            Ok(section)
+        }
+        Err(_) => Err(usage(unusable).remedy_is("put each D-TA's section into a file of its own")),
+    }
+}
+
+fn no_member(flag: &str, name: &str, old: &Config) -> base::Error {
+    let known: Vec<_> = old.dtas.iter().map(|dta| dta.name.as_str()).collect();
+    usage(format!("{flag}: no member is named {name:?}"))
+        .remedy_is(format!("the configured D-TAs are: {}", known.join(", ")))
+}
+
+fn node_keys(dta: &DtaPins) -> Vec<NodeKey> {
+    std::iter::once(&dta.node_key)
+        .chain(&dta.more_node_keys)
+        .cloned()
+        .map(NodeKey)
+        .collect()
+}
+
+fn hex(commitment: Commitment) -> CommitmentHex {
+    CommitmentHex::from_bytes(commitment.to_compressed())
+}

@@ -1,0 +1,247 @@
+//! The files of a split: `customer.toml`, `customer.toml.old`, and the journal `customer.toml.split`.
+//!
+//! The journal is JSON and holds nothing secret. It stays after the split, because a member that is restored from a
+//! backup may have to finish again.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::{conflict, failed, usage};
+use base::files::{self, Privacy};
+use base::text::{self, LONGEST_FILE};
+use ceremony::words;
+use client::Config;
+use client::config::ConfigError;
+use quorum::Version1;
+use serde::{Deserialize, Serialize};
+use split::{Dealing, Opening, Order, Ready, Signed};
+use toml_edit::{DocumentMut, Table, value};
+
+use crate::request::failure;
+
+/// A split, as far as it has come. Each list is empty until its round is complete.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Journal {
+    pub(super) v: Version1,
+    pub(super) order: Order,
+    /// The name of each of the order's members.
+    pub(super) names: Vec<String>,
+    /// The configuration that the split began with.
+    pub(super) before: String,
+    /// The same with the new members, and without keys, numbers or group.
+    pub(super) members: String,
+    pub(super) openings: Vec<Signed<Opening>>,
+    pub(super) dealings: Vec<Signed<Dealing>>,
+    pub(super) readies: Vec<Signed<Ready>>,
+    /// Whether the configuration has been replaced.
+    pub(super) is_written: bool,
+}
+
+impl Journal {
+    /// The new group, and the words to read out.
+    pub(super) fn describe(&self) -> Vec<String> {
+        let (order, hash) = (&self.order, self.order.hash());
+        let mut lines = vec![format!(
+            "the new group: any {} of these {} parties",
+            order.threshold,
+            order.parties()
+        )];
+        for (member, name) in order.members.iter().zip(&self.names) {
+            let deals = if order.dealer(member.authority).is_some() {
+                ", with its holders"
+            } else {
+                ""
+            };
+            lines.push(format!("  {}  {name}{deals}", member.number));
+        }
+        lines.push(format!("split  {hash}"));
+        lines.extend(
+            words::lines_of_hash(&hash.0)
+                .iter()
+                .map(|line| format!("       {line}")),
+        );
+        lines.push("Read these words to each operator, who runs `dta customer join`.".to_owned());
+        lines
+    }
+
+    /// The configuration that pins the parts.
+    fn after(&self) -> Result<String> {
+        let mut document: DocumentMut = self.members.parse().map_err(failed)?;
+        let order = &self.order;
+        let sections = document["dta"]
+            .as_array_of_tables_mut()
+            .into_iter()
+            .flat_map(|all| all.iter_mut());
+        for ((section, member), ready) in sections.zip(&order.members).zip(&self.readies) {
+            let (mut keys, mut pin) = (Table::new(), Table::new());
+            pin["suite"] = value(order.suite.as_str());
+            pin["commitment"] = value(ready.says.commitment.to_string());
+            keys.set_implicit(true);
+            keys.insert(&ready.says.key.to_string(), pin.into());
+            section["number"] = value(i64::from(member.number));
+            section["keys"] = keys.into();
+        }
+        let (threshold, commitment) = (order.threshold, order.commitment);
+        Ok(format!(
+            "{}\n\n[group]\nthreshold = {threshold}\ncommitment = \"{commitment}\"\n",
+            document.to_string().trim_end()
+        ))
+    }
+
+    /// Refuses a configuration that does not pin this split's parts: its servers would stop at the finish.
+    pub(super) fn check_pinned_in(&self, config: &Config) -> Result {
+        let pinned = config.dtas.iter().flat_map(|dta| {
+            dta.keys
+                .iter()
+                .map(|(key, pin)| (dta.authority, *key, pin.commitment.to_compressed()))
+        });
+        let parts = self.readies.iter().map(|ready| {
+            (
+                ready.authority,
+                ready.says.key,
+                *ready.says.commitment.as_bytes(),
+            )
+        });
+        let (pinned, parts): (Vec<_>, Vec<_>) = (pinned.collect(), parts.collect());
+        if pinned.len() == parts.len() && parts.iter().all(|part| pinned.contains(part)) {
+            return Ok(());
+        }
+        Err(
+            conflict("the configuration does not pin the parts of the last split").remedy_is(
+                "put back the file that the split wrote, or begin a new split from this one",
+            ),
+        )
+    }
+}
+
+/// The configuration and the files beside it, which no other split uses meanwhile.
+pub(super) struct Files {
+    config: PathBuf,
+    _lock: File,
+}
+
+impl Files {
+    /// Locks the directory, because both files are replaced while the lock is held.
+    pub(super) fn lock(config: &Path) -> Result<Self> {
+        Config::load(config).map_err(failure::config)?;
+        let lock = File::open(directory_of(config).join(".")).map_err(failed)?;
+        lock.try_lock().map_err(|_| {
+            conflict(format!(
+                "another `dta request split` is running beside {}",
+                config.display()
+            ))
+            .remedy_is("wait for it, or stop it")
+        })?;
+        Ok(Self {
+            config: config.to_owned(),
+            _lock: lock,
+        })
+    }
+
+    pub(super) fn old(&self) -> PathBuf {
+        self.config.with_added_extension("old")
+    }
+
+    fn journal_path(&self) -> PathBuf {
+        self.config.with_added_extension("split")
+    }
+
+    /// The text of the configuration.
+    pub(super) fn read(&self) -> Result<String> {
+        read_toml(&self.config).map(|document| document.to_string())
+    }
+
+    /// Reads a text as if it were the configuration.
+    pub(super) fn parse(&self, text: &str) -> Result<Config> {
+        Config::parse(text, directory_of(&self.config)).map_err(failure::config)
+    }
+
+    pub(super) fn journal(&self) -> Result<Option<Journal>> {
+        let path = self.journal_path();
+        if !path.exists() {
+            return Ok(None);
+        }
+        let journal = serde_json::from_str::<Journal>(&files::read_json(&path, LONGEST_FILE)?);
+        let journal = journal
+            .map_err(|error| error.to_string())
+            .and_then(
+                |journal| match journal.names.len() == journal.order.members.len() {
+                    true => Ok(journal),
+                    false => Err("it has not one name for each member".to_owned()),
+                },
+            );
+        journal.map(Some).map_err(|cause| {
+            failed(format!("{} is damaged", path.display()))
+                .because(cause)
+                .remedy_is("begin a new split with --restart; its finish also wipes what this one would have")
+        })
+    }
+
+    pub(super) fn save(&self, journal: &Journal) -> Result {
+        Ok(files::replace(
+            &self.journal_path(),
+            &base::json::canonical(journal),
+            Privacy::Public,
+        )?)
+    }
+
+    /// Replaces the configuration, and keeps the old one. May be repeated after a crash at any point.
+    pub(super) fn switch(&self, journal: &mut Journal) -> Result {
+        let (now, after) = (self.read()?, journal.after()?);
+        self.parse(&after)?;
+        if now != after {
+            // The file may have been edited while the split waited. That version is the one to keep.
+            if now != journal.before {
+                let old = self.old();
+                let note = format!(
+                    "the configuration changed during the split; copy the changes over from {}",
+                    old.display()
+                );
+                ceremony::terminal::console::print_complaint("note: ", &note);
+            }
+            self.replace(&self.old(), &now)?;
+            self.replace(&self.config, &after)?;
+        }
+        journal.is_written = true;
+        self.save(journal)
+    }
+
+    /// Writes a file with the configuration's mode and, where this user may, its owner. Servers must still read it.
+    fn replace(&self, path: &Path, text: &str) -> Result {
+        use std::io::Write as _;
+        use std::os::unix::fs::MetadataExt as _;
+
+        let facts = self.config.metadata().map_err(failed)?;
+        let draft = files::Draft::of(
+            &path.canonicalize().unwrap_or_else(|_| path.to_owned()),
+            Privacy::Secret,
+        )?;
+        let _ = std::os::unix::fs::fchown(draft.file(), Some(facts.uid()), Some(facts.gid()));
+        let written = draft
+            .file()
+            .write_all(text.as_bytes())
+            .and_then(|()| draft.file().set_permissions(facts.permissions()));
+        written.map_err(|error| draft.not_written(error))?;
+        Ok(draft.replace()?)
+    }
+}
+
+fn directory_of(config: &Path) -> &Path {
+    config.parent().unwrap_or(Path::new(""))
+}
+
+/// Reads a TOML file as people save it, and keeps its comments.
+pub(super) fn read_toml(path: &Path) -> Result<DocumentMut> {
+    let path = path.to_owned();
+    let read = text::read(&path).map_err(|source| ConfigError::Read {
+        path: path.clone(),
+        source,
+    });
+    text::parse(&read.map_err(failure::config)?, str::parse::<DocumentMut>).map_err(|error| {
+        usage(format!("{} is not TOML", path.display()))
+            .because(error.to_string().trim().to_owned())
+            .remedy_is("save what `dta customer add` printed at that D-TA, unchanged")
+    })
+}

@@ -1,0 +1,187 @@
+//! `dta request split`: spreads the customer's key over a group of D-TAs, of which any t parties serve.
+//!
+//! `draft` turns the flags into an order, `rounds` carries the messages between the members, and `journal` keeps them
+//! on disk. Each round is saved before the next begins, so the command can be killed and run again.
+
+mod draft;
+mod journal;
+mod rounds;
+
+use std::path::PathBuf;
+
+use base::Result;
+use base::error::conflict;
+use ceremony::terminal::{print_json, screens};
+use ceremony::words;
+use serde_json::json;
+
+use self::draft::Draft;
+use self::journal::{Files, Journal};
+use self::rounds::Carrier;
+use super::wait;
+
+/// Spread your key over a group of D-TAs, so that any t parties serve. Devices and the server share stay valid.
+///
+/// It prints 24 words. Read them to each member's operator, who runs `dta customer join`. It then waits for them, and
+/// rewrites the configuration. Give the new file to your servers, and run it again with --finish.
+///
+/// Without options it renews the parts of a group, or resumes a split that was interrupted.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta request split --threshold 2 --new\n  \
+    dta request split --threshold 2 --add west.toml --server-share server.share\n  \
+    dta request split --second east=east2.toml\n  \
+    dta request split --remove north --add south.toml\n  \
+    dta request split --finish")]
+pub(crate) struct SplitArgs {
+    /// The customer's configuration. The old one is kept as FILE.old, and the split's messages as FILE.split.
+    #[arg(long, value_name = "FILE", default_value = "customer.toml")]
+    config: PathBuf,
+    #[command(flatten)]
+    wish: Wish,
+    /// No device is enrolled under this key yet. A first split needs this or --server-share.
+    #[arg(long, conflicts_with = "server_share")]
+    new: bool,
+    /// The server share that your servers use. It proves that the configuration pins the key of your devices.
+    #[arg(long, value_name = "FILE")]
+    server_share: Option<PathBuf>,
+    /// Give up the split that is under way, and begin a new one.
+    #[arg(long)]
+    restart: bool,
+    /// Have every member wipe its keys from before the last split. The old configuration then stops working.
+    #[arg(long, conflicts_with_all = ["Wish", "new", "server_share", "restart"])]
+    finish: bool,
+    /// Sync the revocations even if there are more than 25,000.
+    #[arg(long)]
+    force: bool,
+    /// Exit with 6 instead of waiting for operators, holders or a backup. Run it again later.
+    #[arg(long)]
+    no_wait: bool,
+    /// Print one JSON object at the end. Everything else goes to standard error.
+    #[arg(long)]
+    json: bool,
+}
+
+/// How the group is to change.
+#[derive(Debug, Default, PartialEq, clap::Args)]
+struct Wish {
+    /// How many parties are needed, at least 2. That many can impersonate your users [default: as now].
+    #[arg(long, value_name = "NUMBER")]
+    threshold: Option<u8>,
+    /// Add a party: the [[dta]] section from its operator; may be repeated.
+    #[arg(long, value_name = "FILE")]
+    add: Vec<PathBuf>,
+    /// Add another machine to the party of D-TA NAME; may be repeated.
+    #[arg(long, value_name = "NAME=FILE", value_parser = name_and_file)]
+    second: Vec<(String, PathBuf)>,
+    /// Leave this member out; may be repeated.
+    #[arg(long, value_name = "NAME")]
+    remove: Vec<String>,
+    /// A member that hands on its part, and so needs its holders; repeat for each [default: the first t parties].
+    #[arg(long, value_name = "NAME")]
+    dealer: Vec<String>,
+}
+
+fn name_and_file(text: &str) -> Result<(String, PathBuf), &'static str> {
+    let (name, file) = text
+        .split_once('=')
+        .ok_or("expected NAME=FILE, such as east=east2.toml")?;
+    Ok((name.to_owned(), file.into()))
+}
+
+pub(super) fn run(args: &SplitArgs) -> Result {
+    let files = Files::lock(&args.config)?;
+    match args.finish {
+        true => wait(finish(args, &files))?,
+        false => wait(split(args, &files))?,
+    }
+}
+
+async fn split(args: &SplitArgs, files: &Files) -> Result {
+    let mut journal = begin_or_resume(args, files).await?;
+    let hash = journal.order.hash();
+    if journal.readies.is_empty() {
+        for line in journal.describe() {
+            args.say(&line);
+        }
+        Carrier::new(args, &journal, files.parse(&journal.members)?)?
+            .make_parts(&mut journal, files)
+            .await?;
+    }
+    files.switch(&mut journal)?;
+    if args.json {
+        return print_json(
+            &json!({ "split": hash, "words": words::of_hash(&hash.0), "state": "written" }),
+        );
+    }
+    let next = format!(
+        "Wrote {}. Give it to your servers, and reload them. Until `dta request split --finish`, {} works too.",
+        args.config.display(),
+        files.old().display()
+    );
+    screens::print_wrapped("", &next);
+    Ok(())
+}
+
+async fn begin_or_resume(args: &SplitArgs, files: &Files) -> Result<Journal> {
+    let before = match files.journal() {
+        Err(_) if args.restart => None,
+        read => read?,
+    };
+    let made = before.as_ref().map(|journal| journal.order.created);
+    let Some(journal) = before.filter(|journal| !journal.is_written && !args.restart) else {
+        let journal = Draft::new(args, files)?
+            .into_journal(args, files, made)
+            .await?;
+        files.save(&journal)?;
+        return Ok(journal);
+    };
+    // Once all have their parts, the configuration may be the new one already, and the flags would mean something else.
+    let is_the_same =
+        || Draft::new(args, files).map(|draft| draft.is_that_of(&journal, &args.wish.dealer));
+    if !journal.readies.is_empty() || args.wish == Wish::default() || is_the_same()? {
+        return Ok(journal);
+    }
+    Err(
+        conflict("a split with other members or another threshold is under way").remedy_is(
+            "run `dta request split` without options to resume it, or pass --restart to give it up",
+        ),
+    )
+}
+
+async fn finish(args: &SplitArgs, files: &Files) -> Result {
+    let journal = files
+        .journal()?
+        .filter(|journal| journal.is_written)
+        .ok_or_else(|| {
+            conflict("no split has given all members their parts").remedy_is(
+                "run `dta request split` first, in the directory that has its .split file",
+            )
+        })?;
+    let config = files.parse(&files.read()?)?;
+    journal.check_pinned_in(&config)?;
+    Carrier::new(args, &journal, config)?
+        .finish(&journal)
+        .await?;
+    if args.json {
+        return print_json(&json!({ "split": journal.order.hash(), "state": "finished" }));
+    }
+    screens::print_wrapped(
+        "",
+        &format!(
+            "Every member has wiped its old keys. {} no longer works.",
+            files.old().display()
+        ),
+    );
+    Ok(())
+}
+
+impl SplitArgs {
+    /// Prints a line for the person who waits.
+    fn say(&self, line: &str) {
+        match self.json {
+            true => ceremony::terminal::console::note(&format!("{line}\n")),
+            false => println!("{line}"),
+        }
+    }
+}
