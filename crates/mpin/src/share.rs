@@ -95,6 +95,11 @@ share!(
 );
 
 impl<C: Curve> ClientShare<C> {
+    /// The first point of [`Self::as_two`], which is the same for every share.
+    pub fn first_of_two() -> Self {
+        Self::new(C::g1_generator())
+    }
+
     /// Two points whose sum is this share, for a client that adds exactly two. The first is the generator, so the
     /// second is as secret as the share.
     pub fn as_two(&self) -> [Self; 2] {

@@ -7,6 +7,7 @@
 use base::Hex;
 use base::hpke::PrivateKey;
 use mpin::device::{DatedPermit, Device, Ephemeral, Factors};
+use mpin::group::Combine;
 use mpin::{
     Challenge, ClientShare, Commitment, Day, Identity, IdentityPoint, Pin, ShareProof, Statement,
     Suite, TimePermit, Token,
@@ -35,6 +36,38 @@ pub struct SealedShare {
     pub ciphertext: Vec<u8>,
 }
 
+/// The reply to `/api/enrol`. A group's is an object, so a page that can only add shares fails instead.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Shares {
+    /// One from each D-TA. All are needed.
+    All(Vec<SealedShare>),
+    /// From the members of a group. Good ones with `threshold` different numbers are enough.
+    Group {
+        threshold: u8,
+        /// The commitment to the whole key.
+        commitment: Hex<48>,
+        shares: Vec<NumberedShare>,
+    },
+}
+
+/// A member's share, with the number of its party.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NumberedShare {
+    pub number: u8,
+    #[serde(flatten)]
+    pub sealed: SealedShare,
+}
+
+/// A new token, and what became of each share.
+pub struct Enrolled {
+    pub token: Token,
+    /// The D-TAs whose shares are good.
+    pub verified: Vec<String>,
+    /// For each share that a group did without: whose it is, and what is wrong with it.
+    pub wrong: Vec<String>,
+}
+
 /// The combined permit for one day. Days count from 1970.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Permit {
@@ -42,20 +75,62 @@ pub struct Permit {
     pub permit: Hex<48>,
 }
 
-/// Opens and verifies each share, adds them, and subtracts the PIN.
+/// Opens and verifies each share, combines them, and subtracts the PIN.
 pub fn token(
     key: &PrivateKey,
-    shares: &[SealedShare],
+    shares: &Shares,
     identity: &Identity,
     pin: &Pin,
-) -> Outcome<Token> {
+) -> Outcome<Enrolled> {
     let point = IdentityPoint::hash(SUITE, identity);
-    let opened = shares.iter().map(|sealed| {
+    let (mut verified, mut wrong) = (Vec::new(), Vec::new());
+    let mut check = |sealed: &SealedShare| {
         open(key, sealed, &point)
+            .inspect(|_| verified.push(sealed.dta.clone()))
             .map_err(|error| format!("the share of D-TA {}: {error}", sealed.dta))
-    });
-    let share = ClientShare::combine(&opened.collect::<Result<Vec<_>, _>>()?)?;
-    Ok(Token::extract(share, &point, pin)?)
+    };
+    let share = match shares {
+        Shares::All(all) => {
+            ClientShare::combine(&all.iter().map(check).collect::<Result<Vec<_>, _>>()?)?
+        }
+        Shares::Group {
+            threshold,
+            commitment,
+            shares,
+        } => {
+            // A vector that grows would leave copies of the shares behind.
+            let (mut good, mut commitments) = (Vec::with_capacity(shares.len()), Vec::new());
+            for NumberedShare { number, sealed } in shares {
+                match check(sealed) {
+                    Ok(_) if good.iter().any(|(other, _)| other == number) => {}
+                    Ok(share) => {
+                        good.push((*number, share));
+                        commitments
+                            .push((*number, Commitment::from_compressed(&sealed.commitment.0)?));
+                    }
+                    Err(reason) => wrong.push(reason),
+                }
+            }
+            if good.len() < usize::from(*threshold) {
+                let count = format!(
+                    "good shares of {threshold} parties are needed, but {} came",
+                    good.len()
+                );
+                return Err([vec![count], wrong].concat().join("; ").into());
+            }
+            if Commitment::interpolate(&commitments)?
+                != <Commitment>::from_compressed(&commitment.0)?
+            {
+                return Err("the members' commitments do not give the group's".into());
+            }
+            ClientShare::interpolate(&good)?
+        }
+    };
+    Ok(Enrolled {
+        token: Token::extract(share, &point, pin)?,
+        verified,
+        wrong,
+    })
 }
 
 /// Combines the token, PIN and permit.
@@ -108,7 +183,7 @@ enum Request<'a> {
     Recipient { seed: &'a str },
     Token {
         seed: &'a str,
-        shares: Vec<SealedShare>,
+        shares: Shares,
         identity: Hex<32>,
         pin: &'a str,
     },
@@ -141,6 +216,7 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
                 &Identity::from_bytes(identity.0),
                 &Pin::from_digits(pin)?,
             )?
+            .token
             .to_compressed()
             .to_vec()
         }
