@@ -17,6 +17,7 @@ import { tlsOptions, trustAnchors } from './tls.js';
  * @property {number} port
  * @property {string} signed The form that requests sign: with the port, unless that is 443.
  */
+/** @typedef {{threshold: number}} Group Any `threshold` parties can serve. Each member's pins have its `number`. */
 /** @typedef {ReturnType<typeof readPins>} Pins */
 /** @typedef {ReturnType<typeof readConfig>} Config */
 
@@ -33,7 +34,7 @@ export function readConfig(path) {
     const table = JSON.parse(
       mpin('toml', fs.readFileSync(path))
         .toString()
-        .replace(/((?:_seconds|"attempts)":\d+)\.0\b/g, '$1.5'),
+        .replace(/((?:_seconds|"attempts|"threshold|"number)":\d+)\.0\b/g, '$1.5'),
     );
     const optional = {
       timeout_seconds: NUMBER,
@@ -41,11 +42,13 @@ export function readConfig(path) {
       deadline_seconds: NUMBER,
       seen_dir: STRING,
       together: TABLE,
+      group: TABLE,
     };
     checkKeys(table, { key_file: STRING, dta: LIST }, optional);
     if (table.attempts >= 2 ** 32) throw new Error('attempts: expected at most 4294967295');
     const dtas = Array.from(table.dta, (dta) => readPins(dta, directory));
-    checkDistinct(dtas);
+    checkDistinct(dtas, 'group' in table);
+    const group = readGroup(table, dtas);
     /** @type {Map<string, Record<string, string>>} */
     const together = new Map(Object.entries(table.together ?? {}));
     for (const [name, versions] of together) within(`together.${name}`, () => checkTogether(versions, dtas));
@@ -57,6 +60,7 @@ export function readConfig(path) {
       deadlineMs: 1000 * Math.min(count(table, 'deadline_seconds', 60), MOST_SECONDS),
       seenDir: 'seen_dir' in table ? resolve(directory, table.seen_dir) : usualSeenDir(directory),
       together,
+      group,
     };
   });
 }
@@ -123,6 +127,7 @@ function count(table, key, usual) {
 /** @param {Record<string, any>} table @param {string} directory */
 function readPins(table, directory) {
   const optional = {
+    number: NUMBER,
     ca_file: STRING,
     customer: STRING,
     node_key: STRING,
@@ -153,6 +158,7 @@ function readPins(table, directory) {
         : undefined;
     return {
       name: String(table.name),
+      number: /** @type {number | undefined} */ (table.number),
       endpoint,
       tls: tlsOptions(endpoint.host, ca),
       authority: String(table.authority).toLowerCase(),
@@ -190,13 +196,44 @@ function readMasterKey(version, table) {
   if (!/^k[1-9]\d*$/.test(version) || Number(version.slice(1)) >= 2 ** 32)
     throw new Error('expected a key version such as k1');
   if (!SUITES.includes(table.suite)) throw new Error(`suite: expected one of ${SUITES.join(', ')}`);
-  // The sum of one point is that point, if it is one.
-  const commitment = within('commitment', () => mpin('add-g1', 'compressed', table.commitment).toString('hex'));
-  return { version, suite: table.suite, commitment };
+  return { version, suite: table.suite, commitment: readCommitment(table.commitment) };
 }
 
-/** @param {Pins[]} dtas */
-function checkDistinct(dtas) {
+/** @param {string} text */
+function readCommitment(text) {
+  // The sum of one point is that point, if it is one.
+  return within('commitment', () => mpin('add-g1', 'compressed', text).toString('hex'));
+}
+
+/** @param {Record<string, any>} top @param {Pins[]} dtas @returns {Group | undefined} */
+function readGroup({ group, together = {} }, dtas) {
+  if (!group) {
+    if (dtas.some(({ number }) => number !== undefined)) throw new Error('group: is missing, but a D-TA has a `number`');
+    return undefined;
+  }
+  if (Object.keys(together).length) throw new Error('together: cannot be used with [group]');
+  const members = dtas.flatMap(({ name, number, keys }) =>
+    within(`dta ${name}`, () => {
+      if (number === undefined) throw new Error('number: every member of a group needs one');
+      if (keys.length !== 1) throw new Error('keys: a member of a group has exactly one, its part');
+      if (keys[0].suite !== dtas[0].keys[0].suite) throw new Error('keys: all members of a group have the same suite');
+      return [String(number), keys[0].commitment];
+    }),
+  );
+  return within('group', () => {
+    checkKeys(group, { threshold: NUMBER, commitment: STRING });
+    if ([group.threshold, ...dtas.map(({ number }) => number)].some((small) => small < 0 || small > 255))
+      throw new Error('expected a threshold and numbers from 1 to 8');
+    mpin('check-group', String(group.threshold), readCommitment(group.commitment), ...members);
+    return { threshold: group.threshold };
+  });
+}
+
+/**
+ * A group has its own rules for commitments.
+ * @param {Pins[]} dtas @param {boolean} areAGroup
+ */
+function checkDistinct(dtas, areAGroup) {
   if (!dtas.length) throw new Error('expected at least one [[dta]]');
   /** @type {Map<string, Pins>} */
   const owners = new Map();
@@ -206,7 +243,7 @@ function checkDistinct(dtas) {
       ['authority id', dta.authority],
       ['node key', keyid(dta.nodeKeys[0])],
     ];
-    for (const mark of [...own, ...dta.keys.map((key) => ['commitment', key.commitment])]) {
+    for (const mark of areAGroup ? own : [...own, ...dta.keys.map((key) => ['commitment', key.commitment])]) {
       const first = owners.get(mark.join()) ?? dta;
       if (first !== dta) {
         throw new Error(

@@ -77,7 +77,7 @@ async function dial({ endpoint, tls: options }, signal) {
   }
 
   try {
-    const found = await dns.lookup(host, { all: true });
+    const found = await lookUp(host);
     return await firstToAnswer(
       found.map(({ address }) => connect.bind(null, address)),
       signal,
@@ -86,6 +86,19 @@ async function dial({ endpoint, tls: options }, signal) {
     if (!proxy || error instanceof Final) throw error;
     throw new Error(`HTTPS_PROXY ${host}:${port}: ${reason(error)}; set NO_PROXY=${endpoint.host} to bypass it`);
   }
+}
+
+/** @type {Map<string, Promise<{address: string}[]>>} */
+const lookups = new Map();
+
+/**
+ * Joins a lookup that is running. None can be aborted, so those for one host could take all of Node's threads.
+ * @param {string} host
+ */
+function lookUp(host) {
+  const lookup = lookups.get(host) ?? dns.lookup(host, { all: true }).finally(() => lookups.delete(host));
+  lookups.set(host, lookup);
+  return lookup;
 }
 
 /**

@@ -31,12 +31,12 @@ export class Dta {
 
   /**
    * Fetches a share or one chunk of permits. The reply is sealed to a one-time key.
-   * @param {string} path @param {MasterKey} key @param {object} body
+   * @param {string} path @param {MasterKey} key @param {object} body @param {AbortSignal} [signal]
    */
-  async issue(path, key, body) {
+  async issue(path, key, body, signal) {
     const seed = randomBytes(32);
     const recipient = mpin('recipient', seed).toString('hex');
-    const { base, reply } = await this.post(path, { ...body, key: key.version, recipient });
+    const { base, reply } = await this.post(path, { ...body, key: key.version, recipient }, signal);
     const [sealed] = reply.chunks ?? [reply];
     const info = Buffer.concat([Buffer.from('dta reply v1'), Buffer.from(this.pins.authority, 'hex'), sha256(base)]);
     return json(mpin('open', seed, info, sealed.enc, sealed.ciphertext));
@@ -48,18 +48,22 @@ export class Dta {
     mpin(`check-${what}`, key.suite, key.commitment, Buffer.from(context), proof, ...statements);
   }
 
-  /** @param {string} path @param {object} body */
-  async post(path, body) {
+  /** @param {string} path @param {object} body @param {AbortSignal} [signal] Ends the call, as the deadline does. */
+  async post(path, body, signal) {
     const end = performance.now() + this.config.deadlineMs;
     for (let attempt = 1; ; attempt += 1) {
       const limit = new AbortController();
-      const timer = setTimeout(() => limit.abort(), Math.min(this.config.timeoutMs, end - performance.now()));
+      const abort = () => limit.abort();
+      const timer = setTimeout(abort, Math.min(this.config.timeoutMs, end - performance.now()));
+      signal?.addEventListener('abort', abort);
       try {
         return await this.#postOnce(path, body, limit.signal).finally(() => clearTimeout(timer));
       } catch (error) {
         const waitMs = 1000 * waitAfter(error, attempt);
         if (attempt >= this.config.attempts || performance.now() + waitMs >= end) throw error;
-        await sleep(waitMs);
+        await sleep(waitMs, undefined, { signal }).catch(() => Promise.reject(error));
+      } finally {
+        signal?.removeEventListener('abort', abort);
       }
     }
   }

@@ -1,15 +1,18 @@
-// Asks all of a customer's D-TAs at once, checks each share against its pin, and adds the shares.
+// Asks all of a customer's D-TAs at once, checks each share against its pin, and combines the shares.
 // Every share is a secret: never log one.
 import { randomBytes } from 'node:crypto';
 
 import { masterKeys, readConfig } from './config.js';
 import { Dta } from './dta.js';
-import { ConfigError, DtaError, Refused, Unverified, reason } from './errors.js';
+import { ConfigError, DtaError, Unverified, reason } from './errors.js';
+import { Members, saysRevoked } from './group.js';
 import { sha256 } from './keys.js';
 import { mpin } from './mpin.js';
 
 export { ConfigError, DtaError, Refused, Unavailable, Unverified } from './errors.js';
 
+/** @import { MasterKey } from './config.js' */
+/** @import { Call } from './group.js' */
 /**
  * @typedef {object} Options
  * @property {string} [key] A version such as `k2`, or the name of a [together.NAME] table. Needed once several are pinned.
@@ -36,6 +39,7 @@ export function newIdentity(user) {
 export class Client {
   #config;
   #dtas;
+  #members;
 
   /**
    * @param {string} [config] The path of customer.toml.
@@ -44,29 +48,28 @@ export class Client {
   constructor(config = 'customer.toml', { agent } = {}) {
     this.#config = readConfig(config);
     this.#dtas = this.#config.dtas.map((pins) => new Dta(this.#config, pins, agent));
+    this.#members = this.#config.group && new Members(this.#config.group, this.#dtas);
   }
 
   /** @param {string} identity @param {Options} [options] @returns {Promise<Buffer>} */
   async clientShare(identity, { key, encoding = 'compressed' } = {}) {
     const body = { identity: checked(identity), proof: true };
-    const keys = masterKeys(this.#config, key);
-    const shares = await this.#each(async (dta, at) => {
-      const { share, proof } = await dta.issue('/v1/client-shares', keys[at], body);
-      dta.checkProof('client-share', keys[at], proof, [identity, share]);
+    const shares = await this.#ask(masterKeys(this.#config, key), async (dta, pinned, signal) => {
+      const { share, proof } = await dta.issue('/v1/client-shares', pinned, body, signal);
+      dta.checkProof('client-share', pinned, proof, [identity, share]);
       return share;
     });
-    return mpin('add-g1', encoding, ...shares);
+    return this.#combined('g1', encoding, [...shares]);
   }
 
   /** @param {Options} [options] @returns {Promise<Buffer>} */
   async serverShare({ key, encoding = 'compressed' } = {}) {
-    const keys = masterKeys(this.#config, key);
-    const shares = await this.#each(async (dta, at) => {
-      const { share } = await dta.issue('/v1/server-shares', keys[at], {});
-      mpin('check-server-share', keys[at].commitment, share);
+    const shares = await this.#ask(masterKeys(this.#config, key), async (dta, pinned, signal) => {
+      const { share } = await dta.issue('/v1/server-shares', pinned, {}, signal);
+      mpin('check-server-share', pinned.commitment, share);
       return share;
     });
-    return mpin('add-g2', encoding, ...shares);
+    return this.#combined('g2', encoding, [...shares]);
   }
 
   /**
@@ -82,15 +85,20 @@ export class Client {
     const step = Math.max(1, Math.floor(Math.min(atOnce, CHUNK) / days));
     for (let start = 0; start < wanted.length; start += step) {
       const batch = wanted.slice(start, start + step);
-      const given = await this.#each((dta, at) => permits(dta, keys[at], batch, dates));
+      const given = await this.#ask(
+        keys,
+        (dta, pinned, signal) => permits(dta, pinned, batch, dates, signal),
+        (shares) => !Object.keys(shares).length,
+      );
       for (const identity of batch) {
-        const refusing = this.#dtas.find((_, at) => !given[at][identity]);
+        const [refusing] = [...given].find(([, shares]) => !shares[identity]) ?? [];
         if (refusing) {
           yield { identity, revokedAt: refusing.pins.name };
           continue;
         }
         for (const [at, day] of dates.entries()) {
-          yield { identity, day, share: mpin('add-g1', encoding, ...given.map((shares) => shares[identity][at])) };
+          const share = this.#combined('g1', encoding, [...given].map(([dta, shares]) => [dta, shares[identity][at]]));
+          yield { identity, day, share };
         }
       }
     }
@@ -98,26 +106,76 @@ export class Client {
 
   /**
    * Revokes the identity at every D-TA, even if one of them fails. After an error, call it again.
+   * In a group it succeeds once no t parties would give a permit.
    * @param {string} identity
+   * @param {{onLacking?: (dta: string, reason: string) => void}} [options] `onLacking` is called for each member of a
+   *   group that has not confirmed the revocation.
    * @returns {Promise<string>} The first day on which the device cannot log in.
    */
-  async revoke(identity) {
+  async revoke(identity, { onLacking } = {}) {
     const body = { identity: checked(identity) };
-    const days = await this.#each(async (dta) => (await dta.post('/v1/revocations', body)).reply.effective_from);
-    return days.sort()[0];
+    const call = believed(async (dta, signal) => {
+      const day = (await dta.post('/v1/revocations', body, signal)).reply.effective_from;
+      if (!isDay(day)) throw new Error('its reply does not have the documented form');
+      return String(day);
+    });
+    return this.#members?.revoke(call, onLacking) ?? [...(await this.#each(call)).values()].sort()[0];
+  }
+
+  /**
+   * The members of a group whose last call failed, or that are behind with one, each with the reason.
+   * A call succeeds without them, so this is where they are named. Waits a moment for their answers.
+   * @returns {Promise<Map<string, string>>}
+   */
+  async troubles() {
+    return this.#members?.troubles() ?? new Map();
+  }
+
+  /**
+   * The answers of all D-TAs, or of the first t parties of a group.
+   * @template T
+   * @param {MasterKey[]} keys @param {(dta: Dta, key: MasterKey, signal?: AbortSignal) => Promise<T>} call
+   * @param {(answer: T) => boolean} [isRevoked]
+   */
+  #ask(keys, call, isRevoked = () => false) {
+    const ask = believed((dta, signal) => call(dta, keys[this.#dtas.indexOf(dta)], signal));
+    return this.#members?.first(ask, isRevoked) ?? this.#each(ask);
   }
 
   /**
    * @template T
-   * @param {(dta: Dta, at: number) => Promise<T>} call
+   * @param {Call<T>} call
    */
   async #each(call) {
-    return (await Promise.allSettled(this.#dtas.map(call))).map((outcome, at) => {
-      if (outcome.status === 'fulfilled') return outcome.value;
-      if (outcome.reason instanceof DtaError || outcome.reason instanceof ConfigError) throw outcome.reason;
-      throw new Unverified(this.#dtas[at].pins.name, reason(outcome.reason));
-    });
+    const outcomes = await Promise.allSettled(this.#dtas.map((dta) => call(dta)));
+    return new Map(
+      outcomes.map((outcome, at) => {
+        if (outcome.status === 'rejected') throw outcome.reason;
+        return [this.#dtas[at], outcome.value];
+      }),
+    );
   }
+
+  /** @param {'g1' | 'g2'} curve @param {string} encoding @param {[Dta, string][]} shares */
+  #combined(curve, encoding, shares) {
+    if (!this.#members) return mpin(`add-${curve}`, encoding, ...shares.map(([, share]) => share));
+    // The machines of one party give the same share.
+    const ofParties = new Map(shares.map(([{ pins }, share]) => [String(pins.number), share]));
+    return mpin(`interpolate-${curve}`, encoding, ...[...ofParties].flat());
+  }
+}
+
+/**
+ * Turns any error in reading a reply into `Unverified`.
+ * @template T
+ * @param {Call<T>} call
+ * @returns {Call<T>}
+ */
+function believed(call) {
+  return (dta, signal) =>
+    call(dta, signal).catch((error) => {
+      throw error instanceof DtaError || error instanceof ConfigError ? error : new Unverified(dta.pins.name, reason(error));
+    });
 }
 
 /** @param {string} identity */
@@ -129,26 +187,30 @@ function checked(identity) {
 /** @param {number} ms */
 const dateAt = (ms) => new Date(ms).toISOString().slice(0, 10);
 
+/** @param {string} text */
+const isDay = (text) => !Number.isNaN(Date.parse(text)) && dateAt(Date.parse(text)) === text;
+
 /** @param {string} first @param {number} days */
 function datesFrom(first, days) {
-  const start = Date.parse(first);
-  if (Number.isNaN(start) || dateAt(start) !== first) throw new RangeError('firstDay: expected YYYY-MM-DD');
+  if (!isDay(first)) throw new RangeError('firstDay: expected YYYY-MM-DD');
   if (!Number.isInteger(days) || days < 1 || days > 31) throw new RangeError('days: expected 1 to 31');
-  return Array.from({ length: days }, (_, day) => dateAt(start + day * DAY_MS));
+  return Array.from({ length: days }, (_, day) => dateAt(Date.parse(first) + day * DAY_MS));
 }
 
 /**
  * Returns the shares of each identity that is not revoked, day by day.
- * @param {Dta} dta @param {import('./config.js').MasterKey} key @param {string[]} identities @param {string[]} dates
+ * @param {Dta} dta @param {MasterKey} key @param {string[]} identities @param {string[]} dates
+ * @param {AbortSignal} [signal]
  * @returns {Promise<Record<string, string[]>>}
  */
-async function permits(dta, key, identities, dates) {
+async function permits(dta, key, identities, dates, signal) {
+  const body = { identities, from: dates[0], days: dates.length, proof: true };
   /** @type {{permits: {share: string}[], revoked?: {identity: string}[], proof: string}} */
   let chunk;
   try {
-    chunk = await dta.issue('/v1/time-permits', key, { identities, from: dates[0], days: dates.length, proof: true });
+    chunk = await dta.issue('/v1/time-permits', key, body, signal);
   } catch (error) {
-    if (error instanceof Refused && error.signed && error.type === 'revoked' && identities.length === 1) return {};
+    if (saysRevoked(error) && identities.length === 1) return {};
     throw error;
   }
   const revoked = new Set(chunk.revoked?.map((entry) => entry.identity));

@@ -33,10 +33,21 @@ export class Client {
     }): AsyncGenerator<Permit | Revoked>;
     /**
      * Revokes the identity at every D-TA, even if one of them fails. After an error, call it again.
+     * In a group it succeeds once no t parties would give a permit.
      * @param {string} identity
+     * @param {{onLacking?: (dta: string, reason: string) => void}} [options] `onLacking` is called for each member of a
+     *   group that has not confirmed the revocation.
      * @returns {Promise<string>} The first day on which the device cannot log in.
      */
-    revoke(identity: string): Promise<string>;
+    revoke(identity: string, { onLacking }?: {
+        onLacking?: (dta: string, reason: string) => void;
+    }): Promise<string>;
+    /**
+     * The members of a group whose last call failed, or that are behind with one, each with the reason.
+     * A call succeeds without them, so this is where they are named. Waits a moment for their answers.
+     * @returns {Promise<Map<string, string>>}
+     */
+    troubles(): Promise<Map<string, string>>;
     #private;
 }
 export type Options = {

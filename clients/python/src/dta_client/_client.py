@@ -1,4 +1,4 @@
-"""Asks all of a customer's D-TAs at once, checks each share against its pin, and adds the shares."""
+"""Asks all of a customer's D-TAs at once, checks each share against its pin, and combines the shares."""
 
 import json
 import re
@@ -9,12 +9,14 @@ from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta, timezone
 from functools import partial
 from hashlib import sha256
+from itertools import chain
 from pathlib import Path
 from typing import Literal, TypeVar
 
 from ._config import Config, MasterKey
 from ._dta import Dta
 from ._errors import ConfigError, Refused, Unverified
+from ._group import Members, says_revoked
 from ._mpin import mpin
 
 Encoding = Literal["compressed", "uncompressed", "milagro", "miracl"]
@@ -54,12 +56,13 @@ class Client:
     def __init__(self, config: str | Path = "customer.toml") -> None:
         self._config = Config(Path(config))
         self._dtas = [Dta(self._config, pins) for pins in self._config.dtas]
+        self._members = Members(self._config.group, self._dtas) if self._config.group else None
 
     def client_share(self, identity: str, *, key: str | None = None, encoding: Encoding = "compressed") -> bytes:
-        return mpin("add-g1", encoding, *self._ask(key, partial(_client_share, _checked(identity))))
+        return self._combined("g1", encoding, self._ask(key, partial(_client_share, _checked(identity))))
 
     def server_share(self, *, key: str | None = None, encoding: Encoding = "compressed") -> bytes:
-        return mpin("add-g2", encoding, *self._ask(key, _server_share))
+        return self._combined("g2", encoding, self._ask(key, _server_share))
 
     def time_permits(
         self,
@@ -80,27 +83,53 @@ class Client:
         step = max(1, min(at_once, _CHUNK) // days)
         for start in range(0, len(wanted), step):
             batch = wanted[start : start + step]
-            given = self._ask(key, partial(_permits, batch, dates))
+            given = self._ask(key, partial(_permits, batch, dates), is_revoked=lambda shares: not shares)
             for identity in batch:
-                if refusing := [dta for dta, shares in zip(self._dtas, given, strict=True) if identity not in shares]:
+                if refusing := [dta for dta, shares in given.items() if identity not in shares]:
                     yield Revoked(identity, refusing[0].name)
                     continue
                 for at, day in enumerate(dates):
-                    yield Permit(identity, day, mpin("add-g1", encoding, *(shares[identity][at] for shares in given)))
+                    of_each = {dta: shares[identity][at] for dta, shares in given.items()}
+                    yield Permit(identity, day, self._combined("g1", encoding, of_each))
 
-    def revoke(self, identity: str) -> date:
-        """Returns the first day without a login. Asks every D-TA even if one fails. After an error, call it again."""
-        body = {"identity": _checked(identity)}
-        return min(self._each(lambda dta: date.fromisoformat(dta.post("/v1/revocations", body)[1]["effective_from"])))
+    def revoke(self, identity: str, *, on_lacking: Callable[[str, str], object] | None = None) -> date:
+        """Returns the first day without a login. Asks every D-TA even if one fails. After an error, call it again.
 
-    def _ask(self, which: str | None, call: Callable[[Dta, MasterKey], _T]) -> list[_T]:
+        In a group it succeeds once no t parties would give a permit. `on_lacking` is called for each member that has
+        not confirmed it, with the member's name and the reason.
+        """
+        call = partial(_believed, partial(_revoke, _checked(identity)))
+        return self._members.revoke(call, on_lacking) if self._members else min(self._each(call).values())
+
+    def troubles(self) -> dict[str, str]:
+        """The members of a group whose last call failed, or that are behind with one, each with the reason.
+
+        A call succeeds without them, so this is where they are named. Waits a moment for their answers.
+        """
+        return self._members.troubles() if self._members else {}
+
+    def _ask(
+        self,
+        which: str | None,
+        call: Callable[[Dta, MasterKey], _T],
+        is_revoked: Callable[[_T], bool] = lambda _: False,
+    ) -> dict[Dta, _T]:
+        """The answers of all D-TAs, or of the first t parties of a group."""
         keys = dict(zip(self._dtas, self._config.master_keys(which), strict=True))
-        return self._each(lambda dta: call(dta, keys[dta]))
+        ask = partial(_believed, lambda dta: call(dta, keys[dta]))
+        return self._members.first(ask, is_revoked) if self._members else self._each(ask)
 
-    def _each(self, call: Callable[[Dta], _T]) -> list[_T]:
+    def _each(self, call: Callable[[Dta], _T]) -> dict[Dta, _T]:
         with ThreadPoolExecutor(len(self._dtas)) as pool:
-            asked = [pool.submit(_believed, call, dta) for dta in self._dtas]
-        return [answer.result() for answer in asked]
+            asked = {dta: pool.submit(call, dta) for dta in self._dtas}
+        return {dta: answer.result() for dta, answer in asked.items()}
+
+    def _combined(self, curve: Literal["g1", "g2"], encoding: Encoding, shares: dict[Dta, str]) -> bytes:
+        if not (group := self._config.group):
+            return mpin(f"add-{curve}", encoding, *shares.values())
+        # The machines of one party give the same share.
+        of_parties = {str(group.numbers[dta.name]): share for dta, share in shares.items()}
+        return mpin(f"interpolate-{curve}", encoding, *chain(*of_parties.items()))
 
 
 def _believed(call: Callable[[Dta], _T], dta: Dta) -> _T:
@@ -118,6 +147,10 @@ def _checked(identity: str) -> str:
     if not re.fullmatch("[0-9a-fA-F]{64}", identity):
         raise ValueError("an identity is 64 hexadecimal digits, the SHA-256 of an mpin_id; see new_identity()")
     return identity.lower()
+
+
+def _revoke(identity: str, dta: Dta) -> date:
+    return date.fromisoformat(dta.post("/v1/revocations", {"identity": identity})[1]["effective_from"])
 
 
 def _client_share(identity: str, dta: Dta, key: MasterKey) -> str:
@@ -138,7 +171,7 @@ def _permits(identities: list[str], dates: list[date], dta: Dta, key: MasterKey)
     try:
         chunk = dta.issue("/v1/time-permits", key, body)
     except Refused as refusal:
-        if refusal.signed and refusal.type == "revoked" and len(identities) == 1:
+        if says_revoked(refusal) and len(identities) == 1:
             return {}
         raise
     revoked = {entry["identity"] for entry in chunk.get("revoked", [])}

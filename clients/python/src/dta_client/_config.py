@@ -24,9 +24,11 @@ _TOP = {
     "seen_dir": str,
     "dta": list,
     "together": dict,
+    "group": dict,
 }
 _DTA: dict[str, type] = {
     **dict.fromkeys(["name", "url", "ca_file", "authority", "customer", "node_key", "node_key_p256"], str),
+    "number": int,
     "more_node_keys": list,
     "keys": dict,
 }
@@ -71,6 +73,14 @@ class Pins:
     keys: dict[str, MasterKey]
 
 
+@dataclass(frozen=True)
+class Group:
+    """Any `threshold` parties can serve. `numbers` has each member's party, by the member's name."""
+
+    threshold: int
+    numbers: dict[str, int]
+
+
 class Config:
     def __init__(self, path: Path) -> None:
         directory = path.absolute().parent
@@ -82,7 +92,8 @@ class Config:
             if self.attempts >= 1 << 32:
                 raise ValueError("attempts: expected at most 4294967295")
             self.dtas = [_pins(dta, directory) for dta in table["dta"]]
-            _check_distinct(self.dtas)
+            _check_distinct(self.dtas, "group" in table)
+            self.group = _group(table, self.dtas)
             self._together: dict[str, dict[str, str]] = table.get("together", {})
             for name, versions in self._together.items():
                 with _within(f"together.{name}"):
@@ -184,16 +195,48 @@ def _master_key(version: str, table: Any) -> MasterKey:
             raise ValueError("expected a key version such as k1")
         if table["suite"] not in _SUITES:
             raise ValueError(f"suite: expected one of {', '.join(_SUITES)}")
-        commitment = table["commitment"]
-        with _within("commitment"):
-            # The sum of one point is that point, if it is one.
-            return MasterKey(version, table["suite"], mpin("add-g1", "compressed", commitment).hex())
+        return MasterKey(version, table["suite"], _commitment(table["commitment"]))
 
 
-def _check_distinct(dtas: list[Pins]) -> None:
+def _commitment(text: str) -> str:
+    with _within("commitment"):
+        # The sum of one point is that point, if it is one.
+        return mpin("add-g1", "compressed", text).hex()
+
+
+def _group(top: dict[str, Any], dtas: list[Pins]) -> Group | None:
+    numbers = {dta["name"]: dta["number"] for dta in top["dta"] if "number" in dta}
+    if "group" not in top:
+        if numbers:
+            raise ValueError("group: is missing, but a D-TA has a `number`")
+        return None
+    if top.get("together"):
+        raise ValueError("together: cannot be used with [group]")
+    members, suites = [], set()
+    for dta in dtas:
+        if dta.name not in numbers:
+            raise ValueError(f"dta {dta.name}: number: every member of a group needs one")
+        if len(dta.keys) != 1:
+            raise ValueError(f"dta {dta.name}: keys: a member of a group has exactly one, its part")
+        [part] = dta.keys.values()
+        suites.add(part.suite)
+        if len(suites) > 1:
+            raise ValueError(f"dta {dta.name}: keys: all members of a group have the same suite")
+        members += [str(numbers[dta.name]), part.commitment]
+    with _within("group"):
+        table = _checked(top["group"], {"threshold": int, "commitment": str})
+        if not all(0 <= small < 256 for small in [table["threshold"], *numbers.values()]):
+            raise ValueError("expected a threshold and numbers from 1 to 8")
+        mpin("check-group", str(table["threshold"]), _commitment(table["commitment"]), *members)
+        return Group(table["threshold"], numbers)
+
+
+def _check_distinct(dtas: list[Pins], are_a_group: bool) -> None:
+    """A group has its own rules for commitments."""
+
     def marks(dta: Pins) -> set[tuple[str, str]]:
         own = {("name", dta.name), ("authority id", dta.authority), ("node key", _keys.keyid(dta.node_keys[0]))}
-        return own | {("commitment", key.commitment) for key in dta.keys.values()}
+        return own if are_a_group else own | {("commitment", key.commitment) for key in dta.keys.values()}
 
     if not dtas:
         raise ValueError("expected at least one [[dta]]")

@@ -57,7 +57,7 @@ def dial(endpoint: Endpoint, tls: ssl.SSLContext, end: float) -> ssl.SSLSocket:
 
     hop = proxy or endpoint
     try:
-        lookup = _begin(partial(socket.getaddrinfo, hop.host.encode(), hop.port, type=socket.SOCK_STREAM))
+        lookup = begin(partial(socket.getaddrinfo, hop.host.encode(), hop.port, type=socket.SOCK_STREAM))
         if not wait([lookup], _left(end)).done:
             raise TimeoutError("timed out")
         return _first_to_answer([partial(connect, found[0], found[4]) for found in lookup.result()], end)
@@ -116,7 +116,7 @@ def _first_to_answer(waiting: list[Callable[[], ssl.SSLSocket]], end: float) -> 
         while waiting or running:
             patience = min(_HEAD_START, _left(end))
             if waiting:
-                running.add(_begin(waiting.pop(0)))
+                running.add(begin(waiting.pop(0)))
             for attempt in wait(running, patience, FIRST_COMPLETED).done:
                 running.remove(attempt)
                 error = attempt.exception()
@@ -131,8 +131,8 @@ def _first_to_answer(waiting: list[Callable[[], ssl.SSLSocket]], end: float) -> 
             attempt.add_done_callback(lambda late: None if late.exception() else late.result().close())
 
 
-def _begin(work: Callable[[], _T]) -> Future[_T]:
-    """Unlike an executor's thread, this one does not delay the program's exit when the resolver hangs."""
+def begin(work: Callable[[], _T]) -> Future[_T]:
+    """Unlike an executor's thread, this one does not delay the program's exit when the work hangs."""
     outcome: Future[_T] = Future()
 
     def run() -> None:

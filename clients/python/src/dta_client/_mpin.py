@@ -1,5 +1,6 @@
 """The curve, HPKE and the text reader: the D-TA's own code, as WebAssembly. clients/wasm/src lists the requests."""
 
+import os
 import threading
 from functools import cache
 from importlib.resources import files
@@ -8,6 +9,9 @@ from typing import Any
 import wasmtime
 
 _lock = threading.Lock()
+# A late call to a member of a group may be in here during a fork. The child would wait for its thread for ever.
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_lock.acquire, after_in_parent=_lock.release, after_in_child=_lock.release)
 
 
 @cache
