@@ -156,7 +156,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "the same command resumes"
     );
     says(
-        flat(customer.try_split(&["--new"]).failed(6)),
+        flat(customer.try_split(&["--threshold", "2", "--new"]).failed(6)),
         "a split with other members",
     );
     let other_words = ceremony::words::of_hash(&[7; 32]);
@@ -422,10 +422,12 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
 
     // West loses its disk but for its log, and comes back from the backup before all this.
     west.authority.as_mut().unwrap().terminate();
-    west.sh("mv state lost; dta ceremony restore --backup split.backup --state-dir state --hsm-config $HSM --audit lost/audit").ok();
+    west.sh("mv state lost; dta ceremony restore --backup split.backup --state-dir state --hsm-config $HSM --audit lost/audit --accept-older").ok();
     west.start_authority();
     west.unlock(&[1]);
-    customer.request(&["revocations", "--sync"]).ok();
+    assert_eq!(served(&west), ["k1", "k2"]);
+    customer.try_split(&["--finish"]).ok();
+    assert_eq!(served(&west), ["k2"]);
     says(
         customer.request(&["revocations", "--dta", "west"]).ok(),
         "west: 2 revoked\n  ",

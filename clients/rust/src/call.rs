@@ -203,7 +203,8 @@ impl Client {
         recipient: RecipientHex,
         is_patient: bool,
     ) -> Result<Vec<SealedShare>, ClientError> {
-        let Question { group, asked } = &self.signed(Source::All, Which::Only)?;
+        let question = &self.signed(Source::All, Which::Only)?;
+        let Question { group, asked, .. } = question;
         let call = |Asked { dta, by, .. }| async move {
             dta.sealed_client_share(&by, &identity, recipient).await
         };
@@ -215,7 +216,7 @@ impl Client {
             });
             return try_join_all(each).await;
         };
-        let mut race = Race::start(group, asked, call);
+        let mut race = Race::start(group, question, call);
         if is_patient {
             race.ask_everyone();
         }
@@ -379,7 +380,11 @@ impl Client {
                 None => lacking = lacking.or(Some(dta.name().to_owned())),
             }
         }
-        let question = Question { group, asked };
+        let question = Question {
+            group,
+            asked,
+            reserves: Vec::new(),
+        };
         match lacking {
             Some(dta) if !question.has_t_parties() => Err(ClientError::NoTicket { dta }),
             _ => Ok(question),
@@ -450,10 +455,12 @@ pub(crate) struct Asked {
 pub(crate) struct Question<'a> {
     pub(crate) group: Option<&'a Group>,
     pub(crate) asked: Vec<Asked>,
+    /// The members to ask only if the others fail or take long.
+    pub(crate) reserves: Vec<String>,
 }
 
 impl Question<'_> {
-    pub(crate) fn has_t_parties(&self) -> bool {
+    fn has_t_parties(&self) -> bool {
         let names = self.asked.iter().map(|one| one.dta.name());
         self.group.is_some_and(|group| group.spare(names) >= 0)
     }
@@ -468,7 +475,7 @@ impl Question<'_> {
         Call: Future<Output = Result<T, DtaError>> + Send + 'static,
     {
         if let Some(group) = self.group {
-            return Race::start(group, &self.asked, call).first().await;
+            return Race::start(group, self, call).first().await;
         }
         let results = join_all(self.asked.iter().cloned().map(call)).await;
         let answers = self

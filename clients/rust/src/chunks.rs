@@ -1,14 +1,12 @@
 //! Permits for lists of any length, from one or several D-TAs, chunk by chunk.
 
-use std::sync::Arc;
-
 use futures_util::future::join_all;
 use wire::api::{
     IdentityHex, KeyVersion, MAX_CHUNK_PERMITS, MAX_IDENTITIES, PermitDate, TimePermitRequest,
 };
 
 use crate::call::{Asked, Client, DayRange, Issued, Keys, Permit, Question, failed};
-use crate::dta::{Dta, PermitStream, Verified, VerifiedChunk};
+use crate::dta::{PermitStream, Verified, VerifiedChunk};
 use crate::error::{ClientError, DtaError};
 use crate::race;
 
@@ -38,7 +36,7 @@ pub struct Revoked {
 ///
 /// If a reply is cut short, the fetch resumes at the missing chunk, as long as each attempt delivers at least one
 /// chunk. In a group, the t parties whose first chunks come first are read in step. If one of them fails, the fetch
-/// resumes without it.
+/// resumes with the others, as far as they can.
 pub struct PermitChunks<'a> {
     client: &'a Client,
     question: Question<'a>,
@@ -180,13 +178,14 @@ impl<'a> PermitChunks<'a> {
         let results = join_all(replies.streams.iter_mut().map(PermitStream::next)).await;
         let (is_cut, mut chunks) = (results.iter().any(is_cut), Vec::new());
         for (stream, result) in replies.streams.iter().zip(results) {
-            if self.question.group.is_some() {
-                race::note(&stream.dta, &result);
-            }
-            match result {
-                Ok(chunk) => chunks.push(chunk),
-                Err(_) if self.do_without(&stream.dta) || is_cut => {}
-                Err(source) => return Err(failed(&stream.dta, source)),
+            match (result, self.question.group) {
+                (Ok(chunk), _) => chunks.push(chunk),
+                (failure, Some(_)) => {
+                    race::note(&stream.dta, &failure);
+                    self.question.reserves.push(stream.dta.name().to_owned());
+                }
+                (Err(_), None) if is_cut => {}
+                (Err(source), None) => return Err(failed(&stream.dta, source)),
             }
         }
         if chunks.len() == replies.streams.len() {
@@ -194,24 +193,6 @@ impl<'a> PermitChunks<'a> {
         }
         drop(replies.streams);
         self.ask(replies.request).await
-    }
-
-    /// Asks this member of a group no more, if t parties remain.
-    fn do_without(&mut self, dta: &Arc<Dta>) -> bool {
-        let others = self
-            .question
-            .asked
-            .iter()
-            .filter(|one| !Arc::ptr_eq(&one.dta, dta));
-        let others = Question {
-            group: self.question.group,
-            asked: others.cloned().collect(),
-        };
-        let are_enough = others.has_t_parties();
-        if are_enough {
-            self.question = others;
-        }
-        are_enough
     }
 
     fn combined(

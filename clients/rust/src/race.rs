@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::ProblemType;
 
-use crate::call::{Asked, failed};
+use crate::call::{Asked, Question, failed};
 use crate::dta::Dta;
 use crate::error::{ClientError, DtaError};
 use crate::group::Group;
@@ -117,8 +117,9 @@ where
     F: Fn(Asked) -> Call,
     Call: Future<Output = Result<T, DtaError>> + Send + 'static,
 {
-    /// Asks every member that is not behind.
-    pub(crate) fn start(group: &'a Group, members: &'a [Asked], call: F) -> Self {
+    /// Asks every member that is neither behind nor a reserve.
+    pub(crate) fn start(group: &'a Group, question: &'a Question<'_>, call: F) -> Self {
+        let members = question.asked.as_slice();
         let (sender, outcomes) = mpsc::channel(members.len().max(1));
         let lanes = members.iter().map(|_| Lane::Held).collect();
         let mut race = Self {
@@ -129,11 +130,12 @@ where
             sender,
             outcomes,
         };
-        race.release(|dta| !dta.standing.borrow().is_behind());
+        let is_reserve = |dta: &Dta| question.reserves.iter().any(|name| name == dta.name());
+        race.release(|dta| !is_reserve(dta) && !dta.standing.borrow().is_behind());
         race
     }
 
-    /// Asks those that are behind too.
+    /// Asks those that were held back too.
     pub(crate) fn ask_everyone(&mut self) {
         self.release(|_| true);
     }

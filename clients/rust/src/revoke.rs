@@ -56,7 +56,7 @@ impl Client {
         let Some(group) = question.group else {
             return Ok(question.each(call).await);
         };
-        let (mut race, begun) = (Race::start(group, &question.asked, call), Instant::now());
+        let (mut race, begun) = (Race::start(group, &question, call), Instant::now());
         race.ask_everyone();
         while group
             .in_force_by(|dta| Some(race.answer_of(dta)?.effective_from))
