@@ -15,7 +15,7 @@ use login::oidc::Form;
 use login::settings::Origin;
 use login::{Refusal, Secret};
 use mpin::{Challenge, Pin, Token};
-use page::{Permit, SealedShare};
+use page::{Permit, Shares};
 use quorum::Version1;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ pub(super) fn enrol(
     let label = invited
         .label
         .unwrap_or_else(|| out.file_stem().unwrap_or_default().display().to_string());
-    let shares: Vec<SealedShare> = portal.call(
+    let shares: Shares = portal.call(
         "enrol",
         &Enrol {
             code,
@@ -74,7 +74,7 @@ pub(super) fn enrol(
             recipient: Hex(recipient.public()),
         },
     )?;
-    let token = page::token(&recipient, &shares, &device.identity(), &pin)
+    let enrolled = page::token(&recipient, &shares, &device.identity(), &pin)
         .map_err(|error| Error::new(Exit::Refused, error))?;
     let stored = Stored {
         version: Version1,
@@ -85,7 +85,7 @@ pub(super) fn enrol(
             .map_err(failed)?,
         device,
         key: Secret(hex::encode(key.to_pkcs8v1().map_err(failed)?)),
-        token: Secret(hex::encode(token.to_compressed())),
+        token: Secret(hex::encode(enrolled.token.to_compressed())),
     };
     base::files::create(
         out,
@@ -99,8 +99,11 @@ pub(super) fn enrol(
         out.display()
     );
     println!("identity {}", stored.device.identity());
-    for share in &shares {
-        println!("the share of D-TA {} is verified", share.dta.escape_debug());
+    for dta in &enrolled.verified {
+        println!("the share of D-TA {} is verified", dta.escape_debug());
+    }
+    for reason in &enrolled.wrong {
+        eprintln!("warning: {}", reason.escape_debug());
     }
     Ok(())
 }

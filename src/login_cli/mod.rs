@@ -4,7 +4,7 @@
 mod app;
 mod example;
 mod link;
-mod report;
+pub(crate) mod report;
 mod user;
 
 pub(crate) use app::{AppCommand, run_app};

@@ -10,6 +10,9 @@ use login_server::verifier::operator::{Outcome, Owner};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 
+pub(crate) const FEW_LISTS: &str =
+    "too few parties have sent their revocations since the start, so some may be unknown here";
+
 pub(super) fn list(owners: &[Owner]) {
     for Owner { user, devices } in owners {
         let state = match devices
@@ -186,6 +189,8 @@ pub(super) fn status(
         health,
         counts,
         dtas,
+        spare,
+        lacks_lists,
     }: &Status,
 ) {
     println!("state     {}", health.reason.as_deref().unwrap_or("ready"));
@@ -209,11 +214,30 @@ pub(super) fn status(
             counts.waiting_for.join(", ")
         );
     }
+    if let Some(spare) = spare {
+        println!("group     {}", room(*spare));
+    }
+    if *lacks_lists == Some(true) {
+        println!("lists     {FEW_LISTS}");
+    }
     for (name, trouble) in dtas {
         println!(
             "D-TA      {name}: {}",
             trouble.as_deref().unwrap_or("answers")
         );
+    }
+}
+
+/// What a group's number of spare parties means.
+pub(crate) fn room(spare: i32) -> String {
+    match spare {
+        ..0 => format!(
+            "too few parties serve: nobody can enrol without {} more",
+            -spare
+        ),
+        0 => "no more parties may be away".to_owned(),
+        1 => "1 more party may be away".to_owned(),
+        _ => format!("{spare} more parties may be away"),
     }
 }
 

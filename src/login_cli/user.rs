@@ -144,7 +144,7 @@ enum Command {
     },
     /// Put a backup in the place of login.db, while the verifier is stopped.
     ///
-    /// Ends all invitations and sessions. Logins go on once every D-TA has given its list of revocations.
+    /// Ends all invitations and sessions. Logins go on once every D-TA has given its list of revocations, or enough parties of a group.
     #[command(after_help = "Example: dta user restore login-backup.db")]
     Restore {
         /// The backup.

@@ -42,7 +42,7 @@ id!(
     SessionId, 16
 );
 id!(
-    /// One master key from each D-TA, by the sum of their commitments.
+    /// One master key from each D-TA, by the sum of their commitments. A group's key, by its commitment.
     MasterId, 16
 );
 id!(

@@ -43,6 +43,15 @@ pub enum Who<'a> {
     Sub(UserId),
 }
 
+/// A device's claim to an invitation.
+#[derive(Debug)]
+pub struct Claim {
+    /// A name for the invitation that is the same however its code was typed.
+    pub invitation: String,
+    /// Whether the invitation has fetched shares before.
+    pub is_repeated: bool,
+}
+
 /// A code that is currently valid.
 pub(crate) struct Open {
     pub(crate) pass: Pass,
@@ -143,16 +152,18 @@ impl Login<'_> {
         })
     }
 
-    /// Lets `device` claim the invitation. Its shares may be handed out after this. Returns a name for the invitation
-    /// that is the same however its code was typed.
-    pub fn enrol(&self, code: &Secret, device: &DeviceName, label: &str) -> Result<String> {
+    /// Lets `device` claim the invitation. Its shares may be handed out after this.
+    pub fn enrol(&self, code: &Secret, device: &DeviceName, label: &str) -> Result<Claim> {
         if device.public_key.len() != 65 {
             return Err(Refusal::Malformed.into());
         }
         self.atomically(|| {
             let Open { pass, .. } = self.open_code(code, Use::Enrol)?;
             self.claim(&pass, &self.settings.master, device, label)?;
-            Ok(pass.hash)
+            Ok(Claim {
+                is_repeated: pass.attempts > 0,
+                invitation: pass.hash,
+            })
         })
     }
 

@@ -142,6 +142,18 @@ impl Login<'_> {
         Ok(names)
     }
 
+    /// Ends the wait for a group's lists. The caller has whole ones from t parties, and those hold every revocation
+    /// that is in force.
+    pub fn has_enough_lists(&self, master: &Master) -> Result<()> {
+        let mut awaited = self.store.awaited_lists()?;
+        let before = awaited.len();
+        awaited.retain(|list| master.dtas.iter().all(|dta| *list != master.list_of(dta)));
+        match awaited.len() < before {
+            true => self.store.await_lists(awaited),
+            false => Ok(()),
+        }
+    }
+
     /// The operator overrules [`Self::waiting_for`], whose last answer this returns.
     pub fn stop_waiting(&self) -> Result<Vec<String>> {
         let unheard = self.waiting_for()?;
@@ -171,6 +183,28 @@ impl Login<'_> {
                 if let Some(device) = self.store.device(*identity)? {
                     self.store.save_device(&Device {
                         owed: false,
+                        ..device
+                    })?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The revocations that were made here, and that every D-TA has confirmed.
+    pub fn settled(&self, master: &Master) -> Result<Vec<DeviceId>> {
+        self.store.settled_devices(master.id)
+    }
+
+    /// Records that a member of a group lacks these revocations. Skips a device that was not revoked here, or whose
+    /// revocation is withheld.
+    pub fn owe_again(&self, identities: &[DeviceId]) -> Result<()> {
+        let is_ours = |device: &Device| device.state == State::Revoked && !device.withheld;
+        self.atomically(|| {
+            for identity in identities {
+                if let Some(device) = self.store.device(*identity)?.filter(is_ours) {
+                    self.store.save_device(&Device {
+                        owed: true,
                         ..device
                     })?;
                 }

@@ -63,7 +63,7 @@ impl Settings {
     }
 }
 
-/// A server's view of one master key from each D-TA.
+/// A server's view of one master key from each D-TA, or of a group's key.
 pub struct Master {
     pub id: MasterId,
     /// The names of the D-TAs.
@@ -74,16 +74,20 @@ pub struct Master {
 
 impl Master {
     /// `None` if `share` does not come from these D-TAs. With such a share, every PIN would be wrong.
+    ///
+    /// `of_group` is the commitment of the group that they form, if they do. It is the sum of the pins from before the
+    /// first split, so the id stays and no device enrols again.
     pub fn new(
         share: ServerShare,
         pins: Vec<(String, Commitment)>,
+        of_group: Option<Commitment>,
         permits: PermitPolicy,
     ) -> Option<Self> {
         let (dtas, commitments): (_, Vec<_>) = pins.into_iter().unzip();
-        let sum = Commitment::combine(&commitments).ok()?;
-        share.verify(&sum).ok()?;
+        let whole = of_group.or_else(|| Commitment::combine(&commitments).ok())?;
+        share.verify(&whole).ok()?;
         Some(Self {
-            id: MasterId(Hex(*sum.to_compressed().first_chunk()?)),
+            id: MasterId(Hex(*whole.to_compressed().first_chunk()?)),
             dtas,
             permits,
             verifier: Verifier::new(share, permits),

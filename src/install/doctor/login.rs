@@ -13,7 +13,7 @@ use login_server::verifier::{self, Loaded, Status};
 use service::listener;
 
 use super::{Level, Visit};
-use crate::login_cli;
+use crate::login_cli::{self, report};
 
 impl Visit<'_> {
     pub(super) fn login_service(&mut self) {
@@ -137,6 +137,8 @@ impl Visit<'_> {
             health,
             counts,
             dtas,
+            spare,
+            lacks_lists,
         }: &Status,
     ) {
         const SEE_TO_IT: &str = "have the D-TA's operators start and unlock it";
@@ -165,12 +167,18 @@ impl Visit<'_> {
             ),
         }
         for trouble in dtas.values().flatten() {
-            self.say(
-                Level::Warn,
-                "D-TA",
-                format!("nobody can enrol: {trouble}"),
-                SEE_TO_IT,
-            );
+            let finding = match spare {
+                Some(_) => trouble.clone(),
+                None => format!("nobody can enrol: {trouble}"),
+            };
+            self.say(Level::Warn, "D-TA", finding, SEE_TO_IT);
+        }
+        if let Some(spare) = *spare {
+            let level = if spare < 0 { Level::Warn } else { Level::Ok };
+            self.say(level, "group", report::room(spare), SEE_TO_IT);
+        }
+        if *lacks_lists == Some(true) {
+            self.say(Level::Warn, "revocations", report::FEW_LISTS, SEE_TO_IT);
         }
         if counts.owed > 0 {
             self.say(

@@ -37,19 +37,7 @@ impl LoginSite {
 
     /// Everything but the service itself.
     pub fn prepare(scheme: &str) -> Self {
-        let dtas = ["one", "two"].map(|name| {
-            let mut dta = Dta::before_the_ceremony(name, 1, 1);
-            let plan = fs::read_to_string(dta.path("plan.toml")).unwrap();
-            fs::write(
-                dta.path("plan.toml"),
-                plan.replace("\"NU\"]", "\"MILAGRO\"]"),
-            )
-            .unwrap();
-            dta.run_ceremony().ok();
-            dta.start();
-            dta.unlock(&[1]);
-            dta
-        });
+        let dtas = ["one", "two"].map(Self::found_dta);
         let (customer, port) = (Customer::of(&[&dtas[0], &dtas[1]], "login"), free_port());
         let site = Self {
             verifier: None,
@@ -64,6 +52,21 @@ impl LoginSite {
         site.write("pin", PIN);
         site.write("wrong-pin", "117409");
         site
+    }
+
+    /// An unlocked D-TA that allows the suite of MIRACL's client too.
+    pub fn found_dta(name: &str) -> Dta {
+        let mut dta = Dta::before_the_ceremony(name, 1, 1);
+        let plan = fs::read_to_string(dta.path("plan.toml")).unwrap();
+        fs::write(
+            dta.path("plan.toml"),
+            plan.replace("\"NU\"]", "\"MILAGRO\"]"),
+        )
+        .unwrap();
+        dta.run_ceremony().ok();
+        dta.start();
+        dta.unlock(&[1]);
+        dta
     }
 
     pub fn running(mut self) -> Self {

@@ -2,6 +2,7 @@
 
 mod around;
 mod core;
+mod group;
 mod oidc;
 mod outside;
 mod process;

@@ -69,10 +69,12 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
     site.start_verifier();
     site.enrolled("alice");
     site.run("user invite alice").ok();
-    let (served, documented) = (
+    let (mut served, documented) = (
         words(&site.monitored("/metrics").concat(), "dta_"),
         words_in("docs/login.md", "dta_"),
     );
+    let is_new = served.insert("dta_login_dtas_spare".to_owned());
+    assert!(is_new, "only a group has this gauge");
     assert_eq!(
         &served - &words_in("docs/monitoring.md", "dta_"),
         &documented - &words_in("docs/monitoring.md", "dta_")

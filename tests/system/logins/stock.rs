@@ -12,6 +12,13 @@ use crate::common::visitor::Visitor;
 
 struct Client(Visitor);
 
+/// A device on the real curve. Its PIN is 1234.
+struct Enrolled {
+    id: Value,
+    identity: Identity,
+    token: Token,
+}
+
 impl Client {
     fn post(&mut self, path: &str, body: &Value) -> Value {
         self.0
@@ -50,6 +57,92 @@ impl Client {
         );
         self.post("/rps/v2/authenticate", &ticket)
     }
+
+    fn fetch_token(&mut self, registered: &Value) -> Enrolled {
+        let shares = [0, 1].map(|at| {
+            let reply = self.0.get(registered["secretUrls"][at].as_str().unwrap());
+            <ClientShare>::decode(Encoding::Milagro, &bytes(&reply.json()["dvsClientSecret"]))
+                .unwrap()
+        });
+        let id = registered["mpinId"].clone();
+        let identity =
+            Identity::of_mpin_id(&[bytes(&id), hex::decode(real_key()).unwrap()].concat());
+        let token = Token::extract(
+            ClientShare::combine(&shares).unwrap(),
+            &IdentityPoint::hash(Suite::Milagro, &identity),
+            &Pin::new(1234).unwrap(),
+        )
+        .unwrap();
+        Enrolled {
+            id,
+            identity,
+            token,
+        }
+    }
+
+    fn log_in(
+        &mut self,
+        Enrolled {
+            id,
+            identity,
+            token,
+        }: &Enrolled,
+        pin: u32,
+        scope: &str,
+    ) -> Value {
+        let device = Device::without_permit(&Factors {
+            suite: Suite::Milagro,
+            identity,
+            token,
+            pin: &Pin::new(pin).unwrap(),
+        })
+        .unwrap();
+        let pass = device.begin().unwrap();
+        self.authenticate(
+            (id, &real_key()),
+            scope,
+            hex::encode(pass.u().encode(Encoding::Milagro)),
+            |y| {
+                hex::encode(
+                    pass.respond(&Challenge::from_be_bytes(y[16..].try_into().unwrap()).unwrap())
+                        .unwrap()
+                        .encode(Encoding::Milagro),
+                )
+            },
+        )
+    }
+}
+
+fn real_key() -> String {
+    hex::encode(
+        <MasterSecret>::from_be_bytes(&std::array::from_fn(|at| u8::from(at == 31)))
+            .unwrap()
+            .server_share()
+            .encode(Encoding::Milagro),
+    )
+}
+
+/// Adds a user, who enrols with MIRACL's client and logs in at the shop.
+#[track_caller]
+pub(super) fn enrol_and_log_in(site: &LoginSite, name: &str) {
+    let (mut client, invitation) = (
+        Client(Visitor::of(site)),
+        site.run(&format!("user add {name}")).ok(),
+    );
+    let code = invitation.trim().split_once("&code=").unwrap().1;
+    let confirmed = client.post(
+        "/verification/confirmation",
+        &json!({ "userId": name, "code": code }),
+    );
+    let first_key = "01".repeat(128);
+    let first = client.register(name, &confirmed["actToken"], &first_key);
+    let again = client.authenticate((&first["mpinId"], &first_key), "jwt", String::new(), |_| {
+        String::new()
+    });
+    let real = client.register(name, &again["dvsRegister"]["token"], &real_key());
+    let enrolled = client.fetch_token(&real);
+    let reply = client.log_in(&enrolled, 1234, "jwt");
+    assert!(reply["jwt"].is_string(), "{reply}");
 }
 
 fn bytes(digits: &Value) -> Vec<u8> {
@@ -117,62 +210,21 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
     });
     assert!(again["jwt"].is_null() && twice["error"] == "EXPIRED_MPINID");
 
-    let key = hex::encode(
-        <MasterSecret>::from_be_bytes(&std::array::from_fn(|at| u8::from(at == 31)))
-            .unwrap()
-            .server_share()
-            .encode(Encoding::Milagro),
-    );
+    let key = real_key();
     let [for_bob, real, twice] = ["bob", "alice", "alice"]
         .map(|name| client.register(name, &again["dvsRegister"]["token"], &key));
     assert_eq!(
         [&for_bob["error"], &twice["error"]],
         ["INVALID_ACTIVATION_TOKEN"; 2]
     );
-    let urls = [0, 1].map(|at| real["secretUrls"][at].as_str().unwrap());
-    let shares = urls.map(|url| {
-        <ClientShare>::decode(
-            Encoding::Milagro,
-            &bytes(&client.0.get(url).json()["dvsClientSecret"]),
-        )
-        .unwrap()
-    });
-    let identity =
-        &Identity::of_mpin_id(&[bytes(&real["mpinId"]), hex::decode(&key).unwrap()].concat());
-    let token = &Token::extract(
-        ClientShare::combine(&shares).unwrap(),
-        &IdentityPoint::hash(Suite::Milagro, identity),
-        &Pin::new(1234).unwrap(),
-    )
-    .unwrap();
-    let log_in = |client: &mut Client, pin, scope| {
-        let device = Device::without_permit(&Factors {
-            suite: Suite::Milagro,
-            identity,
-            token,
-            pin: &Pin::new(pin).unwrap(),
-        })
-        .unwrap();
-        let pass = device.begin().unwrap();
-        client.authenticate(
-            (&real["mpinId"], &key),
-            scope,
-            hex::encode(pass.u().encode(Encoding::Milagro)),
-            |y| {
-                hex::encode(
-                    pass.respond(&Challenge::from_be_bytes(y[16..].try_into().unwrap()).unwrap())
-                        .unwrap()
-                        .encode(Encoding::Milagro),
-                )
-            },
-        )
-    };
+    let enrolled = client.fetch_token(&real);
+    let log_in = |client: &mut Client, pin, scope| client.log_in(&enrolled, pin, scope);
     let (for_the_shop, for_a_code) = (
         log_in(&mut client, 1234, "jwt"),
         log_in(&mut client, 1234, "reg-code"),
     );
     assert_eq!(
-        client.0.get(urls[0]).status,
+        client.0.get(real["secretUrls"][0].as_str().unwrap()).status,
         403,
         "no share after the first login"
     );

@@ -85,6 +85,13 @@ impl Store {
         self.select("WHERE master = ?1 AND owed = 1", &[&master])
     }
 
+    pub(crate) fn settled_devices(&self, master: MasterId) -> Result<Vec<DeviceId>> {
+        self.column(
+            "SELECT identity FROM device WHERE master = ?1 AND state = 'revoked' AND owed = 0 AND withheld = 0",
+            &[&master],
+        )
+    }
+
     /// The users with a device that was enrolled, used or tried since `from`.
     pub(crate) fn users_active_since(&self, from: Seconds) -> Result<Vec<UserId>> {
         let sql = "SELECT user FROM device WHERE enrolled_at >= ?1 OR last_login >= ?1

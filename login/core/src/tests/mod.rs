@@ -2,6 +2,7 @@
 
 mod believing;
 mod endings;
+mod groups;
 mod inviting;
 mod lists;
 mod proofs;

@@ -46,6 +46,7 @@ impl World {
         let master = Master::new(
             secret.server_share(),
             vec![("one".to_owned(), secret.commitment())],
+            None,
             PermitPolicy::Required,
         )
         .unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::error::failed;
 use base::{Error, Exit, Result};
-use client::{Client, Suite};
+use client::{Client, Group, Suite};
 use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
 use login::settings::{App, Master, Origin, Settings, is_safe};
 use login::{DAY, HOUR, Key, MINUTE, Seconds};
@@ -206,9 +206,10 @@ impl Config {
             return Err(mistake("MIRACL's client needs at least two D-TAs"));
         }
         let bytes = Zeroizing::new(hex::decode(read_secret(share)?.trim()).unwrap_or_default());
+        let of_group = config.together.group().map(Group::commitment);
         let master = ServerShare::from_compressed(&bytes)
             .ok()
-            .and_then(|share| Master::new(share, pins, permits))
+            .and_then(|share| Master::new(share, pins, of_group, permits))
             .ok_or_else(|| {
                 mistake(&format!(
                     "{} is not the server share of these D-TAs",

@@ -11,7 +11,7 @@ use login::api::{DeviceName, Enrol};
 use login::ids::{DeviceId, UserId};
 use login::{Error, Listing, Login, Refusal, Result};
 use mpin::server::PermitPolicy;
-use page::{Permit, SealedShare};
+use page::{NumberedShare, Permit, SealedShare, Shares};
 use service::fair::Place;
 use wire::ProblemType;
 use wire::api::RecipientHex;
@@ -58,21 +58,24 @@ impl Context {
     }
 
     /// The shares are sealed to the device, so neither this process nor a portal can open them.
-    pub(super) async fn enrol(&self, order: &Enrol) -> Result<Vec<SealedShare>> {
+    pub(super) async fn enrol(&self, order: &Enrol) -> Result<Shares> {
         let claim = |login: &Login<'_>| login.enrol(&order.code, &order.device, &order.label);
         // The real claim comes afterwards, so an unreachable D-TA does not use up the invitation's attempts.
-        let invitation = self.decide(|login| login.on_trial(|| claim(login))).await?;
-        let _only_one = Enrolling::begin(&self.verifier.enrolling, invitation)?;
+        let trial = self.decide(|login| login.on_trial(|| claim(login))).await?;
+        let _only_one = Enrolling::begin(&self.verifier.enrolling, trial.invitation)?;
         let _place = self.place_for_shares(order.device.user()).await?;
-        let shares = self
-            .loaded
-            .client
-            .sealed_client_shares(
-                &at_dta(order.device.id()),
-                RecipientHex::from_bytes(order.recipient.0),
-            )
-            .await
-            .map_err(away)?;
+        let (client, identity) = (&self.loaded.client, at_dta(order.device.id()));
+        let recipient = RecipientHex::from_bytes(order.recipient.0);
+        // Otherwise a member that is quick with a wrong share could use up all attempts.
+        let shares = match trial.is_repeated {
+            true => {
+                client
+                    .sealed_client_shares_patiently(&identity, recipient)
+                    .await
+            }
+            false => client.sealed_client_shares(&identity, recipient).await,
+        };
+        let shares = shares.map_err(away)?;
         self.decide(claim).await?;
         // Enrolments queue at the portal, and first logins do not. If this fails, the login asks again.
         let _ = self.permit(&order.device).await;
@@ -84,7 +87,19 @@ impl Context {
             enc: Hex(*share.reply.enc.as_bytes()),
             ciphertext: share.reply.ciphertext.into_bytes(),
         };
-        Ok(shares.into_iter().map(for_the_page).collect())
+        let shares = shares.into_iter().map(for_the_page);
+        let Some(group) = client.group() else {
+            return Ok(Shares::All(shares.collect()));
+        };
+        let numbered = |sealed: SealedShare| {
+            let number = group.number_of(&sealed.dta)?;
+            Some(NumberedShare { number, sealed })
+        };
+        Ok(Shares::Group {
+            threshold: group.threshold(),
+            commitment: Hex(group.commitment().to_compressed()),
+            shares: shares.filter_map(numbered).collect(),
+        })
     }
 
     pub(super) async fn place_for_shares(&self, user: UserId) -> Result<Place<UserId>> {

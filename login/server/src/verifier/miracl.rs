@@ -151,6 +151,7 @@ async fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
 }
 
 /// The client adds exactly two shares: the first D-TA's, and the sum of the rest. It cannot open sealed ones.
+/// In a group the two requests might meet different members, so the first gets a constant and the second all the rest.
 async fn share(call: &Call) -> Result<Value> {
     let query = call.query();
     let Some(voucher) = query.get("voucher") else {
@@ -167,24 +168,25 @@ async fn share(call: &Call) -> Result<Value> {
         .stock_client
         .as_ref()
         .ok_or(Refusal::NotFound)?;
-    let names: Vec<_> = client.names().collect();
-    let (first, rest) = names.split_at(1);
-    let mut shares = Vec::new();
-    for name in if query.get("part") == Some("first") {
-        first
-    } else {
-        rest
-    } {
-        shares.push(
-            client
-                .client_share(&at_dta(device), Which::Only, Source::One(name))
-                .await
-                .map_err(away)?
-                .share,
-        );
-    }
-    let sum = ClientShare::combine(&shares).map_err(|_| Refusal::Unavailable)?;
-    Ok(json!({ "dvsClientSecret": hex::encode(sum.encode(Encoding::Milagro)) }))
+    let (identity, is_first) = (&at_dta(device), query.get("part") == Some("first"));
+    let fetch = |source| client.client_share(identity, Which::Only, source);
+    let share = match client.group() {
+        Some(_) if is_first => ClientShare::first_of_two(),
+        Some(_) => {
+            let [_, rest] = fetch(Source::All).await.map_err(away)?.share.as_two();
+            rest
+        }
+        None => {
+            let names: Vec<_> = client.names().collect();
+            let (first, rest) = names.split_at(1);
+            let mut shares = Vec::new();
+            for name in if is_first { first } else { rest } {
+                shares.push(fetch(Source::One(name)).await.map_err(away)?.share);
+            }
+            ClientShare::combine(&shares).map_err(|_| Refusal::Unavailable)?
+        }
+    };
+    Ok(json!({ "dvsClientSecret": hex::encode(share.encode(Encoding::Milagro)) }))
 }
 
 /// The error code that tells the client what to show its user.

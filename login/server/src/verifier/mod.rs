@@ -14,6 +14,7 @@ pub mod operator;
 mod people;
 mod revocations;
 mod state;
+mod troubles;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -77,10 +78,11 @@ async fn serve(
     // The kernel identifies the caller, so the portals' users need no common group.
     let portals = BoundSocket::bind_with(&config.portal_socket, 0o666)?;
     let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
-    // Callers wait in the backlog meanwhile. A failure is logged, and the chores try again.
-    let _ = first.read_revocations(false).await;
+    tokio::spawn(revocations::follow_all(Arc::clone(&verifier)));
+    // Callers wait in the backlog meanwhile.
+    first.await_lists().await;
     drop(first);
-    for chore in [Chore::Revocations, Chore::Permits, Chore::Sweep] {
+    for chore in [Chore::Permits, Chore::Sweep] {
         tokio::spawn(chore.repeat(Arc::clone(&verifier)));
     }
     for duty in mailer::MAILERS {
@@ -197,10 +199,9 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
     }
 }
 
-/// Each chore has its own loop, so a long list of permits does not delay revocations.
+/// Each chore has its own loop, so a long list of permits delays nothing else.
 #[derive(Clone, Copy)]
 enum Chore {
-    Revocations,
     Permits,
     Sweep,
 }
@@ -213,19 +214,22 @@ impl Chore {
             let is_known = || verifier.knows_revocations.load(Ordering::Relaxed);
             // Each step logs its own failure, and is retried in the next round.
             let _ = match self {
-                Self::Revocations => context
-                    .pay_revocations()
-                    .await
-                    .and(context.read_revocations(true).await),
-                Self::Permits if is_known() => context.stock_up_permits().await,
+                Self::Permits if is_known() => {
+                    context.call_the_roll().await;
+                    context.stock_up_permits().await
+                }
                 Self::Permits => Ok(()),
                 Self::Sweep => context.on_store(|login| login.sweep()).await,
             };
-            let may_rest = is_known() || matches!(self, Self::Sweep);
-            tokio::time::sleep(CHORES_SOON).await;
-            if may_rest {
-                let _ = timeout(CHORES_EVERY - CHORES_SOON, wake.changed()).await;
-            }
+            rest(&mut wake, is_known() || matches!(self, Self::Sweep)).await;
         }
+    }
+}
+
+/// The pause between two rounds of a chore.
+async fn rest(wake: &mut watch::Receiver<()>, may_be_long: bool) {
+    tokio::time::sleep(CHORES_SOON).await;
+    if may_be_long {
+        let _ = timeout(CHORES_EVERY - CHORES_SOON, wake.changed()).await;
     }
 }

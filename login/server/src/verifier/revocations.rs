@@ -1,24 +1,50 @@
 //! Syncs revocations with the D-TAs: reads their lists, and tells them what was revoked here.
+//!
+//! Each D-TA has its own loop, so one that hangs delays nothing at the others.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::Mutex;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use base::error::causes;
 use base::sync::lock;
-use client::{Client, Source};
+use client::{Client, ClientError, PermitDate, Revocations, Source};
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use login::ids::{DeviceId, MasterId};
 use login::settings::Master;
 use login::{Listing, Result};
+use tokio::time::timeout;
 
-use super::dtas::{Permits, at_dta, away, here, permit_days};
-use super::state::Context;
+use super::dtas::{Permits, at_dta, here, permit_days};
+use super::rest;
+use super::state::{Context, Verifier};
+use super::troubles::lacks_part;
 
-/// The last answer of each D-TA that has revocations without names.
-pub(super) type Probes = Mutex<HashMap<(MasterId, String), Probe>>;
+/// How long a start waits for the lists, before it makes do with one.
+const LISTS_WITHIN: Duration = Duration::from_secs(10);
+/// How long an operator waits for the other members of a group, once a revocation is in force.
+const FOR_THE_REST: Duration = Duration::from_secs(2);
 
+pub(super) type Records = Mutex<HashMap<(MasterId, String), Record>>;
+
+/// What this process has learnt from one D-TA about one master key.
+#[derive(Default)]
+pub(super) struct Record {
+    /// How its last round went. `None` before the first.
+    pub(super) outcome: Option<Result<(), String>>,
+    /// The best list that it has given.
+    listing: Option<Listing>,
+    /// The revocations that it has. They are not sent again while another D-TA lacks them.
+    confirmed: HashSet<DeviceId>,
+    probe: Option<Probe>,
+}
+
+/// The last answer of a D-TA that has revocations without names.
 #[derive(Clone)]
-pub(super) struct Probe {
+struct Probe {
     unnamed: u64,
     day: u32,
     refused: Vec<DeviceId>,
@@ -26,87 +52,304 @@ pub(super) struct Probe {
     listing: Listing,
 }
 
+/// One D-TA, for one master key.
+#[derive(Clone, Copy)]
+struct Contact<'a> {
+    context: &'a Context,
+    master: &'a Master,
+    client: &'a Client,
+    dta: &'a str,
+}
+
+/// Runs the loops of all D-TAs, and starts them anew after a reload.
+pub(super) async fn follow_all(verifier: Arc<Verifier>) {
+    let mut wake = verifier.wake.subscribe();
+    loop {
+        let context = verifier.context("d-ta");
+        let masters = context.loaded.masters().into_iter();
+        let contacts = masters.flat_map(|(master, client)| context.contacts(master, client));
+        let loops = Vec::from_iter(contacts.map(Contact::follow));
+        let reloaded = async {
+            while Arc::ptr_eq(&context.loaded, &verifier.context("").loaded) {
+                let _ = wake.changed().await;
+            }
+        };
+        tokio::select! {
+            _ = join_all(loops) => {}
+            () = reloaded => {}
+        }
+    }
+}
+
 impl Context {
-    /// Imports every D-TA's revocations. One answer is enough to let people in, since what the others said before is
-    /// stored. After a restore it is not. `probe` also looks for unnamed revocations, which can take long.
-    pub(super) async fn read_revocations(&self, probe: bool) -> Result<()> {
-        let (mut troubles, mut is_known, mut partial) = (BTreeMap::new(), true, Vec::new());
+    /// Waits at a start until each D-TA has been asked for its list, or until t parties of a group have given theirs.
+    pub(super) async fn await_lists(&self) {
+        let mut asked = self.verifier.asked.subscribe();
+        let is_done = |(master, client): (&Master, &Client)| match client.group() {
+            Some(_) => self.are_enough(master, client, has_listed),
+            None => self
+                .contacts(master, client)
+                .all(|one| one.record(|record| record.outcome.is_some())),
+        };
+        let all_done = asked.wait_for(|()| self.loaded.masters().into_iter().all(is_done));
+        if timeout(LISTS_WITHIN, all_done).await.is_err() && self.lacks_lists() {
+            tracing::warn!("too few members of the group have given their revocations");
+        }
+        self.verifier.has_waited.store(true, Ordering::SeqCst);
+        // A failure is logged, and the next list tries again.
+        let _ = self.let_people_in().await;
+    }
+
+    /// Whether fewer than t parties of a group have given a list since the start. A revocation may then be in force
+    /// and still be unknown here.
+    pub(super) fn lacks_lists(&self) -> bool {
+        let lacks = |(master, client): (&Master, &Client)| {
+            client.group().is_some() && !self.are_enough(master, client, has_listed)
+        };
+        self.loaded.masters().into_iter().any(lacks)
+    }
+
+    /// Sends each D-TA the revocations that it has not confirmed. In a group, a member that hangs is left to its loop.
+    pub(super) async fn pay_revocations(&self) -> Result<()> {
         for (master, client) in self.loaded.masters() {
-            let answers = client.revocations(Source::All).await.map_err(away)?;
-            is_known &= answers.iter().any(|(_, answer)| answer.is_ok());
-            for (dta, answer) in answers {
-                let trouble = troubles.entry(dta.clone()).or_insert(None);
-                match answer {
-                    Ok(list) => {
-                        let named: Vec<_> =
-                            list.named.iter().map(|one| here(&one.identity)).collect();
-                        let listing = if list.unnamed == 0 {
-                            Listing::Whole
-                        } else {
-                            Listing::Part
-                        };
-                        self.on_store(|login| login.heed_list(master, &dta, &named, listing))
-                            .await?;
-                        if listing == Listing::Part && probe {
-                            partial.push((master, client, dta, named, list.unnamed));
-                        }
-                    }
-                    Err(error) => *trouble = Some(causes(&error)),
+            let mut paying = FuturesUnordered::new();
+            for contact in self.contacts(master, client) {
+                paying.push(async move { (contact.dta, contact.pay().await) });
+            }
+            let mut lacking: Vec<_> = client.names().collect();
+            while let Some((dta, is_paid)) = paying.next().await {
+                if is_paid? {
+                    lacking.retain(|other| *other != dta);
+                }
+                if client
+                    .group()
+                    .is_some_and(|group| group.spare(lacking.clone()) < 0)
+                {
+                    break;
                 }
             }
-        }
-        self.report(troubles);
-        for (master, client, dta, mut named, unnamed) in partial {
-            // The failure is logged, and the list stays a part.
-            if let Ok(found) = self.probe(master, client, &dta, &named, unnamed).await {
-                named.extend(found.refused);
-                self.on_store(|login| login.heed_list(master, &dta, &named, found.listing))
-                    .await?;
+            if timeout(FOR_THE_REST, paying.count()).await.is_err() {
+                self.verifier.wake_up();
             }
         }
-        is_known &= self.on_store(|login| login.waiting_for()).await?.is_empty();
+        Ok(())
+    }
+
+    /// One list is enough, since what the others said before is stored. After a restore it is not.
+    async fn let_people_in(&self) -> Result<()> {
+        let has_a_list = |(master, client): (&Master, &Client)| {
+            self.contacts(master, client)
+                .any(|one| one.record(|record| has_listed(record)))
+        };
+        let is_known = self.verifier.has_waited.load(Ordering::SeqCst)
+            && self.loaded.masters().into_iter().all(has_a_list)
+            && self.on_store(|login| login.waiting_for()).await?.is_empty();
         self.verifier
             .knows_revocations
             .fetch_or(is_known, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Sends the D-TAs every revocation that any of them has not confirmed.
-    pub(super) async fn pay_revocations(&self) -> Result<()> {
-        for (master, client) in self.loaded.masters() {
-            let owed = self.on_store(|login| login.owed(master)).await?;
-            let confirmed = futures_util::future::join_all(
-                master.dtas.iter().map(|dta| revoke_at(client, dta, &owed)),
-            )
-            .await;
-            let by_all = &owed[..confirmed.into_iter().min().unwrap_or(0)];
-            self.on_store(|login| login.settle(by_all)).await?;
+    /// Whether these D-TAs are a group, of which t parties have a record that `counts`.
+    fn are_enough(&self, master: &Master, client: &Client, counts: fn(&Record) -> bool) -> bool {
+        let counted = self
+            .contacts(master, client)
+            .filter(|one| one.record(|record| counts(record)));
+        client
+            .group()
+            .is_some_and(|group| group.spare(counted.map(|one| one.dta)) >= 0)
+    }
+
+    fn contacts<'a>(
+        &'a self,
+        master: &'a Master,
+        client: &'a Client,
+    ) -> std::vec::IntoIter<Contact<'a>> {
+        let contact = |dta| Contact {
+            context: self,
+            master,
+            client,
+            dta,
+        };
+        Vec::from_iter(client.names().map(contact)).into_iter()
+    }
+}
+
+impl Contact<'_> {
+    async fn follow(self) {
+        let Self { context, .. } = self;
+        let mut wake = context.verifier.wake.subscribe();
+        loop {
+            // Each step logs its own failure, and is retried in the next round.
+            let list = self.read().await;
+            let _ = self.pay().await;
+            context.troubles().await;
+            if let Ok(Some(list)) = list {
+                let _ = self.find_unnamed(&list).await;
+            }
+            let is_missed = context.lacks_lists() && !self.record(|record| has_listed(record));
+            let is_known = context.verifier.knows_revocations.load(Ordering::Relaxed);
+            rest(&mut wake, is_known && !is_missed).await;
         }
-        Ok(())
+    }
+
+    /// Fetches and imports the D-TA's list. `None` if it gives none.
+    async fn read(self) -> Result<Option<Revocations>> {
+        let Self {
+            context,
+            master,
+            client,
+            dta,
+        } = self;
+        // The list need not have what is confirmed while it is on its way.
+        let confirmed = self.record(|record| record.confirmed.clone());
+        let settled = match client.group() {
+            Some(_) => context.on_store(|login| login.settled(master)).await,
+            None => Ok(Vec::new()),
+        };
+        let (list, lack) = tokio::join!(self.fetch_list(), lacks_part(client, dta));
+        let list = list.map_err(|error| causes(&error));
+        let imported = match (&list, settled) {
+            (Ok(list), Ok(settled)) => self.import(list, &confirmed, settled).await,
+            (_, settled) => settled.map(drop),
+        };
+        let trouble = list.as_ref().err().cloned().or(lack);
+        self.record(|record| record.outcome = Some(trouble.map_or(Ok(()), Err)));
+        context.verifier.asked.send_replace(());
+        imported.map(|()| list.ok())
+    }
+
+    async fn fetch_list(self) -> Result<Revocations, ClientError> {
+        let mut answers = self.client.revocations(Source::One(self.dta)).await?;
+        answers.remove(0).1
+    }
+
+    /// Heeds the list. What it lacks of the `confirmed` revocations is sent again, and of the `settled` is owed again.
+    async fn import(
+        self,
+        list: &Revocations,
+        confirmed: &HashSet<DeviceId>,
+        mut settled: Vec<DeviceId>,
+    ) -> Result<()> {
+        let today = self.context.on_store(|login| Ok(login.today())).await?;
+        let today = PermitDate::from_day_number(today);
+        let named = named(list);
+        let listed = HashSet::from_iter(named.iter().copied());
+        self.record(|record| {
+            for lost in confirmed.difference(&listed) {
+                record.confirmed.remove(lost);
+            }
+            // One that begins later may have been made elsewhere, and for a later day than ours would be.
+            let begun = list
+                .named
+                .iter()
+                .filter(|one| Some(one.effective_from) <= today);
+            record
+                .confirmed
+                .extend(begun.map(|one| here(&one.identity)));
+        });
+        settled.retain(|device| !listed.contains(device));
+        if !settled.is_empty() {
+            self.context
+                .on_store(|login| login.owe_again(&settled))
+                .await?;
+        }
+        let listing = match list.unnamed {
+            0 => Listing::Whole,
+            _ => Listing::Part,
+        };
+        self.heed(&named, listing).await
+    }
+
+    async fn heed(self, named: &[DeviceId], listing: Listing) -> Result<()> {
+        let Self {
+            context,
+            master,
+            client,
+            dta,
+        } = self;
+        let is_whole = |record: &Record| record.listing == Some(Listing::Whole);
+        context
+            .on_store(|login| login.heed_list(master, dta, named, listing))
+            .await?;
+        self.record(|record| {
+            if !is_whole(record) {
+                record.listing = Some(listing);
+            }
+        });
+        if context.are_enough(master, client, is_whole) {
+            context
+                .on_store(|login| login.has_enough_lists(master))
+                .await?;
+        }
+        context.let_people_in().await
+    }
+
+    /// Sends the revocations that this D-TA has not confirmed, until it fails. Returns whether it has them all.
+    async fn pay(self) -> Result<bool> {
+        let Self {
+            context,
+            master,
+            client,
+            dta,
+        } = self;
+        let mut owed = context.on_store(|login| login.owed(master)).await?;
+        let mut left = owed.len();
+        for device in &owed {
+            if !self.has(device) {
+                let answers = client
+                    .revoke(&at_dta(*device), None, Source::One(dta))
+                    .await;
+                if let Err(error) = answers.and_then(|mut answers| answers.remove(0).1) {
+                    tracing::warn!(
+                        error = causes(&error),
+                        owed = left,
+                        "revocations are still unconfirmed"
+                    );
+                    break;
+                }
+                self.record(|record| record.confirmed.insert(*device));
+            }
+            left -= 1;
+        }
+        let settle = context.on_store(|login| {
+            owed.retain(|device| context.contacts(master, client).all(|one| one.has(device)));
+            login.settle(&owed)
+        });
+        settle.await.map(|()| left == 0)
+    }
+
+    /// Can take long. After a failure the list stays a part.
+    async fn find_unnamed(self, list: &Revocations) -> Result<()> {
+        if list.unnamed == 0 {
+            return Ok(());
+        }
+        let mut named = named(list);
+        let found = self.probe(&named, list.unnamed).await?;
+        named.extend(found.refused);
+        self.heed(&named, found.listing).await
     }
 
     /// A restored D-TA enforces revocations that it cannot name. So ask it, once a day, for every device's furthest
     /// permit, and see which it refuses. Today's revocations may begin only after that permit, so the first day's
     /// answer is whole only if it accounts for all of them.
-    async fn probe(
-        &self,
-        master: &Master,
-        client: &Client,
-        dta: &str,
-        named: &[DeviceId],
-        unnamed: u64,
-    ) -> Result<Probe> {
-        let key = (master.id, dta.to_owned());
-        let before = lock(&self.verifier.probes)
-            .get(&key)
-            .filter(|probe| probe.unnamed == unnamed)
-            .cloned();
-        let day = self.on_store(|login| Ok(login.today())).await?;
+    async fn probe(self, named: &[DeviceId], unnamed: u64) -> Result<Probe> {
+        let Self {
+            context,
+            master,
+            client,
+            dta,
+        } = self;
+        let before = self.record(|record| record.probe.clone());
+        let before = before.filter(|probe| probe.unnamed == unnamed);
+        let day = context.on_store(|login| Ok(login.today())).await?;
         if let Some(probe) = before.as_ref().filter(|probe| probe.day == day) {
             return Ok(probe.clone());
         }
         let (mut devices, named) = (
-            self.on_store(|login| login.active_devices(master)).await?,
+            context
+                .on_store(|login| login.active_devices(master))
+                .await?,
             HashSet::<_>::from_iter(named),
         );
         devices.retain(|device| !named.contains(device));
@@ -141,44 +384,24 @@ impl Context {
             refused,
             listing,
         };
-        lock(&self.verifier.probes).insert(key, probe.clone());
+        self.record(|record| record.probe = Some(probe.clone()));
         Ok(probe)
     }
 
-    /// Logs what changed, and keeps each D-TA's trouble for the status.
-    fn report(&self, troubles: BTreeMap<String, Option<String>>) {
-        let mut before = lock(&self.verifier.dtas);
-        for (dta, trouble) in troubles
-            .iter()
-            .filter(|(dta, now)| before.get(*dta).map(Option::is_some) != Some(now.is_some()))
-        {
-            match trouble {
-                Some(error) => tracing::warn!(dta, error, "a D-TA is not answering"),
-                None => tracing::info!(dta, "a D-TA is answering"),
-            }
-        }
-        *before = troubles;
+    fn has(self, device: &DeviceId) -> bool {
+        self.record(|record| record.confirmed.contains(device))
+    }
+
+    fn record<T>(self, work: impl FnOnce(&mut Record) -> T) -> T {
+        let key = (self.master.id, self.dta.to_owned());
+        work(lock(&self.context.verifier.records).entry(key).or_default())
     }
 }
 
-/// How many of `owed` this D-TA confirms before it first fails.
-async fn revoke_at(client: &Client, dta: &str, owed: &[DeviceId]) -> usize {
-    for (done, device) in owed.iter().enumerate() {
-        let answers = client
-            .revoke(&at_dta(*device), None, Source::One(dta))
-            .await;
-        if let Err(error) = answers.and_then(|answers| {
-            answers
-                .into_iter()
-                .try_for_each(|(_, answer)| answer.map(drop))
-        }) {
-            tracing::warn!(
-                error = causes(&error),
-                owed = owed.len() - done,
-                "revocations are still unconfirmed"
-            );
-            return done;
-        }
-    }
-    owed.len()
+fn has_listed(record: &Record) -> bool {
+    record.listing.is_some()
+}
+
+fn named(list: &Revocations) -> Vec<DeviceId> {
+    list.named.iter().map(|one| here(&one.identity)).collect()
 }

@@ -22,7 +22,8 @@ use tokio::sync::watch;
 
 use super::config::Loaded;
 use super::database;
-use super::revocations::Probes;
+use super::revocations::Records;
+use super::troubles::Troubles;
 
 /// The public requests that may wait for a D-TA, in all and for one user. A portal has more turns than this, so a D-TA
 /// that hangs leaves room for the logins that need none.
@@ -39,13 +40,17 @@ pub(super) struct Verifier {
     reload_failed: AtomicBool,
     /// `login.db` has failed, and no write has succeeded since.
     store_failed: AtomicBool,
-    /// Whether a D-TA has reported its revocations since startup, and after a restore every D-TA.
+    /// Whether a D-TA has reported its revocations since startup, and after a restore every D-TA, or t parties of a group.
     pub(super) knows_revocations: AtomicBool,
-    /// The error from each D-TA's last call, if it failed.
-    pub(super) dtas: Mutex<BTreeMap<String, Option<String>>>,
+    /// Whether the start has stopped waiting for lists.
+    pub(super) has_waited: AtomicBool,
+    /// Tells the start that a D-TA has been asked for its list.
+    pub(super) asked: watch::Sender<()>,
+    /// What the log last said of each D-TA.
+    pub(super) in_trouble: Mutex<BTreeMap<String, bool>>,
     /// Triggers the chores immediately.
     pub(super) wake: watch::Sender<()>,
-    pub(super) probes: Probes,
+    pub(super) records: Records,
     pub(super) at_dtas: Arc<Fair<UserId>>,
     /// The invitations whose shares are being fetched.
     pub(super) enrolling: Mutex<HashSet<String>>,
@@ -70,6 +75,12 @@ pub struct Status {
     #[serde(flatten)]
     pub counts: Counts,
     pub dtas: BTreeMap<String, Option<String>>,
+    /// How many more parties of a group may be away. Negative if too few serve.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spare: Option<i32>,
+    /// For a group: whether fewer than t parties have given their revocations since the start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacks_lists: Option<bool>,
 }
 
 pub fn now() -> Seconds {
@@ -87,9 +98,11 @@ impl Verifier {
             reload_failed: AtomicBool::default(),
             store_failed: AtomicBool::default(),
             knows_revocations: AtomicBool::default(),
-            dtas: Mutex::default(),
+            has_waited: AtomicBool::default(),
+            asked: watch::Sender::new(()),
+            in_trouble: Mutex::default(),
             wake: watch::Sender::new(()),
-            probes: Probes::default(),
+            records: Records::default(),
             at_dtas: Fair::new(AT_DTAS),
             enrolling: Mutex::default(),
             post: watch::Sender::new(()),
@@ -219,10 +232,13 @@ impl Context {
             self.health().await,
             self.on_store(|login| login.counts()).await?,
         );
+        let Troubles { dtas, spare } = self.troubles().await;
         Ok(Status {
             health,
             counts,
-            dtas: lock(&self.verifier.dtas).clone(),
+            dtas,
+            spare,
+            lacks_lists: spare.map(|_| self.lacks_lists()),
         })
     }
 
@@ -245,7 +261,13 @@ impl Monitored for Verifier {
         scrape.add(&self.logins);
         scrape.add(&self.mails);
         measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
-        let Ok(Status { counts, dtas, .. }) = self.context("").status().await else {
+        let Ok(Status {
+            counts,
+            dtas,
+            spare,
+            ..
+        }) = self.context("").status().await
+        else {
             return;
         };
         scrape.gauge(
@@ -276,6 +298,13 @@ impl Monitored for Verifier {
                 "dta_login_permits_left_seconds",
                 "How long every device still has permits.",
                 (until - now()).max(0) as f64,
+            );
+        }
+        if let Some(spare) = spare {
+            scrape.gauge(
+                "dta_login_dtas_spare",
+                "How many more parties of the group may be away.",
+                spare,
             );
         }
         for (name, trouble) in &dtas {

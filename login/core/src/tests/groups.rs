@@ -1,0 +1,187 @@
+//! What changes when any t of the D-TAs are enough.
+
+use base::Hex;
+use base::hpke::{self, PrivateKey};
+use mpin::group::Weight;
+use mpin::server::PermitPolicy;
+use mpin::{Identity, IdentityPoint, MasterSecret, Pin, Statement, Token};
+use page::{Enrolled, NumberedShare, SUITE, SealedShare, Shares};
+use serde_json::json;
+
+use super::world::World;
+use crate::api::DeviceName;
+use crate::settings::Master;
+use crate::{Ending, Listing};
+
+/// A key that any 2 of 3 parts give, and a device that enrols under it.
+struct Group {
+    whole: MasterSecret,
+    parts: Vec<MasterSecret>,
+    key: PrivateKey,
+    identity: Identity,
+}
+
+impl Group {
+    fn new() -> Self {
+        let whole = MasterSecret::random().unwrap();
+        Self {
+            parts: whole.deal(&Weight::one(), 2, 3).unwrap().values,
+            whole,
+            key: PrivateKey::derive(&[7; 32]),
+            identity: Identity::from_bytes([9; 32]),
+        }
+    }
+
+    fn good(&self, number: u8) -> NumberedShare {
+        self.made_with(number, &self.parts[usize::from(number) - 1])
+    }
+
+    fn wrong(&self, number: u8) -> NumberedShare {
+        self.made_with(number, &MasterSecret::random().unwrap())
+    }
+
+    fn made_with(&self, number: u8, secret: &MasterSecret) -> NumberedShare {
+        let point = IdentityPoint::hash(SUITE, &self.identity);
+        let share = secret.client_share(&point);
+        let proof = secret
+            .prove(&[Statement::client_share(&point, &share)], b"context")
+            .unwrap();
+        let reply = json!({ "share": hex::encode(share.to_compressed()), "proof": hex::encode(proof.to_bytes()) });
+        let sealed = hpke::seal(
+            &self.key.public(),
+            b"info",
+            reply.to_string().as_bytes(),
+            &[],
+        )
+        .unwrap();
+        let sealed = SealedShare {
+            dta: format!("d{number}"),
+            commitment: Hex(self.parts[usize::from(number) - 1]
+                .commitment()
+                .to_compressed()),
+            context: b"context".to_vec(),
+            info: b"info".to_vec(),
+            enc: Hex(sealed.enc),
+            ciphertext: sealed.ciphertext,
+        };
+        NumberedShare { number, sealed }
+    }
+
+    /// Goes through JSON, as the verifier's reply does.
+    fn enrol(&self, shares: Vec<NumberedShare>) -> Result<Enrolled, String> {
+        let commitment = Hex(self.whole.commitment().to_compressed());
+        let reply = json!(Shares::Group {
+            threshold: 2,
+            commitment,
+            shares
+        });
+        assert!(reply["shares"][0]["number"].is_u64() && reply["shares"][0]["dta"].is_string());
+        let shares = serde_json::from_str(&reply.to_string()).unwrap();
+        page::token(&self.key, &shares, &self.identity, &Pin::new(1234).unwrap())
+            .map_err(|error| error.to_string())
+    }
+}
+
+#[test]
+fn the_page_gets_the_whole_keys_token_whichever_member_lies_and_names_it() {
+    let group = Group::new();
+    let point = IdentityPoint::hash(SUITE, &group.identity);
+    let token = Token::extract(
+        group.whole.client_share(&point),
+        &point,
+        &Pin::new(1234).unwrap(),
+    )
+    .unwrap();
+    for liar in 0..=3 {
+        let share = |number| {
+            if number == liar {
+                group.wrong(number)
+            } else {
+                group.good(number)
+            }
+        };
+        let enrolled = group.enrol((1..=3).map(share).collect()).unwrap();
+        assert_eq!(enrolled.token.to_compressed(), token.to_compressed());
+        assert_eq!(enrolled.wrong.len(), usize::from(liar > 0));
+        assert_eq!(enrolled.wrong.len() + enrolled.verified.len(), 3);
+        assert!(
+            enrolled
+                .wrong
+                .iter()
+                .all(|why| why.starts_with(&format!("the share of D-TA d{liar}: ")))
+        );
+    }
+}
+
+#[test]
+fn the_page_refuses_too_few_good_numbers_and_parts_of_another_key() {
+    let mut group = Group::new();
+    let said = group
+        .enrol(vec![group.good(1), group.good(1), group.wrong(2)])
+        .err()
+        .unwrap();
+    assert!(
+        said.starts_with("good shares of 2 parties are needed, but 1 came; the share of D-TA d2: "),
+        "{said}"
+    );
+    group.whole = MasterSecret::random().unwrap();
+    let said = group
+        .enrol(vec![group.good(1), group.good(2)])
+        .err()
+        .unwrap();
+    assert_eq!(said, "the members' commitments do not give the group's");
+}
+
+#[test]
+fn a_split_keeps_the_masters_id_and_needs_the_whole_server_share() {
+    let Group { whole, parts, .. } = Group::new();
+    let master = |share: &MasterSecret, pins: &[MasterSecret], of_group| {
+        let pins = pins
+            .iter()
+            .map(|pin| (String::new(), pin.commitment()))
+            .collect();
+        Master::new(share.server_share(), pins, of_group, PermitPolicy::Required)
+            .map(|master| master.id)
+    };
+    let before = master(&whole, std::slice::from_ref(&whole), None).unwrap();
+    assert_eq!(
+        master(&whole, &parts, Some(whole.commitment())),
+        Some(before)
+    );
+    assert_eq!(master(&parts[0], &parts, Some(whole.commitment())), None);
+}
+
+#[test]
+fn only_what_was_revoked_here_is_owed_again() {
+    let world = World::new();
+    let [lost, listed, replaced] =
+        ["ann", "bob", "eve"].map(|name| world.enrol(&world.invite(name)).name.id());
+    let (login, master) = (world.login(), &world.settings.master);
+    login.revoke(&world.user("ann"), &[], Ending::Lost).unwrap();
+    login
+        .revoke(&world.user("eve"), &[], Ending::Replaced)
+        .unwrap();
+    login
+        .heed_list(master, "one", &[listed], Listing::Whole)
+        .unwrap();
+    assert_eq!(login.settled(master).unwrap(), []);
+    login.settle(&[lost]).unwrap();
+    assert_eq!(login.settled(master).unwrap(), [lost]);
+    login.owe_again(&[lost, listed, replaced]).unwrap();
+    assert_eq!(login.owed(master).unwrap(), [lost]);
+}
+
+#[test]
+fn an_invitation_knows_its_second_attempt() {
+    let world = World::new();
+    let (code, user) = (world.invite("ann"), world.user("ann").id);
+    let attempts = [(); 2].map(|()| {
+        let device = DeviceName::new(user, vec![4; 65]);
+        world
+            .login()
+            .enrol(&code, &device, "phone")
+            .unwrap()
+            .is_repeated
+    });
+    assert_eq!(attempts, [false, true]);
+}

@@ -1,0 +1,90 @@
+//! Which D-TAs are in trouble, and how many more a group can do without.
+
+use std::collections::BTreeMap;
+
+use base::error::causes;
+use base::sync::lock;
+use client::{Client, Source};
+use wire::api::{CustomerStatus, MasterKeyInfo};
+
+use super::state::Context;
+
+pub(super) struct Troubles {
+    /// What is wrong with each D-TA, if anything.
+    pub(super) dtas: BTreeMap<String, Option<String>>,
+    /// How many more parties of a group may be away. With two groups, the lower number.
+    pub(super) spare: Option<i32>,
+}
+
+impl Context {
+    /// Gathers what the last calls have shown, and logs what changed.
+    pub(super) async fn troubles(&self) -> Troubles {
+        let (mut dtas, mut unasked, mut spares) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (master, client) in self.loaded.masters() {
+            // A group's calls succeed without a member, so only the client knows that it failed them.
+            let in_calls = BTreeMap::from_iter(client.troubles().await);
+            let (records, mut serving) = (lock(&self.verifier.records), Vec::new());
+            for dta in &master.dtas {
+                let record = records.get(&(master.id, dta.clone()));
+                let trouble = match record.and_then(|record| record.outcome.clone()) {
+                    Some(Ok(())) => in_calls.get(dta).map(|why| format!("D-TA {dta}: {why}")),
+                    Some(Err(why)) => Some(why),
+                    None => {
+                        unasked.push(dta);
+                        Some(format!("D-TA {dta} has not answered yet"))
+                    }
+                };
+                serving.extend(trouble.is_none().then_some(dta.as_str()));
+                let known: &mut Option<_> = dtas.entry(dta.clone()).or_default();
+                *known = known.take().or(trouble);
+            }
+            spares.extend(client.group().map(|group| group.spare(serving)));
+        }
+        let mut logged = lock(&self.verifier.in_trouble);
+        for (dta, trouble) in dtas.iter().filter(|(dta, _)| !unasked.contains(dta)) {
+            if logged.insert(dta.clone(), trouble.is_some()) == Some(trouble.is_some()) {
+                continue;
+            }
+            match trouble {
+                Some(error) => tracing::warn!(dta, error, "a D-TA is not answering"),
+                None => tracing::info!(dta, "a D-TA is answering"),
+            }
+        }
+        Troubles {
+            dtas,
+            spare: spares.into_iter().min(),
+        }
+    }
+
+    /// Logs the members that failed a call, and asks each group again. Otherwise one that is back would count as
+    /// away until the next enrolment.
+    pub(super) async fn call_the_roll(&self) {
+        self.troubles().await;
+        for (_, client) in self.loaded.masters() {
+            if client.group().is_some() {
+                let _ = client.authorities(Source::All).await;
+            }
+        }
+    }
+}
+
+/// Why this member of a group would not issue with its pinned part. `None` if it would, or if there is no group.
+pub(super) async fn lacks_part(client: &Client, dta: &str) -> Option<String> {
+    client.group()?;
+    let customer = match client.authorities(Source::One(dta)).await {
+        Ok(mut infos) => infos.remove(0).1.customer,
+        Err(error) => return Some(causes(&error)),
+    };
+    let pins = client.pinned(dta).ok()?;
+    let is_pinned = |key: &MasterKeyInfo| {
+        let pin = pins.get(&key.key);
+        pin.is_some_and(|pin| pin.commitment.to_compressed() == *key.commitment.as_bytes())
+    };
+    match customer {
+        Some(customer) if customer.status != CustomerStatus::Active => {
+            Some(format!("D-TA {dta} has suspended this customer"))
+        }
+        Some(customer) if customer.keys.iter().any(is_pinned) => None,
+        _ => Some(format!("D-TA {dta} does not serve its pinned part")),
+    }
+}

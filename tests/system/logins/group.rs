@@ -1,0 +1,178 @@
+//! The login in front of any 2 of 3 D-TAs. Founding them takes long, so one test goes through the group's whole life.
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::stock;
+use crate::common::Dta;
+use crate::common::customer::Customer;
+use crate::common::login_site::LoginSite;
+use crate::common::process::wait_for;
+
+const NAMES: [&str; 3] = ["one", "two", "three"];
+
+#[test]
+fn devices_outlive_the_split_and_the_login_does_without_any_one_member() {
+    let (mut site, mut three) = (LoginSite::start(), LoginSite::found_dta("three"));
+    site.enrolled("ann");
+    let status = site.json("user status");
+    assert!(status.get("spare").is_none(), "{status}");
+    let _stock = split_brings_the_new_member_what_was_revoked(&site, &three);
+    for (name, dta) in NAMES
+        .into_iter()
+        .zip([&site.dtas[0], &site.dtas[1], &three])
+    {
+        frozen_member_is_named_and_costs_no_enrolment(&site, name, dta);
+    }
+    revocation_reaches_a_member_that_was_away(&mut site, &mut three);
+    restore_waits_for_t_lists_and_a_start_makes_do_with_one(&mut site, &three);
+}
+
+/// Returns the customer for MIRACL's client, whose files the verifier reads.
+fn split_brings_the_new_member_what_was_revoked(site: &LoginSite, three: &Dta) -> Customer {
+    let members = [&site.dtas[0], &site.dtas[1], three];
+    let (section, share) = (
+        site.customer.section(three),
+        site.customer.arg("etc/dta/login/server-share"),
+    );
+    site.customer.split(
+        &members,
+        &[
+            "--threshold",
+            "2",
+            "--add",
+            &section,
+            "--server-share",
+            &share,
+        ],
+    );
+    // The verifier still has the old file, so the new member does not hear of this.
+    let lost = revoked(site, "lost");
+    assert!(site.json("user status")["owed"] == 0 && !lists(site, "three", &lost));
+
+    let stock = stock_group(&members);
+    let (customer, share) = (stock.path("customer.toml"), stock.path("server.share"));
+    site.configure(
+        "verifier",
+        "customer = '../../../customer.toml'\nstock_clients = true",
+    );
+    site.configure(
+        "verifier",
+        &format!("stock_customer = {customer:?}\nstock_server_share = {share:?}"),
+    );
+    site.app("shop --stock --redirect https://shop.example/cb");
+    reload_until_all_serve(site);
+    wait_for("the revocation", || lists(site, "three", &lost));
+    site.customer.finish_split(&members);
+    site.log_in("ann", "pin").ok();
+    stock
+}
+
+fn frozen_member_is_named_and_costs_no_enrolment(site: &LoginSite, name: &str, dta: &Dta) {
+    let proxy = dta.proxy.as_ref().unwrap();
+    proxy.signal(Signal::STOP);
+    let user = format!("without-{name}");
+    site.enrolled(&user);
+    site.log_in(&user, "pin").ok();
+    stock::enrol_and_log_in(site, &format!("stock-{user}"));
+    wait_for("the member's name", || {
+        let status = site.json("user status");
+        status["spare"] == 0 && status["dtas"][name].is_string()
+    });
+    assert!(site.monitored("/metrics")[0].contains("\ndta_login_dtas_spare 0\n"));
+    proxy.signal(Signal::CONT);
+    reload_until_all_serve(site);
+}
+
+fn revocation_reaches_a_member_that_was_away(site: &mut LoginSite, three: &mut Dta) {
+    three.proxy.as_ref().unwrap().signal(Signal::STOP);
+    site.start_verifier();
+    assert_eq!(site.json("user status")["lacks_lists"], false);
+    let stolen = revoked(site, "stolen");
+    assert!(lists(site, "one", &stolen) && lists(site, "two", &stolen));
+    assert_eq!(site.json("user status")["owed"], 1);
+    let doctor = site.run("doctor --root .").ok();
+    assert!(
+        doctor.contains("D-TA three")
+            && doctor.contains("no more parties may be away")
+            && !doctor.contains("nobody can enrol"),
+        "{doctor}"
+    );
+    // The requests that it has not read die with it.
+    three.proxy = None;
+    three.start_proxy();
+    reload_until_all_serve(site);
+    wait_for("the last confirmation", || {
+        site.json("user status")["owed"] == 0
+    });
+    assert!(lists(site, "three", &stolen));
+}
+
+fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(site: &mut LoginSite, three: &Dta) {
+    site.run("user backup --out night.db").ok();
+    revoked(site, "ann");
+    site.verifier = None;
+    three.proxy.as_ref().unwrap().signal(Signal::STOP);
+    site.run("user restore night.db").ok();
+    site.start_verifier();
+    wait_for("two whole lists", || site.run("user status").code == 0);
+    assert_eq!(site.json("user status")["waiting_for"], json!([]));
+    assert!(site.log_in("ann", "pin").failed(4).contains("revoked"));
+    site.log_in("without-one", "pin").ok();
+
+    site.dtas[1].proxy = None;
+    site.start_verifier();
+    let status = site.run("user status").ok();
+    assert!(
+        status.contains("too few parties have sent their revocations")
+            && status.contains("nobody can enrol without 1 more"),
+        "{status}"
+    );
+    site.log_in("without-one", "pin").ok();
+}
+
+fn stock_group(members: &[&Dta]) -> Customer {
+    let stock = Customer::of(&[], "stock");
+    for dta in members {
+        let (key, suite) = (stock.arg("customer.pub"), "--suite=MILAGRO");
+        dta.operator(&[
+            "customer",
+            "add",
+            "stock",
+            "--key",
+            &key,
+            suite,
+            "--accept-milagro-risk",
+        ])
+        .ok();
+    }
+    stock.pin_again(members, "");
+    wait_for("the new customer", || stock.request(&["key"]).code == 0);
+    stock.split(members, &["--threshold", "2", "--new"]);
+    stock
+        .request(&["server-share", "--out", &stock.arg("server.share")])
+        .ok();
+    stock
+}
+
+/// Revokes the user's device, and returns its identity. Enrols the user first if there is none.
+fn revoked(site: &LoginSite, name: &str) -> String {
+    if !site.path(&format!("{name}.device")).exists() {
+        site.enrolled(name);
+    }
+    let user = site.json(&format!("user revoke {name} --all"));
+    user["devices"][0]["identity"].as_str().unwrap().to_owned()
+}
+
+fn lists(site: &LoginSite, dta: &str, identity: &str) -> bool {
+    let list = site.run(&format!(
+        "request revocations --config customer.toml --dta {dta}"
+    ));
+    list.ok().contains(identity)
+}
+
+/// Without the reload, the verifier would ask again only after a minute.
+fn reload_until_all_serve(site: &LoginSite) {
+    site.verifier.as_ref().unwrap().signal(Signal::HUP);
+    wait_for("all three", || site.json("user status")["spare"] == 1);
+}
