@@ -160,6 +160,13 @@ groups:
           summary: "An old seal key has not been destroyed yet."
           remedy: "Connect the HSM that dta status lists."
 
+      - alert: DtaSplitUnfinished
+        expr: dta_split_unfinished_seconds > 7 * 86400
+        labels: {severity: ticket}
+        annotations:
+          summary: "A customer's split has been unfinished for a week, so its old keys still work."
+          remedy: "Find it with dta customer show, and ask the customer to run dta request split --finish."
+
       - alert: DtaLoginDown
         expr: dta_issuing{role=~"verifier|portal"} == 0
         for: 1m
@@ -176,10 +183,27 @@ groups:
           summary: "Permits run out within 20 hours. Logins will then fail."
           remedy: "Run dta user status, and call the operators of the D-TA that is down."
 
+      - alert: DtaLoginTooFewAuthorities
+        expr: dta_login_dtas_spare < 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "Too few D-TAs of the group serve. Nobody can enrol, and no new permits arrive."
+          remedy: "Run dta user status, and call the operators of the D-TAs that are down."
+
+      # A group that needs all its parties never has a spare, so 0 alone is no fault.
+      - alert: DtaLoginNoSpareAuthority
+        expr: dta_login_dtas_spare == 0 and on (job, instance) dta_login_dta_up == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A D-TA of the group is away, and no further party may fail."
+          remedy: "Run dta user status. Ask the other operators to put off any restart."
+
       - alert: DtaLoginAuthorityAway
         expr: dta_login_dta_up == 0 or dta_login_revocations_owed > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "A D-TA is not serving the login, so enrolments or revocations are delayed."
+          summary: "A D-TA is not serving the login, and gets no revocations. Without a group, nobody can enrol."
           remedy: "Run dta user status."

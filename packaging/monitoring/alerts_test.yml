@@ -27,6 +27,9 @@ tests:
       - {series: 'dta_issuing{role="portal"}', values: '1x39 0x80'}
       - {series: 'dta_login_permits_left_seconds', values: '90000x39 60000x80'}
       - {series: 'dta_login_dta_up', values: '1x39 0x80'}
+      - {series: 'dta_split_unfinished_seconds', values: '600000x39 610000x80'}
+      - {series: 'dta_login_dtas_spare', values: '0x119'}
+      - {series: 'dta_login_dtas_spare{instance="other"}', values: '1x39 -1x80'}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 35m, exp_samples: []}
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -56,3 +59,30 @@ tests:
           - {labels: '{alertname="DtaLoginDown"}', value: 1}
           - {labels: '{alertname="DtaLoginPermitsLow"}', value: 1}
           - {labels: '{alertname="DtaLoginAuthorityAway"}', value: 1}
+          - {labels: '{alertname="DtaSplitUnfinished"}', value: 1}
+          - {labels: '{alertname="DtaLoginTooFewAuthorities"}', value: 1}
+          - {labels: '{alertname="DtaLoginNoSpareAuthority"}', value: 1}
+
+  # A group of 2 of 4 loses a member every 30 minutes. Only the third pages.
+  - interval: 1m
+    input_series:
+      - {series: 'dta_login_dta_up{instance="login", name="one"}', values: '0x89'}
+      - {series: 'dta_login_dta_up{instance="login", name="two"}', values: '1x29 0x59'}
+      - {series: 'dta_login_dta_up{instance="login", name="three"}', values: '1x59 0x29'}
+      - {series: 'dta_login_dta_up{instance="login", name="four"}', values: '1x89'}
+      - {series: 'dta_login_dtas_spare{instance="login"}', values: '1x29 0x29 -1x29'}
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="DtaLoginAuthorityAway", severity="ticket"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="DtaLoginAuthorityAway", severity="ticket"}', value: 2}
+          - {labels: '{alertname="DtaLoginNoSpareAuthority", severity="ticket"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - {labels: '{alertname="DtaLoginAuthorityAway", severity="ticket"}', value: 3}
+          - {labels: '{alertname="DtaLoginTooFewAuthorities", severity="page"}', value: 1}

@@ -26,7 +26,7 @@ sed -n '/^## A trial/,/^## A real/ s/^# //p' guide.md >commands
 grep -q '^share ' guide.log
 ok "$(wc -l <commands) commands of the guide lead to the first share"
 
-said=$(systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,archive}@east.{service,timer} \
+said=$(systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,archive,sync}@east.{service,timer} \
   dta-{hsm,authority,proxy}@east.service dta-{authority,proxy}@east.socket 2>&1) || true
 [ -z "$said" ] || { echo "$said"; false; }
 ok "systemd-analyze verify has nothing to say"
@@ -52,6 +52,12 @@ dta backup inspect /var/backups/dta/east/*.backup >/dev/null
 archived=(/var/backups/dta/east/audit/*)
 dta audit verify --log "${archived[0]}" --vkey ceremony/authority.vkey >archive.log 2>&1
 ok "the timers' services back up, verify and archive"
+
+install -Dm644 -t /etc/dta/acme customer.toml
+install -m600 -o dta-sync acme.key /etc/dta/acme
+systemctl start dta-sync@acme.service
+[ -n "$(ls /var/lib/dta-sync/acme)" ]
+ok "the customer's service syncs, and keeps what it has seen"
 
 says "$(sha256sum </usr/bin/dta | cut -d' ' -f1)" dta audit show --log /var/lib/dta/east/audit --event start --json
 ok "the log names the SHA-256 of the packaged program: $(dta --version)"

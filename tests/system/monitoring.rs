@@ -33,8 +33,8 @@ pub(crate) fn words_in(path: &str, start: &str) -> BTreeSet<String> {
     words(&fs::read_to_string(path).unwrap(), start)
 }
 
-/// Every metric has a value after this.
-fn worked_and_locked(name: &str) -> Watched {
+/// Every metric has a value either after this, or after [`lock`].
+fn worked(name: &str) -> Watched {
     let site = Watched::new(name);
     assert_eq!(site.ask(), 200);
     site.customer
@@ -49,9 +49,12 @@ fn worked_and_locked(name: &str) -> Watched {
     site.dta
         .operator(&["backup", "--out", &site.dta.arg("backup")])
         .ok();
+    site
+}
+
+fn lock(site: &Watched) {
     site.dta.operator(&["lock"]).ok();
     site.all_say(Some("sealed"));
-    site
 }
 
 #[test]
@@ -73,14 +76,17 @@ fn every_alert_fires_when_it_should_and_not_before() {
 
 #[test]
 fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
-    let site = worked_and_locked("counted");
+    let site = worked("counted");
+    assert_eq!(site.metric("dta_split_unfinished_seconds"), [0.0]);
+    let unlocked = site.metrics();
+    lock(&site);
     assert_eq!(site.metric("dta_issued_total"), [1.0, 0.0, 2.0]);
     assert_eq!(
         site.metric(r#"dta_refused_total{operation="client-share",problem="malformed""#),
         [1.0]
     );
     assert!(site.metric("dta_backup_age_seconds")[0].is_finite());
-    let texts = site.metrics();
+    let texts = [unlocked, site.metrics()].concat();
     for text in &texts {
         fs::write(site.dta.path("metrics"), text).unwrap();
         Ran::from(
@@ -107,7 +113,7 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
 
 #[test]
 fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
-    let site = worked_and_locked("scraped");
+    let site = worked("scraped");
     let config = serde_json::json!({
         "global": { "scrape_interval": "2s", "evaluation_interval": "1s" },
         "rule_files": [fs::canonicalize("packaging/monitoring/alerts.yml").unwrap()],
@@ -131,10 +137,7 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
         .unwrap()
         .iter()
         .flat_map(|panel| panel["targets"].as_array().unwrap());
-    for query in targets
-        .map(|target| target["expr"].as_str().unwrap())
-        .chain([r#"ALERTS{alertname="DtaSealed"}"#])
-    {
+    let mut answers = |query: &str, wanted: &str| {
         let escaped: String = query
             .replace("$instance", ".*")
             .bytes()
@@ -142,8 +145,32 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
             .collect();
         prometheus.wait_until(query, || {
             get(port, &format!("/api/v1/query?query={escaped}"))
-                .is_some_and(|(_, body)| body.contains("\"value\""))
+                .is_some_and(|(_, body)| body.contains(wanted))
         });
+    };
+    let login = words_in("docs/login.md", "dta_login_");
+    let queries = targets.map(|target| target["expr"].as_str().unwrap());
+    let (once_locked, at_work): (Vec<_>, Vec<_>) =
+        queries.partition(|query| query.contains("dta_not_issuing"));
+    for query in at_work {
+        // No login runs here. Another test checks docs/login.md against what it serves.
+        let of_login = words(query, "dta_login_");
+        assert!(login.is_superset(&of_login), "{query}");
+        answers(
+            query,
+            if of_login.is_empty() {
+                "\"value\""
+            } else {
+                "\"success\""
+            },
+        );
+    }
+    lock(&site);
+    for query in once_locked
+        .into_iter()
+        .chain([r#"ALERTS{alertname="DtaSealed"}"#])
+    {
+        answers(query, "\"value\"");
     }
 }
 
