@@ -17,7 +17,7 @@ package: ## the Debian package, in target/deb
 clients: ## mpin.wasm, page.wasm, and the type declarations of the Python and JavaScript packages
 	@packaging/scripts/clients.sh build
 
-demo: release ## two D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end)
+demo: release ## three D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end)
 	@target/release/dta demo --dir target/demo $(if $(ONCE),--once)
 
 demo-clean: ## stop the demo and remove its files

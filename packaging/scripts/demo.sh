@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The demo: two D-TAs on loopback, each with its own token, ceremony and master secrets, a customer of both, and its login.
+# The demo: three D-TAs on loopback, each with its own token, ceremony and master secrets, a customer, and its login.
+# The customer begins with two of them, and moves to any two of the three.
 #
 # The program carries this script, and `dta demo` runs it. Started from a checkout, it works in target/demo.
 # It stays up until Ctrl-C (ONCE=1: it exits at the end). The argument `clean` stops the demo and removes its files.
@@ -104,6 +105,16 @@ await() {
   cat "$DEMO/$name.log" >&2; die "$name did not become $what within 10 seconds"
 }
 
+# stop NAME...: servers that `start` started
+stop() {
+  local name
+  for name; do
+    show kill "$(<"$DEMO/$name.pid")" "# $name"
+    kill "$(<"$DEMO/$name.pid")"
+    wait "$(<"$DEMO/$name.pid")" || true
+  done
+}
+
 port_is_open() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 free_port() {
   local port
@@ -169,26 +180,25 @@ authority_socket = "$dir/authority.sock"
 TOML
 }
 
-HOLDERS=(alice bob carol dave erin)
-
+# ceremony D-TA M HOLDER...
 ceremony() {
-  local name=$1 dir=$DEMO/$1 holder flags=()
+  local name=$1 dir=$DEMO/$1 m=$2 holders=("${@:3}") holder flags=()
   export SOFTHSM2_CONF=$dir/softhsm2.conf
-  why "Each of the five holders of D-TA $name makes a key of their own, under a passphrase."
-  for holder in "${HOLDERS[@]}"; do
+  why "Each of the ${#holders[@]} holders of D-TA $name makes a key of their own, under a passphrase."
+  for holder in "${holders[@]}"; do
     openssl rand -base64 18 >"$dir/$holder.passphrase"
     run dta holder new "$name-$holder" --dir "$dir" --passphrase-file "$dir/$holder.passphrase"
     flags+=(--holder-pub "$dir/$name-$holder.holder.pub")
   done
-  why "The reviewed plan holds everything except secrets. Any 3 of the 5 holders can unlock."
-  show dta ceremony plan --authority "$name" --m 3 "${flags[@]}" --hsm-config "$dir/hsm.toml" \> "$dir/plan.toml"
-  dta ceremony plan --authority "$name" --m 3 "${flags[@]}" --hsm-config "$dir/hsm.toml" >"$dir/plan.toml"
+  why "The reviewed plan holds everything except secrets. Any $m of the ${#holders[@]} holders can unlock."
+  show dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --hsm-config "$dir/hsm.toml" \> "$dir/plan.toml"
+  dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --hsm-config "$dir/hsm.toml" >"$dir/plan.toml"
   run dta ceremony check "$dir/plan.toml"
   flags=()
-  for holder in "${HOLDERS[@]}"; do
+  for holder in "${holders[@]}"; do
     flags+=(--holder-key "$dir/$name-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
   done
-  why "The ceremony makes the keys and both locks, and checks all five shares. All five holders sign the manifest."
+  why "The ceremony makes the keys and both locks, and checks all shares. All holders sign the manifest."
   run dta ceremony run "$dir/plan.toml" --state-dir "$dir/state" --hsm-config "$dir/hsm.toml" --out "$dir/out" "${flags[@]}"
   unset SOFTHSM2_CONF
 }
@@ -200,6 +210,45 @@ enter() { # D-TA, holder's D-TA, holder, share file
   ENTER=(dta unlock --share "$4" --holder-key "$DEMO/$2/$2-$3.holder" --passphrase-file "$DEMO/$2/$3.passphrase"
     --socket "$DEMO/$1/operator.sock")
 }
+
+# unlock D-TA NUMBER:HOLDER...
+unlock() {
+  local one
+  for one in "${@:2}"; do enter "$1" "$1" "${one#*:}" "$(share "$1" "${one%%:*}")"; run "${ENTER[@]}"; done
+}
+
+# register D-TA FILE: registers the customer, and appends the section that the operator sends it to FILE
+register() {
+  local add=(dta customer add shop --key "$DEMO/shop/shop.pub" --socket "$DEMO/$1/operator.sock")
+  show "${add[@]}" ">>" "$2"
+  { echo; "${add[@]}" | sed 's|^\[\[dta\]\]$|[[dta]]\nca_file = "../ca.pem"|'; } >>"$2"
+}
+
+# join D-TA HOLDER...: its operator joins the split with the customer's $WORDS, and these holders sign
+join() {
+  local dir=$DEMO/$1 holder flags=(--party "$DEMO/one.vkey" --party "$DEMO/two.vkey" --party "$DEMO/three.vkey")
+  for holder in "${@:2}"; do
+    flags+=(--holder-key "$dir/$1-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
+  done
+  flags+=(--socket "$dir/operator.sock")
+  show dta customer join shop --words "'$WORDS'" "${flags[@]}"
+  dta customer join shop --words "$WORDS" "${flags[@]}" || die "D-TA $1 did not join"
+}
+
+# enrol USER: invites the user, whose device then chooses a PIN
+enrol() {
+  show dta user add "$1" \> "$DEMO/login/invitation"
+  dta user add "$1" >"$DEMO/login/invitation"
+  run dta device enroll --invitation "$DEMO/login/invitation" --device "$DEMO/login/$1.device" --pin-file "$DEMO/login/pin"
+}
+
+# log_in USER: at the application, whose page is shown as text
+log_in() {
+  run dta device login --device "$DEMO/login/$1.device" --at "$APP" --pin-file "$DEMO/login/pin" |
+    sed -n '/<title>/d; s/<[^>]*>//g; /[a-z]/p'
+}
+
+verifier_knows() { grep -qw "$1" <<<"$(dta user status)"; }
 
 servers() {
   local name=$1 dir=$DEMO/$1 port=$2
@@ -214,21 +263,27 @@ servers() {
 
 # --- The demo ------------------------------------------------------------------------------------
 
-chapter "1. Two D-TAs that never talk to each other"
-PORT_ONE=$(free_port); PORT_TWO=$(free_port)
+chapter "1. Three D-TAs that never talk to each other"
+PORT_ONE=$(free_port); PORT_TWO=$PORT_ONE PORT_THREE=$PORT_ONE
 while [ "$PORT_TWO" = "$PORT_ONE" ]; do PORT_TWO=$(free_port); done
+while [ "$PORT_THREE" = "$PORT_ONE" ] || [ "$PORT_THREE" = "$PORT_TWO" ]; do PORT_THREE=$(free_port); done
 certificates
-prepare one "$PORT_ONE"; prepare two "$PORT_TWO"
-echo "tokens dta-one and dta-two, ports $PORT_ONE and $PORT_TWO, all state in $DEMO"
+prepare one "$PORT_ONE"; prepare two "$PORT_TWO"; prepare three "$PORT_THREE"
+echo "tokens dta-one, dta-two and dta-three, ports $PORT_ONE, $PORT_TWO and $PORT_THREE, all state in $DEMO"
 
-chapter "2. The ceremony of D-TA one (D-TA two runs the same steps in parallel)"
-(ceremony two) >"$DEMO/ceremony-two.log" 2>&1 & CEREMONY_TWO=$!
-ceremony one
-wait "$CEREMONY_TWO" || { cat "$DEMO/ceremony-two.log" >&2; die "the ceremony of D-TA two failed"; }
-echo; echo "D-TA two: $(grep -m1 '^authority id' "$DEMO/ceremony-two.log") (its screens: $DEMO/ceremony-two.log)"
+chapter "2. The ceremony of D-TA one (the other two run the same steps in parallel)"
+declare -A CEREMONIES
+(ceremony two 3 alice bob carol dave erin) >"$DEMO/ceremony-two.log" 2>&1 & CEREMONIES[two]=$!
+(ceremony three 2 alice bob carol) >"$DEMO/ceremony-three.log" 2>&1 & CEREMONIES[three]=$!
+ceremony one 3 alice bob carol dave erin
+echo
+for name in two three; do
+  wait "${CEREMONIES[$name]}" || { cat "$DEMO/ceremony-$name.log" >&2; die "the ceremony of D-TA $name failed"; }
+  echo "D-TA $name: $(grep -m1 '^authority id' "$DEMO/ceremony-$name.log") (its screens: $DEMO/ceremony-$name.log)"
+done
 
 chapter "3. Start, sealed"
-servers one "$PORT_ONE"; servers two "$PORT_TWO"
+servers one "$PORT_ONE"; servers two "$PORT_TWO"; servers three "$PORT_THREE"
 why "The D-TA starts sealed, because the HSM's lock alone opens nothing. Exit code 3 means sealed."
 refused 3 sealed dta status --socket "$DEMO/one/operator.sock"
 
@@ -237,27 +292,22 @@ why "The first holder. The share is sealed to this session; only the authority c
 enter one one alice "$(share one 1)"; run "${ENTER[@]}"
 why "The same share again is reported as a duplicate, and counts only once."
 refused 4 duplicate "${ENTER[@]}"
-why "A holder of the other D-TA is refused. The accepted share still counts."
+why "A holder of another D-TA is refused. The accepted share still counts."
 enter one two bob "$(share two 2)"; refused 4 other-set "${ENTER[@]}"
 why "Two more holders, and D-TA one is open."
-enter one one carol "$(share one 3)"; run "${ENTER[@]}"
-enter one one erin "$(share one 5)"; run "${ENTER[@]}"
+unlock one 3:carol 5:erin
 run dta status --socket "$DEMO/one/operator.sock"
 why "Three other holders unlock D-TA two."
-for number in 2:bob 3:carol 4:dave; do
-  enter two two "${number#*:}" "$(share two "${number%%:*}")"; run "${ENTER[@]}"
-done
+unlock two 2:bob 3:carol 4:dave
+why "D-TA three has chosen another quorum: 2 of its 3 holders."
+unlock three 1:alice 3:carol
 
-chapter "5. A customer of both"
+chapter "5. A customer of one and two"
 mkdir -p "$DEMO/shop"
 why "The customer's server makes a signing key; its public half is registered at both D-TAs."
 run dta request new-key --out "$DEMO/shop/shop.key"
 printf 'key_file = "shop.key"\n' >"$DEMO/shop/customer.toml"
-for name in one two; do
-  show dta customer add shop --key "$DEMO/shop/shop.pub" --socket "$DEMO/$name/operator.sock" ">>" "$DEMO/shop/customer.toml"
-  { echo; dta customer add shop --key "$DEMO/shop/shop.pub" --socket "$DEMO/$name/operator.sock" \
-    | sed 's|^\[\[dta\]\]$|[[dta]]\nca_file = "../ca.pem"|'; } >>"$DEMO/shop/customer.toml"
-done
+for name in one two; do register "$name" "$DEMO/shop/customer.toml"; done
 why "customer.toml now pins address, authority id, node key and commitment of each D-TA."
 run cat "$DEMO/shop/customer.toml"
 
@@ -319,12 +369,55 @@ start example dta app example --issuer "$ISSUER" --port "$APP_PORT"
 await example listening port_is_open "$APP_PORT"
 why "Bob is invited. His device does what the page does, with the PIN 904711."
 printf 904711 >"$DEMO/login/pin"; printf 117409 >"$DEMO/login/wrong-pin"
-show dta user add bob \> "$DEMO/login/invitation"
-dta user add bob >"$DEMO/login/invitation"
-run dta device enroll --invitation "$DEMO/login/invitation" --device "$DEMO/login/bob.device" --pin-file "$DEMO/login/pin"
-LOGIN=(dta device login --device "$DEMO/login/bob.device" --at "$APP")
-refused 4 "tries left" "${LOGIN[@]}" --pin-file "$DEMO/login/wrong-pin"
-run "${LOGIN[@]}" --pin-file "$DEMO/login/pin" | sed -n '/<title>/d; s/<[^>]*>//g; /[a-z]/p'
+enrol bob
+refused 4 "tries left" dta device login --device "$DEMO/login/bob.device" --at "$APP" --pin-file "$DEMO/login/wrong-pin"
+log_in bob
+
+chapter "10. From 2 of 2 to 2 of 3"
+SPLIT=(dta request split --config "$DEMO/shop/customer.toml" --no-wait)
+why "So far the customer needs both its D-TAs. Now it registers at D-TA three too."
+register three "$DEMO/shop/three.toml"
+why "The operators give each other their D-TAs' public keys. These never pass through the customer."
+for name in one two three; do
+  show dta audit vkey --socket "$DEMO/$name/operator.sock" \> "$DEMO/$name.vkey"
+  dta audit vkey --socket "$DEMO/$name/operator.sock" >"$DEMO/$name.vkey"
+done
+why "The customer orders a split, and reads its words to each operator. Exit code 6 means that it waits for them."
+ORDER=("${SPLIT[@]}" --threshold 2 --add "$DEMO/shop/three.toml" --server-share "$DEMO/shop/server.share" --json)
+refused 6 '"state":"waiting"' "${ORDER[@]}" | tee "$DEMO/shop/order.log"
+WORDS=$(sed -nE 's/.*"words":"([^"]*)".*/\1/p' "$DEMO/shop/order.log")
+why "One and two hand on their secrets, so 3 holders of each must sign (the screens of two: $DEMO/join-two.log)."
+(join two alice bob erin) >"$DEMO/join-two.log" 2>&1 & JOIN_TWO=$!
+join one bob carol dave
+wait "$JOIN_TWO" || { cat "$DEMO/join-two.log" >&2; die "D-TA two did not join"; }
+why "D-TA three only receives, and needs its operator alone."
+join three
+why "The customer carries the encrypted messages. Each D-TA gets a part of the same key, which nobody ever has."
+run "${SPLIT[@]}"
+why "The verifier gets the new customer.toml, with its own names for key and certificate, and reloads."
+sed 's|"shop.key"|"customer.key"|; s|"../ca.pem"|"dta-1-ca.pem"|' "$DEMO/shop/customer.toml" >"$ETC/customer.toml"
+run kill -HUP "$(<"$DEMO/verifier.pid")"
+await verifier "aware of D-TA three" verifier_knows three
+why "Once every member has a backup with its part, the old secrets are wiped."
+for name in one two three; do
+  run dta backup --out "$DEMO/$name/split.backup" --socket "$DEMO/$name/operator.sock"
+done
+run "${SPLIT[@]}" --finish
+run dta request key --config "$DEMO/shop/customer.toml"
+
+chapter "11. D-TA one is gone, and no user notices"
+stop one-proxy one-authority one-hsm
+why "Alice's device is from before the split. Today's permit now comes from two and three."
+run "${LOGIN[@]}" --config "$DEMO/shop/customer.toml" --pin-file "$DEMO/shop/pin"
+why "Bob logs in with the same device and PIN as before."
+log_in bob
+why "Carol is new, and enrols without D-TA one."
+enrol carol
+log_in carol
+why "The customer could now replace D-TA one by another split. Here it comes back, and needs its holders again."
+servers one "$PORT_ONE"
+unlock one 1:alice 2:bob 4:dave
+run dta request key --config "$DEMO/shop/customer.toml"
 
 chapter "Every step passed ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
@@ -337,9 +430,11 @@ Everything stays up until Ctrl-C. In another terminal, from this directory:
   export PATH="$BIN:\$PATH"
   # log in by hand, the PIN is 4711
   dta device login --device $DEMO/shop/alice.device --server $SERVER --config $DEMO/shop/customer.toml
-  # lock one D-TA: it stops issuing shares and permits, so nobody can log in tomorrow
+  # lock one D-TA: the other two still issue shares and permits. Lock a second, and nobody can log in tomorrow
   dta lock --socket $DEMO/one/operator.sock
   dta request client-share --config $DEMO/shop/customer.toml --identity $IDENTITY
+  # how many more D-TAs may be away
+  dta user status --config $DTA_LOGIN_CONFIG
   # a new invitation for the browser
   dta user invite alice --config $DTA_LOGIN_CONFIG
   # read what was logged

@@ -14,7 +14,7 @@ use super::failed;
 
 const SCRIPT: &str = include_str!("../../packaging/scripts/demo.sh");
 
-/// Run a demo of two D-TAs on this machine, from the ceremony to a login.
+/// Run a demo of three D-TAs on this machine, from the ceremony to a login that outlasts one of them.
 ///
 /// It takes about a minute and needs SoftHSM2 and openssl, but no root and no network.
 #[derive(Debug, clap::Args)]
@@ -23,7 +23,7 @@ pub(crate) struct DemoArgs {
     /// The directory for the demo's files. An earlier demo there is replaced.
     #[arg(long, value_name = "DIR", default_value = "dta-demo")]
     dir: PathBuf,
-    /// Stop at the end. By default both D-TAs stay up for you to try.
+    /// Stop at the end. By default all D-TAs stay up for you to try.
     #[arg(long)]
     once: bool,
     /// Stop the demo and remove its directory.

@@ -190,7 +190,7 @@ impl Example {
             200,
             &format!(
                 "<h1>You are logged in as {name}</h1>\n\
-                 <p>Your PIN never left your device. Each of these gave a share of your key, and none of them knows your name:</p>\n\
+                 <p>Your PIN never left your device. Your key comes from these authorities, and none of them knows your name:</p>\n\
                  <ul>\n{dtas}</ul>\n\
                  <p><a href=\"{account}\">Your devices</a> · <a href=\"{logout}\">Log out</a></p>"
             ),
