@@ -1,6 +1,9 @@
 //! `dta answer`: a holder answers only requests that they were told about. The test of `docs/ceremony` uses it for a
 //! drill, a reshare and a removal.
 
+use serde_json::Value;
+
+use crate::common::customer::Customer;
 use crate::common::pty::{Place, Pty};
 use crate::common::{Dta, PASSPHRASE};
 use crate::reshare_two_hsms::started_hsm;
@@ -9,9 +12,7 @@ use crate::reshare_two_hsms::started_hsm;
 fn asking(name: &str) -> Dta {
     let mut dta = Dta::found(name, 1, 1);
     dta.start();
-    dta.operator(&["session", "open"]).ok();
-    dta.operator(&["session", "request", "--out", &dta.arg("request.txt")])
-        .ok();
+    ask_to_unlock(&dta);
     dta
 }
 
@@ -118,4 +119,280 @@ fn one_more_hsm_is_answered_with_the_reviewed_plan_only() {
     dta.operator(&["hsm", "add", "--commit", "--out", &dta.arg("papers")])
         .ok();
     assert!(dta.hsms()[1]["serial"].is_string());
+}
+
+/// More D-TAs whose only holder is that of `first`. They are running and sealed.
+fn with_the_holder_of<const N: usize>(first: &Dta, names: [&str; N]) -> [Dta; N] {
+    names.map(|name| {
+        let mut dta = Dta::before_the_ceremony(name, 1, 1);
+        std::fs::write(dta.path("plan.toml"), plan_for(&dta, first, &[])).unwrap();
+        std::fs::copy(first.holder_key(1), dta.holder_key(1)).unwrap();
+        dta.run_ceremony().ok();
+        dta.start();
+        dta
+    })
+}
+
+fn plan_for(dta: &Dta, home: &Dta, more: &[&str]) -> String {
+    let public = home.holder_key(1).with_extension("holder.pub");
+    let public = format!("--holder-pub={}", public.display());
+    let config = format!("--hsm-config={}", dta.hsm.config_path().display());
+    let plan = [
+        "ceremony",
+        "plan",
+        "--authority",
+        &dta.name,
+        "--m=1",
+        &config,
+        &public,
+    ];
+    dta.dta(&[&plan, more].concat()).ok()
+}
+
+fn ask_to_unlock(dta: &Dta) {
+    dta.operator(&["session", "open"]).ok();
+    dta.operator(&["session", "request", "--out", &dta.arg("request.txt")])
+        .ok();
+}
+
+/// The command line of a visit by the holder of `home`, with the requests and shares of these D-TAs.
+fn visit(home: &Dta, asking: &[&Dta], shares: &[&Dta], more: &[&str]) -> Vec<String> {
+    let mut line = vec!["answer".to_owned()];
+    line.extend(asking.iter().map(|dta| dta.arg("request.txt")));
+    line.extend(more.iter().map(|word| (*word).to_owned()));
+    line.extend(
+        shares
+            .iter()
+            .map(|dta| format!("--share={}", dta.share(1).display())),
+    );
+    line.push(format!("--holder-key={}", home.holder_key(1).display()));
+    line.push(format!("--out={}", home.arg("answers")));
+    line
+}
+
+/// The one answer in the visit's directory whose name begins so.
+fn written(home: &Dta, start: &str) -> String {
+    let files = std::fs::read_dir(home.path("answers"))
+        .unwrap()
+        .map(Result::unwrap);
+    let fitting: Vec<_> = files
+        .filter(|file| file.file_name().to_string_lossy().starts_with(start))
+        .collect();
+    assert_eq!(fitting.len(), 1, "{start}: {fitting:?}");
+    fitting[0].path().display().to_string()
+}
+
+#[test]
+fn one_passphrase_answers_an_unlock_a_reshare_and_a_change_of_hsms() {
+    let east = asking("east");
+    let [north, west] = with_the_holder_of(&east, ["north", "west"]);
+    north.unlock(&[1]);
+    west.unlock(&[1]);
+    let (hsm_plan, reshare_plan) = (west.arg("hsm.plan"), north.arg("reshare.plan"));
+    let second = started_hsm();
+    let socket = second.socket().display().to_string();
+    std::fs::write(
+        &hsm_plan,
+        west.operator(&["hsm", "plan", "--add", "--hsm-socket", &socket])
+            .ok(),
+    )
+    .unwrap();
+    west.operator(&["hsm", "add", &hsm_plan, "--open", "--hsm-socket", &socket])
+        .ok();
+    west.operator(&["hsm", "add", "--request", "--out", &west.arg("request.txt")])
+        .ok();
+    let hash = north.operator(&["ceremony", "reshare", "--hash"]).ok();
+    std::fs::write(
+        &reshare_plan,
+        plan_for(&north, &east, &["--succeeds", hash.trim()]),
+    )
+    .unwrap();
+    north
+        .operator(&["ceremony", "reshare", &reshare_plan, "--open"])
+        .ok();
+    north
+        .operator(&[
+            "ceremony",
+            "reshare",
+            "--request",
+            "--out",
+            &north.arg("request.txt"),
+        ])
+        .ok();
+
+    let place = Place {
+        directory: &east.path(""),
+        environment: &[],
+        term: "dumb",
+    };
+    // Shares and plans are in another order than their requests.
+    let plans = ["--plan", &hsm_plan, "--plan", &reshare_plan, "--dir", "new"];
+    let mut holder = Pty::start(
+        place,
+        &visit(
+            &east,
+            &[&east, &north, &west],
+            &[&west, &north, &east],
+            &plans,
+        ),
+    );
+    holder
+        .expect("from east is for: unlock")
+        .answer("type the word: ", "unlock")
+        .expect("from north is for: reshare")
+        .answer("type the word: ", "reshare")
+        .expect("from west is for: hsm-add")
+        .answer("type the word: ", "hsm-add")
+        .answer(".holder: ", PASSPHRASE)
+        .expect("east asks for: unlock")
+        .answer("[y/N] ", "y")
+        .expect("You present your old share")
+        .answer("[y/N] ", "y")
+        .answer("PIN: ", "")
+        .expect("west asks for: hsm-add")
+        .answer("[y/N] ", "y");
+    holder.end().ok();
+
+    east.operator(&["session", "submit", &written(&east, "east-unlock-")])
+        .ok();
+    assert_eq!(east.status()["state"], "unlocked");
+    north
+        .operator(&[
+            "ceremony",
+            "reshare",
+            "--submit",
+            &written(&east, "north-reshare-"),
+        ])
+        .ok();
+    north
+        .operator(&[
+            "ceremony",
+            "reshare",
+            "--commit",
+            "--out",
+            &north.arg("papers"),
+        ])
+        .ok();
+    west.operator(&["hsm", "add", "--submit", &written(&east, "west-hsm-add-")])
+        .ok();
+    west.operator(&["hsm", "add", "--commit", "--out", &west.arg("papers")])
+        .ok();
+}
+
+#[test]
+fn a_bad_request_is_named_and_costs_no_other_answer() {
+    let east = asking("east");
+    let [north, west] = with_the_holder_of(&east, ["north", "west"]);
+    ask_to_unlock(&north);
+    ask_to_unlock(&west);
+    let torn = east.arg("torn.txt");
+    std::fs::write(
+        &torn,
+        &std::fs::read(east.path("request.txt")).unwrap()[..300],
+    )
+    .unwrap();
+
+    // No passphrase is given, so opening the key would fail with a different message.
+    let refused = |shares: &[&Dta], more: &[&str], code| {
+        east.dta(&visit(&east, &[&east, &north], shares, more))
+            .failed(code)
+    };
+    let said = refused(&[&east], &["--purpose=drill", "--purpose=split"], 4);
+    assert!(
+        said.contains("told drill")
+            && said.contains("told split")
+            && said.contains("answered 0 of 2"),
+        "{said}"
+    );
+    assert!(refused(&[], &["--purpose=unlock"], 2).contains("needs your share"));
+    assert!(refused(&[&east], &["--purpose=unlock"; 3], 2).contains("once for each request"));
+    let said = east.dta(&line(&east, &["--paper", "-"])).failed(2);
+    assert!(said.contains("one request takes at most"), "{said}");
+
+    let passphrase = east.arg("passphrase");
+    let more = [
+        &torn,
+        "--purpose=unlock",
+        "--json",
+        "--share=lost.share",
+        "--passphrase-file",
+        &passphrase,
+    ];
+    let ran = east.dta(&visit(
+        &east,
+        &[&north, &east, &east, &west],
+        &[&west, &east],
+        &more,
+    ));
+    let report: Value = serde_json::from_str(&ran.stdout).unwrap();
+    let said = ran.failed(2);
+    assert!(
+        said.contains("lost.share is not used") && said.contains("answered 2 of 5"),
+        "{said}"
+    );
+    let unanswered = report["unanswered"].as_array().unwrap();
+    let wanted = [
+        (east.arg("request.txt"), "the same request as"),
+        (torn, "cut off"),
+        (
+            north.arg("request.txt"),
+            "none of the shares that could be opened is for north",
+        ),
+    ];
+    assert_eq!(unanswered.len(), wanted.len(), "{report}");
+    for (one, (file, why)) in unanswered.iter().zip(wanted) {
+        assert!(
+            one["request"] == file && one["error"].as_str().unwrap().contains(why),
+            "{one}"
+        );
+        assert!(said.contains(&format!("{file} is not answered")), "{said}");
+    }
+    for (at, dta) in [&east, &west].into_iter().enumerate() {
+        let answer = &report["answers"][at];
+        assert_eq!(answer["request"], dta.arg("request.txt"));
+        dta.operator(&["session", "submit", answer["answer_file"].as_str().unwrap()])
+            .ok();
+        assert_eq!(dta.status()["state"], "unlocked");
+    }
+}
+
+#[test]
+fn one_visit_signs_for_a_split_at_two_dealers() {
+    let mut east = Dta::found("east", 1, 1);
+    east.start();
+    let [north] = with_the_holder_of(&east, ["north"]);
+    let members = [&east, &north];
+    east.unlock(&[1]);
+    north.unlock(&[1]);
+    let customer = Customer::of(&members, "acme");
+    let words = customer.order_split(&["--threshold=2", "--new"]);
+    for dta in members {
+        customer.join(dta, &members, &words, &[]).ok();
+        dta.operator(&[
+            "customer",
+            "join",
+            "acme",
+            "--request",
+            "--out",
+            &dta.arg("request.txt"),
+        ])
+        .ok();
+    }
+    let more = [
+        "--purpose=split",
+        "--passphrase-file",
+        &east.arg("passphrase"),
+    ];
+    east.dta(&visit(&east, &members, &[], &more)).ok();
+    for (dta, start) in [(&east, "east-split-"), (&north, "north-split-")] {
+        dta.operator(&[
+            "customer",
+            "join",
+            "acme",
+            "--submit",
+            &written(&east, start),
+        ])
+        .ok();
+    }
+    assert!(customer.try_split(&[]).ok().contains("written"));
 }

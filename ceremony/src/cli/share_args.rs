@@ -27,15 +27,23 @@ pub(crate) struct ShareArgs {
 }
 
 impl ShareArgs {
-    /// The first share of `given`, if it has one.
-    pub(crate) fn first_of(given: &Given<'_>) -> Option<Self> {
-        let (share, paper) = (given.shares.first().cloned(), given.pages.first().cloned());
-        let pin_file = given.pin_files.first().cloned();
-        (share.is_some() || paper.is_some()).then_some(Self {
+    /// The shares of `given`, then its pages. A single PIN file is for all of them.
+    pub(crate) fn each_of(given: &Given<'_>) -> Vec<Self> {
+        let files = given.shares.iter().map(|file| (Some(file.clone()), None));
+        let pages = given.pages.iter().map(|page| (None, Some(page.clone())));
+        let mut pin_files = given.pin_files.iter().cycle().cloned();
+        let one = |(share, paper)| Self {
             share,
             paper,
-            pin_file,
-        })
+            pin_file: pin_files.next(),
+        };
+        files.chain(pages).map(one).collect()
+    }
+
+    /// The share file or the page.
+    pub(crate) fn path(&self) -> &Path {
+        let path = self.share.as_deref().or(self.paper.as_deref());
+        path.expect("clap asks for --share or --paper")
     }
 
     pub(crate) fn is_named(&self) -> bool {
@@ -67,13 +75,19 @@ impl ShareArgs {
 
     /// Opens the share with its holder's key, and its PIN if there is one.
     pub(crate) fn open(&self, holder: &HolderSecrets) -> Result<OpenedShare, AskError> {
-        let unsealed = match &self.paper {
-            Some(page) => read_page(page)?.unseal(holder)?,
-            None => {
-                let file = self.share.as_deref();
-                sharefile::unseal(file.expect("clap asks for --share or --paper"), holder)?
-            }
-        };
+        self.with_pin(self.unseal(holder)?)
+    }
+
+    /// Opens the share as far as its holder's key does.
+    pub(crate) fn unseal(&self, holder: &HolderSecrets) -> Result<Unsealed, AskError> {
+        match &self.paper {
+            Some(page) => Ok(read_page(page)?.unseal(holder)?),
+            None => Ok(sharefile::unseal(self.path(), holder)?),
+        }
+    }
+
+    /// Opens the rest, with the PIN if there is one.
+    pub(crate) fn with_pin(&self, unsealed: Unsealed) -> Result<OpenedShare, AskError> {
         prompts::open_share(unsealed, self.pin_file.as_deref())
     }
 }

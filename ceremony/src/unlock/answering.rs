@@ -61,13 +61,13 @@ pub(crate) struct Outbox<'a> {
 
 impl Outbox<'_> {
     /// Delivers the armoured `text`. With `--json` it adds the members of `report`. Otherwise it prints `advice` about
-    /// the file.
+    /// the file. Returns the whole report.
     pub(crate) fn deliver(
         self,
         text: &str,
         mut report: Value,
         advice: impl FnOnce(&dyn Display) -> Vec<String>,
-    ) -> Result {
+    ) -> Result<Value> {
         match self.file {
             Some(path) => {
                 files::create(path, text.as_bytes(), Privacy::Public)?;
@@ -76,15 +76,13 @@ impl Outbox<'_> {
             None => report["answer"] = json!(text),
         }
         match self.file {
-            _ if self.json => print_json(&report),
+            _ if self.json => print_json(&report)?,
             Some(path) => advice(&path.display())
                 .iter()
-                .try_for_each(|line| tell(line)),
-            None => {
-                print!("{text}");
-                Ok(())
-            }
+                .try_for_each(|line| tell(line))?,
+            None => print!("{text}"),
         }
+        Ok(report)
     }
 }
 

@@ -19,7 +19,8 @@ use super::watch::{self, WaitArgs};
 use super::{Answerable, SeenFile, asking};
 use crate::cli::share_args::ShareArgs;
 use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
-use crate::keys::sharefile::{ShareFileError, ShareFileName};
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::{OpenedShare, ShareFileError, ShareFileName};
 use crate::terminal::{AskError, Brought, console, print_json, screens};
 
 /// Give one holder's share to a sealed authority.
@@ -120,7 +121,9 @@ impl UnlockArgs {
     }
 
     fn give(&self, giver: &Giver<'_>, brought: Brought) -> Result {
-        let (request, envelope, asked) = giver.answer(brought)?;
+        let (request, envelope, asked) = giver.answer(&brought.key, &brought.share)?;
+        // Wipe the key and the share before the wait for other holders.
+        drop(brought);
         let reply = asking::give(&self.socket, &request.session, &envelope)?;
         let reply = reply.map_err(|problem| refusal(self.json, problem))?;
         report(self, &request, (&reply, &asked))
@@ -130,7 +133,17 @@ impl UnlockArgs {
 impl Giver<'_> {
     /// Writes the answer as armoured text, for any channel.
     pub(crate) fn write_answer(&self, source: &ShareArgs) -> Result {
-        let (_, envelope, asked) = self.answer(self.open(source)?)?;
+        let Brought { key, share } = &self.open(source)?;
+        self.write_answer_with(key, share).map(drop)
+    }
+
+    /// The same with a key and a share that are open already.
+    pub(crate) fn write_answer_with(
+        &self,
+        key: &HolderSecrets,
+        share: &OpenedShare,
+    ) -> Result<Value> {
+        let (_, envelope, asked) = self.answer(key, share)?;
         self.outbox.deliver(&envelope.to_armour(), json!({ "asked": asked }), |file| vec![format!(
             "Wrote {file}. Only this authority's session can read the share in it. Send it to the operator over any \
              channel before the session ends."
@@ -154,9 +167,11 @@ impl Giver<'_> {
         Ok(Brought { key, share })
     }
 
-    /// The key and share are wiped on return, before the wait for other holders.
-    fn answer(&self, brought: Brought) -> Result<(SessionRequest, Envelope, Value)> {
-        let Brought { key, share } = &brought;
+    fn answer(
+        &self,
+        key: &HolderSecrets,
+        share: &OpenedShare,
+    ) -> Result<(SessionRequest, Envelope, Value)> {
         let request = match self.asker {
             Asker::Text(request) => request.clone(),
             Asker::Socket(socket) => asking::open_or_join(socket)?,

@@ -6,7 +6,7 @@ use control::change::hsms::HsmAnswer;
 use control::change::{ChangeRequest, Examined, examine};
 use control::plan::{HsmPlan, PlannedChange};
 use quorum::Version1;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::command::{described, read_plan_of};
 use crate::change::driver::candidate;
@@ -20,7 +20,17 @@ use crate::unlock::{Asked, Recognised, Seen, SeenFile, recognise};
 use crate::words;
 
 pub(crate) fn run(args: &Answering<'_>, change: PlannedChange, request: ChangeRequest) -> Result {
-    // Compare the plans first, so that a mismatch shows before the passphrase prompt.
+    let plan = check(args, change, &request)?;
+    let opened = open_keys(args.given.holder_keys, args.given.passphrase_files)?;
+    answer(args, &request, &plan, &opened[0]).map(drop)
+}
+
+/// Compares the plans, so that a mismatch shows before the passphrase prompt.
+pub(crate) fn check(
+    args: &Answering<'_>,
+    change: PlannedChange,
+    request: &ChangeRequest,
+) -> Result<HsmPlan> {
     let (plan, text) = read_plan_of(
         change,
         PlanFile::read(args.plan)?.like_request(&request.plan),
@@ -28,15 +38,22 @@ pub(crate) fn run(args: &Answering<'_>, change: PlannedChange, request: ChangeRe
     )?;
     request.compare_plan(&text)?;
     args.outbox.file.map(files::refuse_existing).transpose()?;
-    let path = args.key_file()?;
-    let opened = open_keys(args.given.holder_keys, args.given.passphrase_files)?;
-    let holder = &opened[0];
-    let memory = SeenFile::of(path, args.seen);
+    args.key_file()?;
+    Ok(plan)
+}
+
+pub(crate) fn answer(
+    args: &Answering<'_>,
+    request: &ChangeRequest,
+    plan: &HsmPlan,
+    holder: &HolderSecrets,
+) -> Result<Value> {
+    let memory = SeenFile::of(args.key_file()?, args.seen);
     let seen = memory.load()?;
-    let (recognised, reviewed) = review(&request, &plan, &seen)?;
+    let (recognised, reviewed) = review(request, plan, &seen)?;
     // Refuse a key that is not a current holder's before showing anything.
     let signature = reviewed.sign(holder.signing_key())?;
-    show(holder, &plan, &recognised, &reviewed)?;
+    show(holder, plan, &recognised, &reviewed)?;
     // The holder must confirm even if the answer or JSON goes to standard output.
     if args.asks() {
         agree()?;
@@ -57,7 +74,7 @@ pub(crate) fn run(args: &Answering<'_>, change: PlannedChange, request: ChangeRe
 
 /// The holder's checks on a request: the manifest chain and what this holder has seen of it, the session and its
 /// purpose, the approvals, and that the proposal matches the plan.
-pub(super) fn review<'a>(
+pub(crate) fn review<'a>(
     request: &'a ChangeRequest,
     plan: &'a HsmPlan,
     seen: &'a Seen,

@@ -22,6 +22,7 @@ use crate::cli::copy_args::{NewCopies, NewSlot};
 use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::Gathered;
 use crate::keys::HolderSecrets;
+use crate::keys::sharefile::OpenedShare;
 use crate::terminal::console::{self, Quiet};
 use crate::terminal::screens;
 use crate::unlock::answering::{self, Answering};
@@ -30,44 +31,86 @@ use crate::unlock::{Answerable, Asked, Question, Recognised, Seen, SeenFile, rec
 use crate::words;
 
 pub(crate) fn run(args: &Answering<'_>, request: ChangeRequest) -> Result {
-    // Compare the plans first, so that a mismatch shows before the passphrase prompt.
     let _quiet = args.asks().then(Quiet::begin);
-    let file = PlanFile::read(args.plan)?.like_request(&request.plan);
-    let plan = file.plan(args.outbox.json)?;
-    request.compare_plan(&file.text)?;
-    args.outbox.file.map(files::refuse_existing).transpose()?;
-    // If the answer goes to standard output, nothing else may.
-    if args.outbox.file.is_none() {
-        console::stand_aside();
-    }
-    let asks = args.asks();
-    let mut copies = NewCopies::read(args.copies, &plan, asks)?;
-    let memory = SeenFile::of(args.key_file()?, args.seen);
+    let checked = Checked::of(args, &request)?;
+    args.key_file()?;
     let present = Gathered::gather(&args.given)?;
-    let seen = memory.load()?;
-    let reply = Reply {
-        args,
-        request: &request,
-        plan: &plan,
-        holder: &present.keys[0].1,
-    };
-    let answerable = reply.question(&present, &seen)?;
-    let recognised = match &answerable {
-        Some(answerable) => *answerable.recognised(),
-        None => reply.recognise(&seen)?,
-    };
-    let reviewed = examine(candidate(&request, &plan))?;
-    let part = reply.part(&reviewed, answerable.is_some())?;
-    reply.show(&recognised, &reviewed, &part)?;
-    reply.ask()?;
-    memory.save(&recognised.remember())?;
-    if asks && !part.brings_key {
-        for slot in NewSlot::of(&plan, &reply.key()) {
-            copies.choose_pins(&slot)?;
+    let share = match &present.shares[..] {
+        [] => None,
+        [(_, share)] => Some(share),
+        _ => {
+            let message = "one holder has one share: at most one --share or --paper is needed";
+            return Err(Error::new(Exit::Usage, message));
         }
+    };
+    checked
+        .answer(args, &request, &present.keys[0].1, share)
+        .map(drop)
+}
+
+/// The plan that a request and its holder agree on, and how the new copies are to be made.
+pub(crate) struct Checked {
+    plan: Plan,
+    copies: NewCopies,
+}
+
+impl Checked {
+    /// Compares the plans, so that a mismatch shows before the passphrase prompt.
+    pub(crate) fn of(args: &Answering<'_>, request: &ChangeRequest) -> Result<Self> {
+        let file = PlanFile::read(args.plan)?.like_request(&request.plan);
+        let plan = file.plan(args.outbox.json)?;
+        request.compare_plan(&file.text)?;
+        args.outbox.file.map(files::refuse_existing).transpose()?;
+        // If the answer goes to standard output, nothing else may.
+        if args.outbox.file.is_none() {
+            console::stand_aside();
+        }
+        let copies = NewCopies::read(args.copies, &plan, args.asks())?;
+        Ok(Self { plan, copies })
     }
-    let (answer, files) = reply.answer(answerable, (&reviewed, &part), &copies)?;
-    reply.deliver(&answer, &files, &answering::asked(&recognised))
+
+    /// Checks the approvals, and that the proposal matches the plan.
+    pub(crate) fn review<'a>(&'a self, request: &'a ChangeRequest) -> Result<Reviewed<'a>> {
+        Ok(examine(candidate(request, &self.plan))?)
+    }
+
+    /// `share` is the holder's old share, with which they consent.
+    pub(crate) fn answer(
+        self,
+        args: &Answering<'_>,
+        request: &ChangeRequest,
+        holder: &HolderSecrets,
+        share: Option<&OpenedShare>,
+    ) -> Result<Value> {
+        let Self { plan, mut copies } = self;
+        let memory = SeenFile::of(args.key_file()?, args.seen);
+        let seen = memory.load()?;
+        let reply = Reply {
+            args,
+            request,
+            plan: &plan,
+            holder,
+        };
+        let answerable = share
+            .map(|share| reply.question(share, &seen))
+            .transpose()?;
+        let recognised = match &answerable {
+            Some(answerable) => *answerable.recognised(),
+            None => reply.recognise(&seen)?,
+        };
+        let reviewed = examine(candidate(request, &plan))?;
+        let part = reply.part(&reviewed, answerable.is_some())?;
+        reply.show(&recognised, &reviewed, &part)?;
+        reply.ask()?;
+        memory.save(&recognised.remember())?;
+        if args.asks() && !part.brings_key {
+            for slot in NewSlot::of(&plan, &reply.key()) {
+                copies.choose_pins(&slot)?;
+            }
+        }
+        let (answer, files) = reply.answer(answerable, (&reviewed, &part), &copies)?;
+        reply.deliver(&answer, &files, &answering::asked(&recognised))
+    }
 }
 
 struct Reply<'a> {
@@ -88,20 +131,12 @@ struct Part<'a> {
 }
 
 impl<'a> Reply<'a> {
-    /// The session, checked against the old share if there is one.
-    fn question<'q>(&self, present: &'q Gathered, seen: &'q Seen) -> Result<Option<Answerable<'q>>>
+    /// The session, checked against the old share.
+    fn question<'q>(&self, share: &'q OpenedShare, seen: &'q Seen) -> Result<Answerable<'q>>
     where
         'a: 'q,
     {
-        let share = match &present.shares[..] {
-            [] => return Ok(None),
-            [(_, share)] => share,
-            _ => {
-                let message = "one holder has one share: at most one --share or --paper is needed";
-                return Err(Error::new(Exit::Usage, message));
-            }
-        };
-        let answerable = crate::unlock::examine(Question {
+        Ok(crate::unlock::examine(Question {
             session: &self.request.session,
             chain: &self.request.chain,
             purpose: SessionPurpose::Reshare,
@@ -109,8 +144,7 @@ impl<'a> Reply<'a> {
             seen,
             holder: self.holder,
             share,
-        })?;
-        Ok(Some(answerable))
+        })?)
     }
 
     /// Checks the session for a holder without an old share. The plan identifies the D-TA by naming its manifest.
@@ -282,7 +316,7 @@ impl<'a> Reply<'a> {
         Ok((answer, files))
     }
 
-    fn deliver(&self, answer: &ReshareAnswer, files: &[PathBuf], asked: &Value) -> Result {
+    fn deliver(&self, answer: &ReshareAnswer, files: &[PathBuf], asked: &Value) -> Result<Value> {
         let mut report = json!({ "files": files, "asked": asked });
         let again = answer.one_time_key.is_some();
         if again {

@@ -1,0 +1,325 @@
+//! `dta answer`: a holder answers any kind of request with this command.
+
+mod visit;
+
+use std::path::{Path, PathBuf};
+
+use base::error::usage;
+use base::{Error, Exit, Result, files};
+use control::armour::Armoured;
+use control::change::ChangeRequest;
+use control::consent::ConsentRequest;
+use control::plan::PlannedChange;
+use control::session::{SessionPurpose, SessionRequest, SignedSession};
+use quorum::ManifestChain;
+
+use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
+use crate::cli::share_args::{Given, ShareArgs};
+use crate::join::answer::Signer;
+use crate::keys::HolderSecrets;
+use crate::terminal::{Needed, console, screens};
+use crate::unlock::answering::{Answering, Outbox};
+use crate::unlock::asking::{read_text, tell};
+use crate::unlock::command::{Asker, Giver};
+
+const PURPOSE: Needed = Needed {
+    what: "the purpose that you were told",
+    instead: "pass --purpose with unlock, drill, reshare, hsm-add, hsm-remove or split",
+};
+
+/// Answer a request that an operator sent you.
+///
+/// It works on any machine, without a socket or network. The request states its purpose: unlock, drill, reshare,
+/// hsm-add, hsm-remove or split. You type that word before any key is opened. Answer only requests that you were told
+/// to expect.
+///
+/// Several requests need your passphrase only once. The tool finds each one's share and plan among those that you pass.
+/// It names a request that it cannot answer, and answers the others.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta answer request.txt --out answer.txt --share 5eed...-1-2-1.share --holder-key alice.holder\n  \
+    dta answer request.txt --plan plan.toml --out answer.txt --holder-key erin.holder\n  \
+    dta answer east.txt west.txt --share east.share --share west.share --out answers --holder-key alice.holder")]
+pub struct AnswerArgs {
+    /// The request (`-`: standard input), or several.
+    #[arg(value_name = "FILE", required = true)]
+    requests: Vec<PathBuf>,
+    /// The purpose that you were told: once for all requests, or once for each, in their order. By default the tool prompts for it on a terminal.
+    #[arg(long, value_name = "WORD")]
+    purpose: Vec<SessionPurpose>,
+    /// The plan that you reviewed, for a reshare or a change of HSMs; repeat for each.
+    #[arg(long, value_name = "FILE")]
+    plan: Vec<PathBuf>,
+    /// Your key file.
+    #[arg(long, value_name = "FILE")]
+    holder_key: PathBuf,
+    /// Take the key's passphrase from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// Your share of the current set; repeat for each D-TA. A change of HSMs and a split do not open it.
+    #[arg(long, value_name = "FILE")]
+    share: Vec<PathBuf>,
+    /// Use a paper share instead: a file with its words or its scanned QR code, or `-` to type the words.
+    #[arg(long, value_name = "FILE")]
+    paper: Vec<PathBuf>,
+    /// Take the PIN of that share from the first line of this file. For different PINs, repeat it for each --share, then
+    /// for each --paper.
+    #[arg(long, value_name = "FILE")]
+    pin_file: Vec<PathBuf>,
+    /// Keep the record of what you have seen of the authority in this file, instead of next to the key.
+    #[arg(long, value_name = "FILE")]
+    seen: Option<PathBuf>,
+    /// Write the answer to this new file instead of standard output. For several requests, name a directory.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+    /// The directory for your new share; created if missing.
+    #[arg(long, value_name = "DIR", default_value = ".", help_heading = RESHARE)]
+    dir: PathBuf,
+    /// The PIN file for one copy of your new share, such as dave:2=FILE; repeat for each.
+    #[arg(long, value_name = "HOLDER:COPY=FILE", help_heading = RESHARE)]
+    new_pin_file: Vec<ForCopy<PathBuf>>,
+    /// Make one copy on paper, such as dave:2=paper; repeat for each.
+    #[arg(long, value_name = "HOLDER:[SET:]COPY=MEDIUM", help_heading = RESHARE)]
+    onto: Vec<ForCopy<Medium>>,
+    /// The file that will hold the scan of such a page. The tool waits up to 10 minutes for it. By default you type the
+    /// words.
+    #[arg(long, value_name = "HOLDER:[SET:]COPY=FILE", requires = "onto", help_heading = RESHARE)]
+    paper_readback: Vec<ForCopy<PathBuf>>,
+    /// Sign a waiver, so that this new holder need not confirm.
+    #[arg(long, value_name = "NAME", help_heading = RESHARE)]
+    waive: Vec<String>,
+}
+
+const RESHARE: &str = "In a reshare";
+
+pub fn run_answer(args: &AnswerArgs) -> Result {
+    match &args.requests[..] {
+        [file] => args.answer_one(file),
+        _ => visit::run(args),
+    }
+}
+
+/// A request of any kind.
+enum Request {
+    /// An unlock or a drill.
+    Share(SessionRequest),
+    Reshare(ChangeRequest),
+    Hsms(PlannedChange, ChangeRequest),
+    Split(ConsentRequest),
+}
+
+impl Request {
+    fn parse(text: &[u8]) -> Result<Self> {
+        Ok(match Armoured::request_in(text) {
+            Some(Armoured::ChangeRequest) => {
+                Self::Reshare(ChangeRequest::read(Armoured::ChangeRequest, text)?)
+            }
+            Some(Armoured::HsmRequest) => {
+                let request = ChangeRequest::read(Armoured::HsmRequest, text)?;
+                match request.session.session.purpose {
+                    SessionPurpose::HsmRemove => Self::Hsms(PlannedChange::Remove, request),
+                    _ => Self::Hsms(PlannedChange::Add, request),
+                }
+            }
+            Some(Armoured::SplitRequest) => Self::Split(ConsentRequest::from_armour(text)?),
+            _ => Self::Share(SessionRequest::from_armour(text)?),
+        })
+    }
+
+    /// What this kind of request is for. If its session says otherwise, it is refused later.
+    fn purpose(&self) -> SessionPurpose {
+        match self {
+            Self::Share(request) if request.session.session.purpose == SessionPurpose::Drill => {
+                SessionPurpose::Drill
+            }
+            Self::Share(_) => SessionPurpose::Unlock,
+            Self::Reshare(_) => SessionPurpose::Reshare,
+            Self::Hsms(change, _) => change.purpose(),
+            Self::Split(_) => SessionPurpose::Split,
+        }
+    }
+
+    fn session(&self) -> &SignedSession {
+        match self {
+            Self::Share(request) => &request.session,
+            Self::Reshare(request) | Self::Hsms(_, request) => &request.session,
+            Self::Split(request) => &request.session,
+        }
+    }
+
+    fn chain(&self) -> &ManifestChain {
+        match self {
+            Self::Share(request) => &request.chain,
+            Self::Reshare(request) | Self::Hsms(_, request) => &request.chain,
+            Self::Split(request) => &request.chain,
+        }
+    }
+
+    /// Asks the holder to name the purpose. The node key's signature on it is checked with the rest of the request.
+    fn confirm(&self, told: Option<SessionPurpose>) -> Result {
+        let purpose = self.purpose();
+        match told {
+            Some(told) if told == purpose => return Ok(()),
+            Some(told) => {
+                return Err(not_as_told(format!(
+                    "the request is for {purpose}, but you were told {told}"
+                )));
+            }
+            None => {}
+        }
+        tell(&format!(
+            "This request from {} is for: {purpose}. {}",
+            self.chain().current().authority,
+            purpose.meaning()
+        ))?;
+        // Never repeat the input: the holder may have typed a passphrase out of habit.
+        let typed = console::ask("If that is what you were told, type the word: ", PURPOSE)?;
+        match typed.eq_ignore_ascii_case(purpose.as_str()) {
+            true => Ok(()),
+            false => Err(not_as_told(format!(
+                "the request is for {purpose}, but you typed something else"
+            ))),
+        }
+    }
+}
+
+impl AnswerArgs {
+    fn answer_one(&self, file: &Path) -> Result {
+        let shares = ShareArgs::each_of(&self.given());
+        if shares
+            .len()
+            .max(self.pin_file.len())
+            .max(self.plan.len())
+            .max(self.purpose.len())
+            > 1
+        {
+            return Err(usage(
+                "one request takes at most one purpose, one plan, one share and one PIN",
+            )
+            .remedy_is("pass only one --purpose, --plan, --pin-file, and --share or --paper"));
+        }
+        let text = read_text(file)?;
+        self.out
+            .as_deref()
+            .map(files::refuse_existing)
+            .transpose()?;
+        let request = Request::parse(&text)?;
+        let purpose = request.purpose();
+        if matches!(request, Request::Share(_) | Request::Split(_)) && !self.plan.is_empty() {
+            return Err(not_as_told(format!(
+                "the request is for {purpose}, which has no plan"
+            )));
+        }
+        if matches!(request, Request::Share(_)) && shares.is_empty() {
+            return Err(share_needed(purpose));
+        }
+        request.confirm(self.purpose.first().copied())?;
+        let outbox = Outbox {
+            file: self.out.as_deref(),
+            json: self.json,
+        };
+        let with_plan = || {
+            self.plan
+                .first()
+                .map(|plan| self.answering(plan, outbox))
+                .ok_or_else(plan_needed)
+        };
+        match request {
+            Request::Share(request) => self
+                .giver(&request, purpose, outbox)
+                .write_answer(&shares[0]),
+            Request::Reshare(request) => {
+                crate::change::reshare::answer::run(&with_plan()?, request)
+            }
+            Request::Hsms(change, request) => {
+                crate::change::hsms::answer::run(&with_plan()?, change, request)
+            }
+            Request::Split(request) => self
+                .signer(&self.open_key()?)
+                .write_answer(&request, outbox)
+                .map(drop),
+        }
+    }
+
+    fn open_key(&self) -> Result<HolderSecrets> {
+        Ok(screens::open_key(
+            &self.holder_key,
+            self.passphrase_file.as_deref(),
+        )?)
+    }
+
+    /// Whether to prompt. Passing a passphrase file answers all questions.
+    fn asks(&self) -> bool {
+        self.passphrase_file.is_none() && console::can_ask()
+    }
+
+    fn giver<'a>(
+        &'a self,
+        request: &'a SessionRequest,
+        purpose: SessionPurpose,
+        outbox: Outbox<'a>,
+    ) -> Giver<'a> {
+        Giver {
+            seen: self.seen.as_deref(),
+            key_file: &self.holder_key,
+            passphrase_file: self.passphrase_file.as_deref(),
+            purpose,
+            asker: Asker::Text(request),
+            outbox,
+        }
+    }
+
+    fn signer<'a>(&'a self, key: &'a HolderSecrets) -> Signer<'a> {
+        Signer {
+            key,
+            key_file: &self.holder_key,
+            seen: self.seen.as_deref(),
+            asks: self.asks(),
+        }
+    }
+
+    fn answering<'a>(&'a self, plan: &'a Path, outbox: Outbox<'a>) -> Answering<'a> {
+        Answering {
+            plan,
+            given: self.given(),
+            seen: self.seen.as_deref(),
+            copies: ForCopies {
+                pin_files: &self.new_pin_file,
+                onto: &self.onto,
+                scans: &self.paper_readback,
+            },
+            waived: &self.waive,
+            directory: &self.dir,
+            outbox,
+        }
+    }
+
+    fn given(&self) -> Given<'_> {
+        Given {
+            shares: &self.share,
+            pages: &self.paper,
+            pin_files: &self.pin_file,
+            holder_keys: std::slice::from_ref(&self.holder_key),
+            passphrase_files: self.passphrase_file.as_slice(),
+        }
+    }
+}
+
+fn share_needed(purpose: SessionPurpose) -> Error {
+    usage(format!(
+        "the request is for {purpose}, which needs your share"
+    ))
+    .remedy_is("pass --share FILE, or --paper - to type in a paper share")
+}
+
+fn plan_needed() -> Error {
+    usage("this request needs a plan").remedy_is("pass --plan with the file that you reviewed")
+}
+
+fn not_as_told(message: String) -> Error {
+    Error::new(Exit::Refused, message)
+        .remedy_is("nothing was opened; ask the operator what the request is for before you answer")
+}

@@ -1,0 +1,373 @@
+//! One visit: a holder answers several requests with one opening of their key.
+//!
+//! First every request gets the checks that need no key. Then the key and the shares are opened, and each request that
+//! is left is shown and answered. A request that fails is named, and the others go on.
+
+use std::path::{Path, PathBuf};
+
+use base::error::{causes, refused, usage};
+use base::{Error, Result, files};
+use control::change::ChangeRequest;
+use control::session::SessionPurpose;
+use quorum::ManifestChain;
+use serde_json::{Value, json};
+
+use super::{AnswerArgs, Request, plan_needed, share_needed};
+use crate::change::{hsms, reshare};
+use crate::cli::plan_file::PlanFile;
+use crate::cli::share_args::ShareArgs;
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::{OpenedShare, Unsealed};
+use crate::terminal::console::{self, Quiet};
+use crate::terminal::{AskError, PrompterError, print_json, screens};
+use crate::unlock::answering::Outbox;
+use crate::unlock::asking::{read_text, tell, tell_lines};
+use crate::unlock::{Asked, Seen, SeenFile, recognise};
+
+pub(super) fn run(args: &AnswerArgs) -> Result {
+    let directory = args.out.as_deref().ok_or_else(|| {
+        usage("several requests need a directory for their answers")
+            .remedy_is("pass --out with a directory")
+    })?;
+    check_count(
+        "--purpose",
+        args.purpose.len(),
+        "request",
+        args.requests.len(),
+    )?;
+    check_count(
+        "--pin-file",
+        args.pin_file.len(),
+        "share",
+        args.share.len() + args.paper.len(),
+    )?;
+    files::make_directories(directory)?;
+    if args.json {
+        console::stand_aside();
+    }
+    let mut visit = Visit {
+        args,
+        directory,
+        shares: Vec::new(),
+        plans: Vec::new(),
+        lacks_a_share: false,
+        answered: Vec::new(),
+        unanswered: Vec::new(),
+    };
+    let ended = visit.answer_all();
+    visit.report(ended)
+}
+
+fn check_count(flag: &str, given: usize, what: &str, wanted: usize) -> Result {
+    if given <= 1 || given == wanted {
+        return Ok(());
+    }
+    Err(usage(format!(
+        "found {flag} {given} times, but the number of {what}s is {wanted}"
+    ))
+    .remedy_is(format!(
+        "pass {flag} once for all, or once for each {what}, in their order"
+    )))
+}
+
+struct Visit<'a> {
+    args: &'a AnswerArgs,
+    directory: &'a Path,
+    shares: Vec<ShareArgs>,
+    plans: Vec<&'a Path>,
+    /// Whether one of the shares on the command line cannot be used.
+    lacks_a_share: bool,
+    /// The reports for `--json`.
+    answered: Vec<Value>,
+    unanswered: Vec<(&'a Path, Error)>,
+}
+
+/// A request that has passed the checks that need no key.
+struct Waiting<'a> {
+    file: &'a Path,
+    request: Request,
+    out: PathBuf,
+}
+
+impl<'a> Visit<'a> {
+    fn answer_all(&mut self) -> Result {
+        let args = self.args;
+        self.look_at_files()?;
+        let seen = SeenFile::of(&args.holder_key, args.seen.as_deref()).load()?;
+        let (mut waiting, mut told) = (Vec::new(), args.purpose.iter().copied().cycle());
+        for file in &args.requests {
+            match self.check(file, told.next(), &seen, &waiting) {
+                Ok(one) => waiting.push(one),
+                Err(error) => self.leave_out(file, error)?,
+            }
+        }
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        let _quiet = args.asks().then(Quiet::begin);
+        let key = args.open_key()?;
+        let shares = self.open_shares(&key, &waiting)?;
+        for one in &waiting {
+            tell_lines(&[String::new(), format!("{}:", one.file.display())])?;
+            match self.answer(one, &key, &shares) {
+                Ok(mut report) => {
+                    report["request"] = json!(one.file.to_string_lossy());
+                    self.answered.push(report);
+                }
+                Err(error) => self.leave_out(one.file, error)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the shares and plans that can be read.
+    fn look_at_files(&mut self) -> Result {
+        let args = self.args;
+        for share in ShareArgs::each_of(&args.given()) {
+            match share.look_at() {
+                Ok(()) => self.shares.push(share),
+                Err(error) => self.do_without(&share, error)?,
+            }
+        }
+        for plan in &args.plan {
+            match PlanFile::read(plan) {
+                Ok(_) => self.plans.push(plan),
+                Err(error) => complain(plan, "is not used", &error),
+            }
+        }
+        Ok(())
+    }
+
+    fn check(
+        &self,
+        file: &'a Path,
+        told: Option<SessionPurpose>,
+        seen: &Seen,
+        earlier: &[Waiting<'_>],
+    ) -> Result<Waiting<'a>> {
+        let request = Request::parse(&read_text(file)?)?;
+        let (session, chain, purpose) = (request.session(), request.chain(), request.purpose());
+        recognise(Asked {
+            session,
+            chain,
+            purpose,
+            now: screens::wall_clock(),
+            seen,
+        })?;
+        let out = self.directory.join(answer_name(&request));
+        if let Some(first) = earlier.iter().find(|one| one.out == out) {
+            return Err(usage(format!(
+                "it is the same request as {}",
+                first.file.display()
+            )));
+        }
+        files::refuse_existing(&out)?;
+        let with_plan = |request| {
+            self.plan_of(request)
+                .map(|plan| self.args.answering(plan, outbox(&out)))
+        };
+        match &request {
+            Request::Share(_) if self.shares.is_empty() => return Err(share_needed(purpose)),
+            Request::Share(_) | Request::Split(_) => {}
+            Request::Reshare(request) => {
+                reshare::answer::Checked::of(&with_plan(request)?, request)?.review(request)?;
+            }
+            Request::Hsms(change, request) => {
+                let plan = hsms::answer::check(&with_plan(request)?, *change, request)?;
+                hsms::answer::review(request, &plan, seen)?;
+            }
+        }
+        request.confirm(told)?;
+        Ok(Waiting { file, request, out })
+    }
+
+    /// The reviewed plan that has the text of the request's.
+    fn plan_of(&self, request: &ChangeRequest) -> Result<&'a Path> {
+        if self.plans.is_empty() {
+            return Err(plan_needed());
+        }
+        let fits = |path: &&Path| {
+            PlanFile::read(path)
+                .is_ok_and(|file| file.like_request(&request.plan).text == request.plan)
+        };
+        self.plans.iter().copied().find(fits).ok_or_else(|| {
+            refused("its plan is none of those that you passed")
+                .remedy_is("answer it alone with its --plan, which shows where the plans differ")
+        })
+    }
+
+    /// Only the key tells which D-TA a share belongs to. A share that no request needs stays under its PIN.
+    fn open_shares(
+        &mut self,
+        key: &HolderSecrets,
+        waiting: &[Waiting<'_>],
+    ) -> Result<Vec<OpenedShare>> {
+        let need_one = waiting
+            .iter()
+            .filter(|one| matches!(one.request, Request::Share(_) | Request::Reshare(_)));
+        let asking: Vec<_> = need_one
+            .map(|one| one.request.chain().authority_id())
+            .collect();
+        let mut opened = Vec::new();
+        if asking.is_empty() {
+            return Ok(opened);
+        }
+        for source in std::mem::take(&mut self.shares) {
+            let share = match source.unseal(key) {
+                Ok(unsealed) if !asking.contains(&unsealed.header().genesis) => continue,
+                Ok(unsealed) => {
+                    if matches!(unsealed, Unsealed::UnderPin(_)) && self.args.pin_file.is_empty() {
+                        tell(&format!("{} has a PIN.", source.path().display()))?;
+                    }
+                    source.with_pin(unsealed)
+                }
+                Err(error) => Err(error),
+            };
+            match share {
+                Ok(share) => opened.push(share),
+                Err(error) => self.do_without(&source, error)?,
+            }
+        }
+        Ok(opened)
+    }
+
+    fn answer(
+        &self,
+        one: &Waiting<'_>,
+        key: &HolderSecrets,
+        shares: &[OpenedShare],
+    ) -> Result<Value> {
+        let (args, outbox, chain) = (self.args, outbox(&one.out), one.request.chain());
+        let share = share_for(chain, shares);
+        let no_share = || {
+            refused(format!(
+                "none of the shares that could be opened is for {}",
+                chain.current().authority
+            ))
+            .remedy_is("pass --share or --paper with your share of that D-TA")
+        };
+        match &one.request {
+            Request::Share(request) => {
+                let giver = args.giver(request, one.request.purpose(), outbox);
+                giver.write_answer_with(key, share.ok_or_else(no_share)?)
+            }
+            Request::Reshare(request) => {
+                // The answer would lack the consent that this holder may have meant to give.
+                let holds_one = chain
+                    .current()
+                    .unlock
+                    .holder_by_key(&key.public().sign_key)
+                    .is_some();
+                if holds_one && share.is_none() && self.lacks_a_share {
+                    return Err(no_share());
+                }
+                let args = args.answering(self.plan_of(request)?, outbox);
+                reshare::answer::Checked::of(&args, request)?.answer(&args, request, key, share)
+            }
+            Request::Hsms(change, request) => {
+                let args = args.answering(self.plan_of(request)?, outbox);
+                hsms::answer::answer(
+                    &args,
+                    request,
+                    &hsms::answer::check(&args, *change, request)?,
+                    key,
+                )
+            }
+            Request::Split(request) => args.signer(key).write_answer(request, outbox),
+        }
+    }
+
+    fn do_without(&mut self, share: &ShareArgs, error: AskError) -> Result {
+        complain(
+            share.path(),
+            "is not used",
+            &unless_broken_off(error.into())?,
+        );
+        self.lacks_a_share = true;
+        Ok(())
+    }
+
+    fn leave_out(&mut self, file: &'a Path, error: Error) -> Result {
+        let error = unless_broken_off(error)?;
+        complain(file, "is not answered", &error);
+        self.unanswered.push((file, error));
+        Ok(())
+    }
+
+    /// Fails with the exit code of the first request that failed.
+    fn report(self, ended: Result) -> Result {
+        if self.args.json {
+            let one = |(file, error): &(&Path, Error)| json!({ "request": file.to_string_lossy(), "error": causes(error), "remedy": error.remedy() });
+            let unanswered: Vec<_> = self.unanswered.iter().map(one).collect();
+            print_json(&json!({ "answers": self.answered, "unanswered": unanswered }))?;
+        }
+        ended?;
+        let Some(exit) = self.unanswered.first().map(|(_, error)| error.exit()) else {
+            return Ok(());
+        };
+        let names: Vec<_> = self
+            .unanswered
+            .iter()
+            .map(|(file, _)| file.to_string_lossy())
+            .collect();
+        let (done, all) = (self.answered.len(), self.args.requests.len());
+        let send = format!(
+            "send the answers in {}, and see above for the rest",
+            self.directory.display()
+        );
+        let message = format!(
+            "answered {done} of {all} requests, but not {}",
+            names.join(", ")
+        );
+        Err(Error::new(exit, message).with_remedy((done > 0).then_some(send)))
+    }
+}
+
+/// `east-unlock-1a2b3c4d.txt`, with the beginning of the session's id, since two D-TAs may have one name.
+fn answer_name(request: &Request) -> String {
+    let name = request.chain().current().authority.as_str();
+    let name = name.replace(|c: char| !c.is_alphanumeric() && c != '-', "_");
+    let session = request.session().session.session.to_string();
+    format!(
+        "{}-{}-{session:.8}.txt",
+        name.trim_start_matches('-'),
+        request.purpose()
+    )
+}
+
+/// The visit prints one JSON object for all requests, so no single answer prints its own.
+fn outbox(file: &Path) -> Outbox<'_> {
+    Outbox {
+        file: Some(file),
+        json: false,
+    }
+}
+
+/// The share of the D-TA's current set. Failing that, any of its shares, whose refusal then says what is wrong.
+fn share_for<'s>(chain: &ManifestChain, shares: &'s [OpenedShare]) -> Option<&'s OpenedShare> {
+    let own = shares
+        .iter()
+        .filter(|opened| opened.share().genesis == chain.authority_id());
+    own.max_by_key(|opened| opened.share().set_id == chain.current().unlock.set_id())
+}
+
+/// A holder who breaks off or hangs up ends the whole visit.
+fn unless_broken_off(error: Error) -> Result<Error> {
+    let prompt = match error.downcast_ref() {
+        Some(AskError::Prompter(prompt)) => Some(prompt),
+        _ => error.downcast_ref(),
+    };
+    match prompt {
+        Some(PrompterError::BrokenOff | PrompterError::HungUp | PrompterError::Signalled) => {
+            Err(error)
+        }
+        _ => Ok(error),
+    }
+}
+
+fn complain(file: &Path, outcome: &str, error: &Error) {
+    console::complain(
+        &format!("{} {outcome}: {}", file.display(), causes(error)),
+        error.remedy(),
+    );
+}
