@@ -26,7 +26,7 @@ const OPERATIONS: [&str; 6] = [
     "operations/archive.md",
 ];
 
-fn read_guide(guide: &str) -> String {
+pub fn read_guide(guide: &str) -> String {
     std::fs::read_to_string(Path::new(DOCS).join(guide)).unwrap()
 }
 
@@ -47,7 +47,7 @@ fn commands(guide: &str) -> String {
     commands
 }
 
-fn sh_blocks(text: &str) -> String {
+pub fn sh_blocks(text: &str) -> String {
     let mut inside = false;
     let mut commands = String::new();
     for line in text.lines() {
@@ -73,7 +73,7 @@ pub fn ceremony_script(changes: &str) -> String {
 }
 
 /// Runs a script in `directory` with the binary under test first on the path.
-fn shell(directory: &Path, script: &str) -> Ran {
+pub fn shell(directory: &Path, script: &str) -> Ran {
     let binaries = dta().parent().unwrap().display();
     let path = format!("{binaries}:/usr/local/bin:/usr/bin:/bin");
     let output = Command::new("bash")
@@ -145,6 +145,7 @@ fn commands_not_run(guide: &str) -> Vec<String> {
 #[test]
 fn no_guide_shows_a_block_of_commands_that_is_not_run() {
     let others = [
+        "availability.md",
         "monitoring.md",
         "first-share.md",
         "api.md",

@@ -17,6 +17,7 @@ mod audit_older;
 mod audit_reading;
 mod audit_report;
 mod audit_witness;
+mod availability;
 mod backup;
 mod backup_hsms;
 mod boundaries;

@@ -2,6 +2,7 @@
 //! anything.
 
 use crate::admin;
+use crate::common::customer::Customer;
 use crate::common::process::Ran;
 use crate::common::{Dta, write_private};
 
@@ -93,6 +94,25 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     );
     assert!(!dta.path("new").exists() && !dta.path("answer").exists());
     assert!(!dta.path("new-pin").exists());
+}
+
+#[test]
+fn with_non_interactive_an_operator_who_joins_a_split_is_asked_for_nothing() {
+    let [east, north] = ["east", "north"].map(Dta::unlocked);
+    let customer = Customer::of(&[&east, &north], "acme");
+    let words = customer.order_split(&["--new"]);
+    let (parties, socket) = (
+        customer.parties(&[&east, &north]),
+        east.arg("operator.sock"),
+    );
+    let mut join = vec!["customer", "join", "acme", "--socket", &socket];
+    join.extend(parties.iter().map(String::as_str));
+    names_the_flag(&east, &join, "--words");
+    let log = east.audit_entries();
+    assert!(log.iter().all(|entry| entry["event"] != "split-joined"));
+    let key = east.holder_key(1).display().to_string();
+    join.extend(["--words", &words, "--holder-key", &key]);
+    names_the_flag(&east, &join, "--passphrase-file");
 }
 
 #[test]

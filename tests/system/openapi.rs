@@ -6,6 +6,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
+
 use crate::common::customer::{Customer, random};
 use crate::common::{Dta, write_private};
 
@@ -158,5 +160,43 @@ fn a_live_d_ta_does_what_the_openapi_document_says() {
         let by_ticket =
             |entry: &serde_json::Value| entry["event"] == event && entry["ticket"].is_string();
         assert!(issued.iter().any(by_ticket), "{event}: {said}");
+    }
+}
+
+#[test]
+fn the_documented_messages_of_a_split_are_those_that_the_code_reads_and_writes() {
+    let document: serde_json::Value =
+        serde_json::from_str(&std::fs::read_to_string(DOCUMENT).unwrap()).unwrap();
+    let schemas = &document["components"]["schemas"];
+    let example = |name: &str| schemas[name]["examples"][0].clone();
+    let message = |list: &serde_json::Value| {
+        let reference = list["items"]["$ref"].as_str().unwrap();
+        example(reference.rsplit('/').next().unwrap())
+    };
+    let rounds = schemas["SplitRequest"]["oneOf"].as_array().unwrap();
+    assert_eq!(rounds.len(), 5);
+    for round in rounds {
+        let mut body = json!({ "order": example("SplitOrder") });
+        let members = round["properties"].as_object().unwrap();
+        for (name, list) in members.iter().filter(|(name, _)| *name != "order") {
+            body[name] = json!([message(list)]);
+        }
+        let request = split::Request::parse(body.to_string().as_bytes()).unwrap();
+        assert_eq!(json!(request), body);
+    }
+    let waiting = schemas["SplitAnswer"]["properties"]["waiting"]["enum"].as_array();
+    let waiting = waiting
+        .unwrap()
+        .iter()
+        .map(|what| json!({ "waiting": what }));
+    for answer in waiting.chain([
+        json!({ "opening": example("SplitOpening") }),
+        json!({ "dealing": example("SplitDealing") }),
+        json!({ "ready": example("SplitReady") }),
+        json!({ "kept": example("SplitKept") }),
+        json!({ "finished": example("SplitKept")["split"] }),
+    ]) {
+        let read: split::Answer = serde_json::from_value(answer.clone()).unwrap();
+        assert_eq!(json!(read), answer);
     }
 }

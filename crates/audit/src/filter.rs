@@ -30,7 +30,7 @@ impl Outcome {
             "drill" if text("outcome") != "good" => Self::Failed,
             "unlock-failed" | "session-closed" | "reshare-closed" | "hsm-change-closed"
             | "drill-overdue" | "clock-fault" | "outage" | "log-repaired" | "log-unblocked"
-            | "change-recovered" => Self::Failed,
+            | "change-recovered" | "split-closed" => Self::Failed,
             _ => Self::Good,
         }
     }

@@ -117,6 +117,7 @@ impl ProblemType {
                 &[
                     "Read the detail, check the current state, and resolve the conflict before you retry.",
                     "If you have reached the limit on revocations, lift those of identities that are no longer enrolled anywhere.",
+                    "In a split, `check` names the check that failed, and `member` the D-TA that failed it. docs/formats/split.md lists the checks.",
                 ],
                 &[],
             ),
@@ -246,7 +247,7 @@ impl ProblemType {
                 &[],
             ),
             Self::KeyRequired => (
-                "The customer has several live master keys, and the request does not say which one to use.",
+                "The request does not say which master key to use, and the customer has several live ones, or only parts of a group.",
                 &[
                     "Set `key` to one of the live versions. A signed `GET /v1/authority` lists them.",
                 ],

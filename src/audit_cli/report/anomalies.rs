@@ -47,7 +47,7 @@ pub(super) const RULES: [(&str, &str); 13] = [
     ),
     (
         "powerful-act",
-        "the security officer's PIN was reconstructed, a user PIN was reset, or the log key was exported",
+        "the security officer's PIN was reconstructed, a user PIN was reset, the log key was exported, or a master key was dealt in a split",
     ),
     ("drill", "a drill failed or is overdue"),
     (

@@ -123,6 +123,15 @@ def can_be_sealed_to(recipient):
     return True
 
 
+def whole(value):
+    """The value with integers in place of numbers such as 1.0, at any depth."""
+    if isinstance(value, dict):
+        return {name: whole(member) for name, member in value.items()}
+    if isinstance(value, list):
+        return [whole(item) for item in value]
+    return int(value) if isinstance(value, float) else value
+
+
 @schemathesis.hook
 def before_load_schema(context, raw_schema):
     """Replies may say more one day, so their schemas are open. Until then they are not to say more than is written."""
@@ -135,11 +144,14 @@ def before_load_schema(context, raw_schema):
 def before_call(context, case, kwargs):
     """Gives bodies that are meant to be right what a schema cannot say: integers without a fraction, identities that
     differ by more than their case, no days beyond the year 9999, no chunk behind the last, a recipient that is no point
-    of small order. And every other list of permits asks for days that are given, since most of all days are not."""
+    of small order, node keys that are points. And every other list of permits asks for days that are given, since most
+    of all days are not."""
     wrong = case.meta is not None and case.meta.is_negative_at(ParameterLocation.BODY)
     if wrong or not isinstance(case.body, dict):
         return
-    body = {name: int(value) if isinstance(value, float) else value for name, value in case.body.items()}
+    body = whole(case.body)
+    for member in body.get("order", {}).get("members", []):
+        member["node_keys"] = [DER[-32:].hex()]
     if "identities" in body:
         body["identities"] = list(dict.fromkeys(identity.lower() for identity in body["identities"]))
     if body.get("from", "") > "9999":
