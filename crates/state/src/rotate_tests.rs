@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::testing::{World, customer, now};
+use crate::testing::{World, customer, now, part};
 
 struct Open {
     world: World,
@@ -188,5 +188,146 @@ fn the_last_key_an_unknown_one_and_a_retired_one_are_not_retired() {
     assert_eq!(
         again.unwrap_err().to_string(),
         "master key k1 of customer bank is already retired"
+    );
+}
+
+/// Gives the bank a part, with a secret of its own.
+fn add_part(state: &mut StateDir, key: &SealingKey, replaces: Option<u32>) -> Change<NewMasterKey> {
+    let part = (part(replaces), MasterSecret::random().unwrap());
+    state
+        .add_part(key, &bank(), Suite::Ro, part, now())
+        .unwrap()
+}
+
+fn finished_at(registry: &Registry, version: KeyVersion) -> Option<u64> {
+    let key = registry.master_key(&bank(), version).unwrap();
+    key.part.unwrap().finished_at
+}
+
+#[test]
+fn a_part_is_the_next_master_key_with_the_secret_that_it_was_given() {
+    let Open { state, key, .. } = &mut open();
+    let secret = MasterSecret::random().unwrap();
+    let bytes = secret.to_be_bytes();
+    let given = (part(Some(1)), secret);
+    state
+        .add_part(key, &bank(), Suite::Ro, given, now())
+        .unwrap();
+    let registry = state.unlock(key).unwrap();
+    assert_eq!(states(&registry), ["k1 old", "k2 live"]);
+    let stored = registry.master_key(&bank(), k(2)).unwrap();
+    assert_eq!(stored.part, Some(part(Some(1))));
+    assert_eq!(key.open_master(stored).unwrap().to_be_bytes(), bytes);
+}
+
+#[test]
+fn a_finish_wipes_the_old_keys_in_one_change_and_leaves_a_newer_part_live() {
+    let Open { state, key, .. } = &mut open();
+    for replaces in [Some(1), None, None] {
+        add_part(state, key, replaces);
+    }
+    let before = state.unlock(key).unwrap();
+    let needles = [k(1), k(2)].map(|version| {
+        let sealed = before.master_key(&bank(), version).unwrap().sealed.clone();
+        hex::encode(&sealed.unwrap().to_bytes()[12..])
+    });
+    let on_disk = |state: &StateDir| needles.each_ref().map(|text| files_with(state, text).len());
+    assert!(!on_disk(state).contains(&0));
+
+    let change = state
+        .finish_split(key, &bank(), k(3), &[k(1), k(2)], now())
+        .unwrap();
+    assert_eq!(change.generation, before.generation() + 1);
+    assert_eq!(change.registry, state.unlock(key).unwrap());
+    assert_eq!(
+        states(&change.registry),
+        ["k1 retired", "k2 retired", "k3 old", "k4 live"]
+    );
+    assert_eq!(
+        Vec::from_iter(change.made.iter().map(|key| key.version)),
+        [k(1), k(2)]
+    );
+    assert_eq!(
+        finished_at(&change.registry, k(3)),
+        Some(now().unix_seconds())
+    );
+    assert_eq!(finished_at(&change.registry, k(4)), None);
+    assert_eq!(on_disk(state), [0, 0]);
+}
+
+#[test]
+fn a_finish_that_wipes_the_live_key_makes_its_part_live() {
+    let Open { state, key, .. } = &mut open();
+    add_part(state, key, None);
+    add_part(state, key, None);
+    let change = state
+        .finish_split(key, &bank(), k(2), &[k(3)], now())
+        .unwrap();
+    assert_eq!(
+        states(&change.registry),
+        ["k1 old", "k2 live", "k3 retired"]
+    );
+}
+
+#[test]
+fn a_finish_that_names_a_key_out_of_service_changes_nothing() {
+    let Open { state, key, .. } = &mut open();
+    let before = add_part(state, key, Some(1)).registry;
+    for (part, wipe) in [(k(2), &[k(1), k(7)][..]), (k(7), &[k(1)])] {
+        let error = state
+            .finish_split(key, &bank(), part, wipe, now())
+            .err()
+            .unwrap();
+        assert!(
+            matches!(error, ChangeError::UnknownMasterKey { version, .. } if version == k(7)),
+            "{error}"
+        );
+        assert_eq!(state.unlock(key).unwrap(), before);
+    }
+}
+
+#[test]
+fn a_part_and_the_key_that_it_will_replace_are_retired_only_by_force() {
+    let Open { state, key, .. } = &mut open();
+    let before = add_part(state, key, Some(1)).registry;
+    for version in [k(1), k(2)] {
+        let error = state
+            .retire_master_key(key, &bank(), version, now())
+            .unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            format!(
+                "master key {version} of customer bank is part of a group's key, or is needed until a split is finished"
+            )
+        );
+        assert!(error.remedy().unwrap().contains("--force"));
+    }
+    assert_eq!(state.unlock(key).unwrap(), before);
+    state.retire_by_force(key, &bank(), k(1), now()).unwrap();
+    let change = state.retire_by_force(key, &bank(), k(2), now()).unwrap();
+    assert_eq!(states(&change.registry), ["k1 retired", "k2 retired"]);
+    assert_eq!(change.registry, state.unlock(key).unwrap());
+}
+
+#[test]
+fn a_key_that_no_part_replaces_is_retired_as_usual() {
+    let Open { state, key, .. } = &mut open();
+    add_part(state, key, None);
+    let change = state.retire_master_key(key, &bank(), k(1), now()).unwrap();
+    assert_eq!(states(&change.registry), ["k1 retired", "k2 live"]);
+}
+
+#[test]
+fn force_gives_up_a_split_but_never_retires_the_last_ordinary_key() {
+    let Open { state, key, .. } = &mut open();
+    add_part(state, key, Some(1));
+    let change = state.retire_by_force(key, &bank(), k(2), now()).unwrap();
+    assert_eq!(states(&change.registry), ["k1 live", "k2 retired"]);
+    let error = state
+        .retire_by_force(key, &bank(), k(1), now())
+        .unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "master key k1 is the only key in service for customer bank"
     );
 }

@@ -259,6 +259,21 @@ pub(crate) fn customer(name: &str) -> NewCustomer {
     }
 }
 
+/// `replaces` is the number of the ordinary key that was dealt.
+pub(crate) fn part(replaces: Option<u32>) -> split::Part {
+    split::Part {
+        split: base::Hex([0x5b; 32]),
+        transcript: base::Hex([0x7a; 32]),
+        created: now().unix_seconds(),
+        number: 2,
+        threshold: 2,
+        commitment: wire::api::CommitmentHex::from_bytes([0xc0; 48]),
+        generation: 3,
+        replaces: replaces.map(|number| format!("k{number}").parse().unwrap()),
+        finished_at: None,
+    }
+}
+
 /// A signing key whose id ends with this number.
 pub(crate) fn signing_key(number: u32) -> NewSigningKey {
     NewSigningKey {

@@ -110,12 +110,14 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
     let powers = include_str!("../../../crates/audit/tests/vectors/powers.ndjson");
     let recovery = include_str!("../../../crates/audit/tests/vectors/recovery.ndjson");
     let shards = include_str!("../../../crates/audit/tests/vectors/shards.ndjson");
+    let splits = include_str!("../../../crates/audit/tests/vectors/splits.ndjson");
     let (restored, backup) = (vector(keys, "restored"), vector(keys, "backup-made"));
     let recovered = vector(recovery, "ceremony-recover");
     let (pin, pin_reset) = (
         vector(powers, "admin-pin-used"),
         vector(powers, "user-pin-reset"),
     );
+    let dealt = vector(splits, "split-dealt");
     let (exported, renewed) = (
         vector(powers, "log-key-exported"),
         vector(powers, "admin-renewed"),
@@ -167,7 +169,7 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
         ("recovery", &[&[&restored], &[&recovered]], &[&[&backup]]),
         (
             "powerful-act",
-            &[&[&pin], &[&pin_reset], &[&exported]],
+            &[&[&pin], &[&pin_reset], &[&exported], &[&dealt]],
             &[&[&renewed]],
         ),
         ("drill", &[&[&failed], &[overdue]], &[&[&good]]),

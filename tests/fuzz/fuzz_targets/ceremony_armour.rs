@@ -5,6 +5,7 @@ use control::armour::Armoured;
 use control::change::ChangeRequest;
 use control::change::hsms::HsmAnswer;
 use control::change::reshare::ReshareAnswer;
+use control::consent::{Consent, ConsentRequest};
 use control::session::{Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
 
@@ -39,6 +40,21 @@ fuzz_target!(|bytes: &[u8]| {
         match HsmAnswer::from_armour(armoured.as_bytes()) {
             Ok(answer) => {
                 let again = HsmAnswer::from_armour(answer.to_armour().as_bytes());
+                assert_eq!(again.expect("what was written can be read"), answer);
+            }
+            Err(error) => dta_fuzz::say(&error),
+        }
+        match ConsentRequest::from_armour(armoured.as_bytes()) {
+            Ok(request) => {
+                let again = ConsentRequest::from_armour(request.to_armour().as_bytes());
+                let again = again.expect("what was written can be read");
+                assert_eq!(again.hash(), request.hash());
+            }
+            Err(error) => dta_fuzz::say(&error),
+        }
+        match Consent::from_armour(armoured.as_bytes()) {
+            Ok(answer) => {
+                let again = Consent::from_armour(answer.to_armour().as_bytes());
                 assert_eq!(again.expect("what was written can be read"), answer);
             }
             Err(error) => dta_fuzz::say(&error),

@@ -3,7 +3,7 @@
 
 use control::operator::{
     CustomerListReply, CustomerReport, ManifestChainReply, Reply, Request, SessionReply,
-    ShareReply, StatusReport,
+    ShareReply, SplitReport, StatusReport,
 };
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
@@ -41,4 +41,5 @@ fuzz_target!(|bytes: &[u8]| {
     reply::<ManifestChainReply>(bytes);
     reply::<CustomerListReply>(bytes);
     reply::<CustomerReport>(bytes);
+    reply::<SplitReport>(bytes);
 });

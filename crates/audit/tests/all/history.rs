@@ -4,7 +4,7 @@ use audit::{Event, Hex, Participant, Request, Roots, Set, VerifyOptions, verify}
 
 use crate::common::{HandClock, NOON, Place, client_share, customer_change, locked, request};
 
-fn set(id: u8) -> Set {
+pub fn set(id: u8) -> Set {
     Set {
         set: Hex([id; 16]),
         epoch: id.into(),
@@ -13,7 +13,7 @@ fn set(id: u8) -> Set {
     }
 }
 
-fn holders(names: &[&str]) -> Vec<Participant> {
+pub fn holders(names: &[&str]) -> Vec<Participant> {
     (1..)
         .zip(names)
         .map(|(index, name)| Participant {
@@ -23,7 +23,7 @@ fn holders(names: &[&str]) -> Vec<Participant> {
         .collect()
 }
 
-fn unlocked(set: Set, holders: Vec<Participant>) -> Event {
+pub fn unlocked(set: Set, holders: Vec<Participant>) -> Event {
     Event::Unlocked {
         session: "2f1c".to_owned(),
         set,
@@ -57,7 +57,7 @@ fn suspended() -> Event {
 }
 
 /// The findings when these events follow a founding, an unlock and a new customer.
-fn found(events: &[Event]) -> Vec<(u64, String)> {
+pub fn found(events: &[Event]) -> Vec<(u64, String)> {
     let both = holders(&["alice", "bob"]);
     let beginning = [
         Event::CeremonyInit {
@@ -97,7 +97,7 @@ fn found(events: &[Event]) -> Vec<(u64, String)> {
 }
 
 #[track_caller]
-fn only_the_last_is_impossible(events: &[Event], why: &str) {
+pub fn only_the_last_is_impossible(events: &[Event], why: &str) {
     let found = found(events);
     assert!(
         matches!(&found[..], [(index, what)] if index + 1 == events.len() as u64 && what.contains(why)),

@@ -28,6 +28,7 @@ mod revocations;
 mod rewritten;
 mod schema;
 mod shards;
+mod splits;
 mod tamper;
 mod tickets;
 mod tile_starts;

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::dir::StateDir;
 use crate::escrow::{Escrowed, EscrowedSecret};
-use crate::testing::{World, customer, node_key, now, signing_key};
+use crate::testing::{World, customer, node_key, now, part, signing_key};
 
 struct Backed {
     world: World,
@@ -105,6 +105,30 @@ fn a_backup_says_what_it_is_and_opens_with_both_locks_only() {
         error.to_string(),
         "the sealing key belongs to a different D-TA or epoch than the backup"
     );
+}
+
+#[test]
+fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
+    let Backed {
+        world,
+        mut state,
+        backup,
+        directory,
+    } = backed();
+    assert!(backup.to_bytes().starts_with(b"dta backup v1\n"));
+    let (key, bank) = (world.key(), "bank".parse().unwrap());
+    let given = (part(Some(2)), mpin::MasterSecret::random().unwrap());
+    let added = state.add_part(&key, &bank, mpin::Suite::Ro, given, now());
+    let registry = added.unwrap().registry;
+    let text = String::from_utf8(make(&world, &state).to_bytes().to_vec()).unwrap();
+    assert!(text.starts_with("dta backup v2\n"));
+
+    let read = Backup::parse(text.as_bytes()).unwrap();
+    assert_eq!(read.open(&key).unwrap(), registry);
+    let restored = StateDir::restore(&directory.path().join("restored"), &read).unwrap();
+    assert_eq!(restored.unlock(&key).unwrap(), registry);
+    let relabelled = Backup::parse(text.replacen("v2", "v1", 1).as_bytes());
+    assert!(matches!(relabelled, Err(BackupError::NotABackup)));
 }
 
 #[test]
