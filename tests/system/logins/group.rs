@@ -79,7 +79,15 @@ fn frozen_member_is_named_and_costs_no_enrolment(site: &LoginSite, name: &str, d
         let status = site.json("user status");
         status["spare"] == 0 && status["dtas"][name].is_string()
     });
-    assert!(site.monitored("/metrics")[0].contains("\ndta_login_dtas_spare 0\n"));
+    wait_for("the gauge", || {
+        site.monitored("/metrics")[0].contains("\ndta_login_dtas_spare{role=\"verifier\"} 0\n")
+    });
+    wait_for("the log", || {
+        let names_it = |line: &str| {
+            line.contains("is not answering") && line.contains(&format!("D-TA {name}"))
+        };
+        site.read("verifier.log").lines().any(names_it)
+    });
     proxy.signal(Signal::CONT);
     reload_until_all_serve(site);
 }
