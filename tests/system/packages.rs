@@ -1,6 +1,8 @@
 //! The Python and JavaScript packages: installed into an empty folder, and used against two live D-TAs. One table, in
 //! `packages/cases.py`, holds them and `dta request` to the same behaviour.
 
+mod groups;
+
 use std::path::Path;
 
 use crate::common::customer::{Customer, new_identity};

@@ -1,0 +1,239 @@
+//! Both packages against one group: any two of three D-TAs.
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::sh;
+use crate::common::Dta;
+use crate::common::customer::{Customer, new_identity};
+use crate::common::evil_proxy::{EvilProxy, Mischief};
+use crate::common::process::Ran;
+use crate::common::typed::says;
+
+const DRIVERS: [&str; 2] = [
+    "env PYTHONPATH=$ROOT/clients/python/src $ROOT/target/clients/bin/python -B $ROOT/clients/python/tests/drive.py",
+    "node $ROOT/clients/javascript/tests/drive.mjs",
+];
+
+const POLICY: &str = "permit_window_days = 3
+[rates.server-share]
+per_minute = 1000
+burst = 1000";
+
+struct Group {
+    dtas: [Dta; 3],
+    customer: Customer,
+    tomorrow: String,
+    /// The drivers' call for a client share, the server share and a permit.
+    everything: String,
+    /// What `dta request` gave for it before the split.
+    expected: String,
+}
+
+impl Group {
+    /// The split is left unfinished, so each member still serves its own key `k1`.
+    fn from_two_dtas() -> Self {
+        let dtas = ["east", "north", "west"].map(Dta::unlocked);
+        let customer = Customer::of(&[&dtas[0], &dtas[1]], "acme");
+        let west = customer.section(&dtas[2]);
+        for dta in &dtas {
+            let script =
+                format!("echo '{POLICY}' >policy; dta customer policy set acme --file policy");
+            dta.sh(&script).ok();
+        }
+        let tomorrow = customer.sh("date -ud tomorrow +%F").ok().trim().to_owned();
+        let identity = new_identity();
+        let before = customer.sh(&format!(
+            "dta request client-share --raw --identity {identity} --encoding milagro
+            dta request server-share --raw
+            dta request time-permit --raw --identity {identity} --from {tomorrow} --days 1
+            dta request server-share --out server.share >&2"
+        ));
+        let (expected, share) = (before.ok(), customer.arg("server.share"));
+        let flags = ["--threshold", "2", "--add", &west, "--server-share", &share];
+        customer.split(&dtas.each_ref(), &flags);
+        let everything = format!("everything {tomorrow} {identity}");
+        Self {
+            dtas,
+            customer,
+            tomorrow,
+            everything,
+            expected,
+        }
+    }
+
+    /// Runs both drivers, with `customer.toml` passed through the filter `edit`. No call times out, so a driver that
+    /// waits for a frozen member, even to exit, is ended by `timeout`.
+    fn both_with(&self, edit: &str, call: &str) -> [Ran; 2] {
+        let here = &self.customer.path(".");
+        let script = format!(
+            "{{ printf '%s_seconds = 3600\\n' timeout deadline; grep -v _seconds customer.toml; }} | {edit} >used.toml"
+        );
+        sh(here, &script).ok();
+        let run = |driver| sh(here, &format!("timeout 120 {driver} used.toml {call}"));
+        std::thread::scope(|scope| {
+            DRIVERS
+                .map(|driver| scope.spawn(move || run(driver)))
+                .map(|thread| thread.join().unwrap())
+        })
+    }
+
+    fn both(&self, call: &str) -> [Ran; 2] {
+        self.both_with("cat", call)
+    }
+
+    /// Both get everything, and name this member and no other.
+    #[track_caller]
+    fn do_without(&self, dta: &Dta, edit: &str) {
+        for ran in self.both_with(edit, &self.everything) {
+            let said = ran.ok();
+            let (shares, named) = said.split_once("without ").expect(&said);
+            assert_eq!(shares, self.expected);
+            assert!(named.starts_with(&format!("{}: ", dta.name)), "{said}");
+            assert_eq!(named.lines().count(), 1, "{said}");
+        }
+    }
+
+    fn while_frozen(&self, members: &[usize], then: impl FnOnce()) {
+        let proxies = || {
+            members
+                .iter()
+                .map(|at| self.dtas[*at].proxy.as_ref().unwrap())
+        };
+        proxies().for_each(|proxy| proxy.signal(Signal::STOP));
+        then();
+        proxies().for_each(|proxy| proxy.signal(Signal::CONT));
+    }
+
+    fn any_member_may_be_frozen(&self) {
+        for (at, dta) in self.dtas.iter().enumerate() {
+            self.while_frozen(&[at], || self.do_without(dta, "cat"));
+        }
+    }
+
+    fn a_wrong_share_is_left_out(&self) {
+        // East signs its replies, but issues with its old key.
+        let wrong_key = "sed '0,/keys.k2/s//keys.k1/'";
+        self.do_without(&self.dtas[0], wrong_key);
+        for ran in self.both_with("sed '/^number = 3/,$!s/keys.k2/keys.k1/'", &self.everything) {
+            let said = ran.failed(1);
+            says(&said, "Unverified: D-TA east");
+            says(&said, "commitment");
+        }
+    }
+
+    fn a_revocation_needs_two_parties(&self) {
+        let lost = new_identity();
+        self.while_frozen(&[0], || {
+            let said = self.both(&format!("revoke {lost}")).map(Ran::ok);
+            let again = self
+                .customer
+                .request(&["revoke", "--identity", &lost, "--json"]);
+            let again: Value = serde_json::from_str(&again.ok()).unwrap();
+            let day = again["in_force_from"].as_str().unwrap();
+            for said in said {
+                assert_eq!(
+                    said,
+                    format!("east lacks it: has not answered yet\n{day}\n")
+                );
+            }
+        });
+        // One member's word ends a request, though the others never answer.
+        self.while_frozen(&[0, 1], || {
+            for ran in self.both(&format!("permits {} {lost}", self.tomorrow)) {
+                assert_eq!(ran.ok(), "revoked at west\n");
+            }
+        });
+    }
+
+    fn a_bad_file_is_refused_as_dta_request_refuses_it(&self) {
+        let first_part = "$(sed -n '/^number = 1/,$p' customer.toml | grep -m1 ^commitment)";
+        let second_key =
+            format!("cat - <(echo '[dta.keys.k9]'; echo 'suite = \"RO\"'; echo \"{first_part}\")");
+        let together = "cat - <(echo '[together.now]')";
+        let swapped = "sed 's/^number = 1/number = 2/; t; s/^number = 2/number = 1/'";
+        for (edit, reason) in [
+            (
+                "sed 's/^threshold = 2/threshold = 1/'",
+                "the threshold must be from 2",
+            ),
+            ("sed 's/^threshold = 2/threshold = 2.0/'", "threshold"),
+            ("sed 's/^threshold/treshold/'", "unknown key"),
+            (
+                "sed '/^.group/,+2d'",
+                "is missing, but a D-TA has a `number`",
+            ),
+            ("sed '/^number = 2/d'", "every member of a group needs one"),
+            (swapped, "do not interpolate to the group's"),
+            (&second_key, "has exactly one, its part"),
+            ("sed '0,/\"RO\"/s//\"NU\"/'", "have the same suite"),
+            (together, "cannot be used with [group]"),
+        ] {
+            for ran in self.both_with(edit, &self.everything) {
+                let said = ran.failed(1);
+                says(&said, "ConfigError: ");
+                says(&said, reason);
+            }
+            let said = self
+                .customer
+                .sh("dta request key --config used.toml")
+                .failed(2);
+            says(Vec::from_iter(said.split_whitespace()).join(" "), reason);
+        }
+    }
+
+    fn the_example_site_refuses_it(&self) {
+        let script =
+            "timeout 120 node $ROOT/docs/examples/browser/server.mjs customer.toml alice 0";
+        says(
+            sh(&self.customer.path("."), script).failed(2),
+            "describes a group",
+        );
+    }
+
+    fn any_member_may_be_locked(&self) {
+        for dta in &self.dtas {
+            dta.sh("dta lock").ok();
+            self.do_without(dta, "cat");
+            dta.unlock(&[1, 2]);
+        }
+    }
+
+    fn a_forged_reply_is_left_out(&mut self) -> EvilProxy {
+        let evil = EvilProxy::of(&mut self.dtas[2]);
+        evil.begin(Mischief::ChangeReply(Box::new(|reply| {
+            drop(reply.headers_mut().remove("signature"));
+        })));
+        self.do_without(&self.dtas[2], "cat");
+        evil
+    }
+
+    /// West's replies are already forged.
+    fn one_party_is_not_enough(&self) {
+        self.dtas[1].sh("dta lock").ok();
+        for ran in self.both(&self.everything) {
+            says(ran.failed(1), "Refused: D-TA north: it is locked");
+        }
+        for ran in self.both(&format!("revoke {}", new_identity())) {
+            says(&ran.stdout, "north lacks it: it is locked");
+            says(
+                &ran.stdout,
+                "west lacks it: its reply, with status 200, is not signed",
+            );
+            says(ran.failed(1), "Refused: D-TA north: it is locked");
+        }
+    }
+}
+
+#[test]
+fn both_packages_need_only_two_members_of_a_group_and_name_the_third() {
+    let mut group = Group::from_two_dtas();
+    group.any_member_may_be_frozen();
+    group.a_wrong_share_is_left_out();
+    group.a_revocation_needs_two_parties();
+    group.a_bad_file_is_refused_as_dta_request_refuses_it();
+    group.the_example_site_refuses_it();
+    group.any_member_may_be_locked();
+    let _evil = group.a_forged_reply_is_left_out();
+    group.one_party_is_not_enough();
+}
