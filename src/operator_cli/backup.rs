@@ -67,8 +67,13 @@ pub(crate) fn run_backup(args: BackupArgs) -> Result {
     }
 }
 
+/// More than a backup takes, unless there are thousands of customers or revocations.
+const USUAL_BYTES: usize = 1 << 20;
+
 fn make(args: &BackupArgs, out: &Path) -> Result {
     files::refuse_existing(out)?;
+    // The authority counts every backup that it hands out, and a split wipes old keys on the strength of that.
+    files::try_out(out, USUAL_BYTES)?;
     let reply: BackupReply = args.socket.call(Op::Backup {})?;
     let line =
         |value: &Value| canonical_json(value).map_err(|error| Error::new(Exit::Failed, error));

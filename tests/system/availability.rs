@@ -76,7 +76,7 @@ impl Page {
             at_operator(dta, customer, &backup).ok();
         }
         let said = at_customer(customer, self.block("Finish", 2)).ok();
-        assert!(said.contains("has wiped its old keys"), "{case}: {said}");
+        assert!(said.contains("The split is finished"), "{case}: {said}");
         assert!(said.contains("1 more may be away"), "{case}: {said}");
     }
 }

@@ -149,6 +149,12 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "has sent no order",
     );
 
+    // Revocations advance the state without a new registry in memory. This backup must not count later.
+    customer
+        .request(&["revoke", "--identity", &new_identity()])
+        .ok();
+    east.sh("dta backup --out before.backup").ok();
+
     let words = customer.order_split(&flags);
     assert_eq!(
         customer.order_split(&flags),
@@ -220,13 +226,33 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "the holders are being asked for a split of customer acme",
     );
     for dta in [&north, &west] {
-        customer.join(dta, &all, &words, &[1]).ok();
+        customer.join(dta, &all, &words, &[]).ok();
     }
     says(
         flat(customer.try_split(&[]).failed(6)),
         "waiting for east: its holders must sign",
     );
+    // Nothing is dealt to an opening that is gone, and its member can join again.
+    west.operator(&["lock"]).ok();
+    west.unlock(&[1]);
+    says(
+        flat(customer.try_split(&[]).failed(6)),
+        "waiting for west: its operator must run",
+    );
     assert!(events(&east, "split-dealt").is_empty());
+    std::fs::copy(east.path("east.vkey"), west.path("typo.vkey")).unwrap();
+    join(
+        &west,
+        &format!(
+            "--party typo.vkey {} {} --words '{words}'",
+            parties[1], parties[2]
+        ),
+    )
+    .ok();
+    for dta in [&north, &west] {
+        customer.join(dta, &all, &words, &[1]).ok();
+    }
+    says(join(&west, "--show").ok(), "1  east, customer acme");
 
     let answered = east.sh("dta customer join acme --request --out request.txt
         dta answer request.txt --purpose split $KEY3 --out answer.txt 2>&1
@@ -265,11 +291,31 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     );
 
     says(
+        flat(customer.try_split(&[]).failed(6)),
+        "but is not finished",
+    );
+    says(
+        flat(customer.try_split(&flags).failed(2)),
+        "D-TA west is a member already",
+    );
+    // A split that is given up leaves the last one to be finished. No backup counts that lacks the part, was not
+    // written, or needs a seal key that a reshare has destroyed.
+    customer.order_split(&["--restart"]);
+    west.sh("dta backup --out nowhere/west.backup").failed(1);
+    north
+        .sh("dta backup --out early.backup
+        sed \"1i succeeds = '$(dta ceremony reshare --hash)'\" plan.toml > next.toml
+        dta ceremony reshare next.toml --out next --share $SHARE1 $KEY1")
+        .ok();
+    says(
         flat(customer.try_split(&["--finish"]).failed(6)),
-        "waiting for west: its operator must run `dta backup`",
+        "the split is waiting for east, north, west",
     );
     customer.finish_split(&all);
-    customer.try_split(&["--finish"]).ok();
+    says(
+        customer.request(&["split", "--finish"]).ok(),
+        "west also serves k1",
+    );
     assert_eq!(
         (served(&east), served(&west)),
         (
@@ -289,7 +335,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "/problems/key-required"
     );
     assert_eq!(events(&east, "split-finished")[0]["wiped"], json!(["k1"]));
-    for dta in all {
+    for dta in [&east, &west] {
         dta.audit_verify().ok();
     }
     says(
@@ -342,6 +388,22 @@ fn a_member_that_is_frozen_sealed_or_restarted_costs_no_call_and_is_named() {
     for dta in &dtas[..2] {
         dta.unlock(&[1]);
     }
+
+    // A rebuilt member under its old name must not shorten the permit window.
+    let rebuilt = solo("west");
+    let section = customer.section_as(&rebuilt, "rebuilt");
+    write_private(&rebuilt.path("policy.toml"), "permit_window_days = 1");
+    rebuilt
+        .sh("dta customer policy set acme --file policy.toml")
+        .ok();
+    says(
+        flat(
+            customer
+                .try_split(&["--remove", "west", "--add", &section])
+                .failed(4),
+        ),
+        "the check `permit-window` failed for D-TA west",
+    );
 
     // One after another, as in an upgrade, while a server keeps asking.
     let config = client::Config::load(&customer.path("customer.toml")).unwrap();

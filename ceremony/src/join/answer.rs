@@ -34,7 +34,11 @@ pub(crate) struct Signer<'a> {
 
 impl Signer<'_> {
     /// Writes the answer as armoured text, for any channel.
-    pub(crate) fn write_answer(&self, request: &ConsentRequest, outbox: Outbox<'_>) -> Result<Value> {
+    pub(crate) fn write_answer(
+        &self,
+        request: &ConsentRequest,
+        outbox: Outbox<'_>,
+    ) -> Result<Value> {
         let (consent, report) = self.sign(request)?;
         outbox.deliver(&consent.to_armour(), report, |file| {
             vec![format!(

@@ -29,6 +29,7 @@ use crate::problems::{audit_unavailable, hindered};
 use crate::registry::backlog::Backlog;
 use crate::registry::proxy_acks::ProxyAcks;
 use crate::registry::restored_revocations::RevocationBook;
+use crate::splits::BackupBook;
 use crate::start::{Digests, Unlogged};
 use crate::status::StatusSource;
 use crate::unlock::drill::Drills;
@@ -46,6 +47,7 @@ pub(crate) struct Shared {
     pub(crate) vault: Arc<Vault>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) plans: PlanBook,
+    pub(crate) backups: BackupBook,
     pub(crate) status: Arc<StatusSource>,
     pub(crate) snapshots: watch::Sender<Arc<Snapshot>>,
     pub(crate) acks: Arc<ProxyAcks>,
@@ -91,8 +93,6 @@ pub(crate) struct ControllerState {
     pub(crate) drills: Drills,
     /// Each customer's split, until it has given this D-TA a part.
     pub(crate) splits: BTreeMap<CustomerId, split::Pending>,
-    /// The registry's generation in the last backup.
-    pub(crate) backed_up: Option<u64>,
 }
 
 impl Controller {
@@ -114,15 +114,13 @@ impl Controller {
                 newest_key: None,
                 drills: Drills::default(),
                 splits: BTreeMap::new(),
-                backed_up: None,
             }),
         }
     }
 
-    /// Adds what the log records: revocations, and the generation of the last backup.
-    pub(crate) fn with_log(self, book: RevocationBook, backed_up: Option<u64>) -> Self {
+    /// Adds the revocations recorded in the log.
+    pub(crate) fn with_revocation_book(self, book: RevocationBook) -> Self {
         self.occupy().revocation_book = book;
-        self.occupy().backed_up = backed_up;
         self
     }
 
@@ -371,6 +369,7 @@ impl Controller {
     pub(crate) fn note_logged(&self, event: &Event) {
         self.shared.status.note_key(event);
         self.shared.plans.note(event);
+        self.shared.backups.note(event);
     }
 
     /// Records the current phase for the status.

@@ -190,7 +190,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         plans,
         revocations,
         last_backup,
-        backed_up,
+        backups,
     } = found;
     let chain = state.chain().clone();
     let authority_id = chain.authority_id().to_string();
@@ -240,6 +240,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
             vault: Arc::clone(&vault),
             ledger: Arc::clone(&ledger),
             plans,
+            backups,
             status: Arc::clone(&status),
             snapshots: sender,
             acks: Arc::clone(&acks),
@@ -250,7 +251,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         state,
         unlogged,
     );
-    let controller = Arc::new(controller.with_log(revocations, backed_up));
+    let controller = Arc::new(controller.with_revocation_book(revocations));
     let setup = Setup {
         names,
         identification,

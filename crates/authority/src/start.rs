@@ -28,6 +28,7 @@ use crate::hsm::other_hsms::OtherHsms;
 use crate::hsm::token::{Token, TokenError};
 use crate::issue::ledger::Ledger;
 use crate::registry::restored_revocations::RevocationBook;
+use crate::splits::BackupBook;
 use crate::unlock::drill_book::DrillBook;
 
 /// The state that passed the startup checks.
@@ -53,8 +54,7 @@ pub(crate) struct Found {
     pub(crate) revocations: RevocationBook,
     /// Unix seconds.
     pub(crate) last_backup: Option<u64>,
-    /// The registry's generation in the last backup.
-    pub(crate) backed_up: Option<u64>,
+    pub(crate) backups: BackupBook,
 }
 
 /// The generations of committed registry changes that no signed entry records.
@@ -98,7 +98,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     let (ledger, plans, now) = (Ledger::default(), PlanBook::default(), unix_seconds());
     let directory = config.state_dir.join(AUDIT_DIR);
     let (mut is_restored, mut patience) = (false, Patience::default());
-    let (mut last_backup, mut backed_up) = (None, None);
+    let (mut last_backup, backups) = (None, BackupBook::default());
     let (log, recovered) = Log::open_with(&directory, &key, options, |entry, weight| {
         patience.ask(entry);
         ledger.read(entry, weight, now);
@@ -114,8 +114,10 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         if entry.event == "backup-made" {
             last_backup = Some(entry.wall().unix_seconds());
         }
-        if ["backup-made", "restored"].contains(&entry.event) {
-            backed_up = entry.fields()["generation"].as_u64();
+        if BackupBook::NOTED.contains(&entry.event)
+            && let Ok(event) = entry.event()
+        {
+            backups.note(&event);
         }
         if PlanBook::NOTED.contains(&entry.event)
             && let Ok(event) = entry.event()
@@ -184,7 +186,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         plans,
         revocations,
         last_backup,
-        backed_up,
+        backups,
     })
 }
 

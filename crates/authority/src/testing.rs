@@ -191,6 +191,7 @@ impl World {
             vault: Arc::clone(&vault),
             ledger: Arc::clone(&ledger),
             plans: PlanBook::default(),
+            backups: Default::default(),
             status: Arc::clone(&status),
             snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
             acks: Arc::default(),

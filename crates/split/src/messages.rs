@@ -2,6 +2,7 @@
 
 use base::{Hash, Hex, json};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use wire::api::{AuthorityIdHex, CommitmentHex, FieldError, KeyVersion};
 
 use crate::Order;
@@ -162,13 +163,20 @@ impl Request {
             field: "body".to_owned(),
             reason,
         };
-        // Serde would also take an array for an object.
+        // Refuses a member that occurs twice.
         wire::api::Fields::parse(body)?;
-        let request: Self =
+        let given: Value =
             serde_json::from_slice(body).map_err(|error| refuse(error.to_string()))?;
-        match request.round() {
-            Some(_) => Ok(request),
-            None => Err(refuse(format!("expected {}", Self::ROUNDS))),
+        let request = Self::deserialize(&given).map_err(|error| refuse(error.to_string()))?;
+        if request.round().is_none() {
+            return Err(refuse(format!("expected {}", Self::ROUNDS)));
+        }
+        match has_same_shape(&given, &serde_json::json!(request)) {
+            true => Ok(request),
+            false => Err(refuse(
+                "expected no `null`, no empty list of messages, and no array in place of an object"
+                    .to_owned(),
+            )),
         }
     }
 
@@ -188,6 +196,22 @@ impl Request {
             (0, 0, 0, _) => Some(Round::Finish),
             _ => None,
         }
+    }
+}
+
+/// Serde takes several spellings of one value. Only the one that it writes is documented.
+fn has_same_shape(given: &Value, written: &Value) -> bool {
+    match (given, written) {
+        (Value::Object(given), Value::Object(written)) => given.iter().all(|(name, one)| {
+            written
+                .get(name)
+                .is_some_and(|other| has_same_shape(one, other))
+        }),
+        (Value::Array(given), Value::Array(written)) => given
+            .iter()
+            .zip(written)
+            .all(|(one, other)| has_same_shape(one, other)),
+        _ => std::mem::discriminant(given) == std::mem::discriminant(written),
     }
 }
 

@@ -12,11 +12,11 @@ use mpin::Commitment;
 use quorum::Version1;
 use split::{Dealer, LIFE_SECONDS, Member, NodeKey, Order};
 use toml_edit::{ArrayOfTables, DocumentMut, Table};
-use wire::api::{CommitmentHex, CustomerInfo, KeyVersion};
+use wire::api::{AuthorityIdHex, CommitmentHex, CustomerInfo, KeyVersion};
 
-use super::SplitArgs;
 use super::journal::{Files, Journal, read_toml};
 use super::rounds::named;
+use super::{SplitArgs, Wish};
 use crate::device::files::read_server_share;
 use crate::request::failure;
 
@@ -69,6 +69,24 @@ impl Draft {
             let (_, party) = beside.ok_or_else(|| no_member("--second", name, &old))?;
             members.push((read_section(path, files)?, *party));
         }
+        let id_of = |section: &Table| {
+            section
+                .get("authority")
+                .and_then(|id| id.as_str())
+                .map(str::to_lowercase)
+        };
+        for (at, (section, _)) in members.iter().enumerate() {
+            if members[..at]
+                .iter()
+                .any(|(other, _)| id_of(other) == id_of(section))
+            {
+                return Err(
+                    usage(format!("D-TA {} is a member already", name_of(section))).remedy_is(
+                        "if the last split added it, go on with `dta request split --finish`",
+                    ),
+                );
+            }
+        }
         let parties = BTreeSet::from_iter(members.iter().map(|(_, party)| *party));
         let number_of =
             |party: usize| u8::try_from(parties.range(..=party).count()).unwrap_or(u8::MAX);
@@ -96,6 +114,18 @@ impl Draft {
             members: document.to_string(),
             numbers,
         })
+    }
+
+    /// Whether members and threshold stay as they are.
+    pub(super) fn is_a_renewal(&self, wish: &Wish) -> bool {
+        let has_same_members =
+            wish.add.is_empty() && wish.second.is_empty() && wish.remove.is_empty();
+        has_same_members
+            && self
+                .old
+                .together
+                .group()
+                .is_some_and(|group| group.threshold() == self.threshold)
     }
 
     /// Whether the split that is under way is this one.
@@ -148,7 +178,7 @@ impl Draft {
                 .ok_or_else(|| refused(format!("D-TA {name} does not know this customer")))?;
             customers.insert(name, customer);
         }
-        self.check_permit_windows(&customers)?;
+        self.check_permit_windows(&pins, &customers)?;
         let members =
             self.numbers
                 .iter()
@@ -187,12 +217,24 @@ impl Draft {
             dealings: Vec::new(),
             readies: Vec::new(),
             is_written: false,
+            is_finished: false,
+            last: None,
         })
     }
 
     /// A new member counts from its own window how long the old group's permits may last.
-    fn check_permit_windows(&self, customers: &BTreeMap<String, CustomerInfo>) -> Result {
-        let is_old = |name: &str| self.old.dtas.iter().any(|dta| dta.name == name);
+    fn check_permit_windows(
+        &self,
+        pins: &[(AuthorityIdHex, Vec<NodeKey>)],
+        customers: &BTreeMap<String, CustomerInfo>,
+    ) -> Result {
+        // A rebuilt member may well have its old name.
+        let is_old = |name: &str| {
+            let mut members = self.numbers.iter().zip(pins);
+            members.any(|((own, _), (id, _))| {
+                own == name && self.old.dtas.iter().any(|dta| dta.authority == *id)
+            })
+        };
         let days = |customer: &CustomerInfo| customer.limits.permit_days;
         let old = customers.iter().filter(|(name, _)| is_old(name));
         let longest = old.map(|(_, customer)| days(customer)).max().unwrap_or(0);
@@ -272,6 +314,10 @@ fn check_flags(args: &SplitArgs, old: &Config) -> Result {
             ))
             .remedy_is("split without it; a second split can remove a member"));
         }
+    }
+    if let Some(name) = wish.dealer.iter().find(|name| wish.remove.contains(name)) {
+        return Err(usage(format!("{name} cannot both deal and be removed"))
+            .remedy_is("let it deal now, and remove it with a second split"));
     }
     match &args.server_share {
         Some(path) => read_server_share(path)?.verify(&key_in_use(old)?.commitment).map_err(|_| {

@@ -20,7 +20,7 @@ use toml_edit::{DocumentMut, Table, value};
 
 use crate::request::failure;
 
-/// A split, as far as it has come. Each list is empty until its round is complete.
+/// A split, as far as it has come. The openings are saved with the dealings, and the readies once all have come.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Journal {
@@ -37,9 +37,22 @@ pub(super) struct Journal {
     pub(super) readies: Vec<Signed<Ready>>,
     /// Whether the configuration has been replaced.
     pub(super) is_written: bool,
+    /// Whether every member has wiped its old keys.
+    pub(super) is_finished: bool,
+    /// Until the configuration is replaced, the split whose parts it pins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) last: Option<Box<Journal>>,
 }
 
 impl Journal {
+    /// The last split that replaced the configuration.
+    pub(super) fn written(&mut self) -> Option<&mut Journal> {
+        match self.is_written {
+            true => Some(self),
+            false => self.last.as_deref_mut(),
+        }
+    }
+
     /// The new group, and the words to read out.
     pub(super) fn describe(&self) -> Vec<String> {
         let (order, hash) = (&self.order, self.order.hash());
@@ -204,7 +217,7 @@ impl Files {
             self.replace(&self.old(), &now)?;
             self.replace(&self.config, &after)?;
         }
-        journal.is_written = true;
+        (journal.is_written, journal.last) = (true, None);
         self.save(journal)
     }
 

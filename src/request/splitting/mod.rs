@@ -45,7 +45,7 @@ pub(crate) struct SplitArgs {
     /// The server share that your servers use. It proves that the configuration pins the key of your devices.
     #[arg(long, value_name = "FILE")]
     server_share: Option<PathBuf>,
-    /// Give up the split that is under way, and begin a new one.
+    /// Begin a new split, even if the last one is under way or not finished.
     #[arg(long)]
     restart: bool,
     /// Have every member wipe its keys from before the last split. The old configuration then stops working.
@@ -128,13 +128,9 @@ async fn begin_or_resume(args: &SplitArgs, files: &Files) -> Result<Journal> {
         Err(_) if args.restart => None,
         read => read?,
     };
-    let made = before.as_ref().map(|journal| journal.order.created);
-    let Some(journal) = before.filter(|journal| !journal.is_written && !args.restart) else {
-        let journal = Draft::new(args, files)?
-            .into_journal(args, files, made)
-            .await?;
-        files.save(&journal)?;
-        return Ok(journal);
+    let journal = match before {
+        Some(journal) if !journal.is_written && !args.restart => journal,
+        before => return begin(args, files, before).await,
     };
     // Once all have their parts, the configuration may be the new one already, and the flags would mean something else.
     let is_the_same =
@@ -149,27 +145,52 @@ async fn begin_or_resume(args: &SplitArgs, files: &Files) -> Result<Journal> {
     )
 }
 
+async fn begin(args: &SplitArgs, files: &Files, before: Option<Journal>) -> Result<Journal> {
+    let made = before.as_ref().map(|journal| journal.order.created);
+    let last = before.and_then(|journal| {
+        if journal.is_written {
+            Some(Box::new(journal))
+        } else {
+            journal.last
+        }
+    });
+    let draft = Draft::new(args, files)?;
+    // The command that resumes a split would otherwise begin another, if it is run once too often.
+    if !args.restart
+        && draft.is_a_renewal(&args.wish)
+        && last.as_ref().is_some_and(|last| !last.is_finished)
+    {
+        return Err(conflict("the last split has written the configuration, but is not finished")
+            .remedy_is("run `dta request split --finish`; to renew the parts all the same, pass --restart"));
+    }
+    let journal = Journal {
+        last,
+        ..draft.into_journal(args, files, made).await?
+    };
+    files.save(&journal)?;
+    Ok(journal)
+}
+
 async fn finish(args: &SplitArgs, files: &Files) -> Result {
-    let journal = files
-        .journal()?
-        .filter(|journal| journal.is_written)
-        .ok_or_else(|| {
-            conflict("no split has given all members their parts").remedy_is(
-                "run `dta request split` first, in the directory that has its .split file",
-            )
-        })?;
+    let none = || {
+        conflict("no split has given all members their parts")
+            .remedy_is("run `dta request split` first, in the directory that has its .split file")
+    };
+    let mut newest = files.journal()?.ok_or_else(none)?;
+    let journal = newest.written().ok_or_else(none)?;
     let config = files.parse(&files.read()?)?;
     journal.check_pinned_in(&config)?;
-    Carrier::new(args, &journal, config)?
-        .finish(&journal)
-        .await?;
+    Carrier::new(args, journal, config)?.finish(journal).await?;
+    journal.is_finished = true;
+    let hash = journal.order.hash();
+    files.save(&newest)?;
     if args.json {
-        return print_json(&json!({ "split": journal.order.hash(), "state": "finished" }));
+        return print_json(&json!({ "split": hash, "state": "finished" }));
     }
     screens::print_wrapped(
         "",
         &format!(
-            "Every member has wiped its old keys. {} no longer works.",
+            "The split is finished, and {} no longer works.",
             files.old().display()
         ),
     );

@@ -7,10 +7,10 @@ use base::time::unix_seconds;
 use base::{Error, Exit, Result};
 use ceremony::terminal::print_json;
 use ceremony::words;
-use client::{Client, ClientError, Config};
+use client::{Client, ClientError, Config, Source};
 use futures_util::future::join_all;
 use serde_json::json;
-use split::{Answer, Awaited, Order, Refusal, Request};
+use split::{Answer, Awaited, Dealing, Opening, Order, Refusal, Request, Signed};
 use wire::api::AuthorityIdHex;
 
 use super::SplitArgs;
@@ -18,10 +18,26 @@ use super::journal::{Files, Journal};
 use crate::request::{failure, revoke};
 
 /// How long to wait before asking a member again.
-const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_secs(2);
 
 const BEGIN_ANEW: &str = "the old group still serves. Either side may be at fault: ask both operators, then begin \
     anew with `dta request split --restart` and the same options";
+
+const RENEW: &str = "run `dta request key` to see who serves its part; if a member has lost it, renew the parts \
+    with `dta request split --restart`";
+
+/// The outcome of asking once, or whom the split waits for, and why.
+type Attempt<T> = Result<Result<T, Vec<(String, String)>>>;
+
+/// Makes the function that takes one kind of answer.
+macro_rules! only {
+    ($kind:ident) => {
+        |answer| match answer {
+            Answer::$kind(message) => Some(message),
+            _ => None,
+        }
+    };
+}
 
 /// The customer's end of a split.
 pub(super) struct Carrier<'a> {
@@ -57,50 +73,41 @@ impl<'a> Carrier<'a> {
 
     /// The rounds up to the readies.
     pub(super) async fn make_parts(&self, journal: &mut Journal, files: &Files) -> Result {
-        let (order, mut request) = (&self.order, Request::of(self.order.clone()));
-        if journal.openings.is_empty() {
-            let pick = |answer| {
-                if let Answer::Opening(opening) = answer {
-                    Some(opening)
-                } else {
-                    None
-                }
-            };
-            journal.openings = self.round(self.everyone(), &request, pick).await?;
-            self.checked(order.check_openings(&journal.openings))?;
-            files.save(journal)?;
-        }
-        request.openings = journal.openings.clone();
         if journal.dealings.is_empty() {
-            let dealers = order
-                .dealers
-                .iter()
-                .map(|dealer| dealer.authority)
-                .collect();
-            let pick = |answer| {
-                if let Answer::Dealing(dealing) = answer {
-                    Some(dealing)
-                } else {
-                    None
-                }
-            };
-            journal.dealings = self.round(dealers, &request, pick).await?;
-            self.checked(order.check_dealings(&journal.openings, &journal.dealings))?;
+            (journal.openings, journal.dealings) = self.until(async || self.deal().await).await?;
             files.save(journal)?;
         }
-        request.dealings = journal.dealings.clone();
-        // Otherwise a new member, together with one that missed a revocation, would give a permit.
-        self.sync().await?;
-        let pick = |answer| {
-            if let Answer::Ready(ready) = answer {
-                Some(ready)
-            } else {
-                None
-            }
+        let request = Request {
+            openings: journal.openings.clone(),
+            dealings: journal.dealings.clone(),
+            ..Request::of(self.order.clone())
         };
-        journal.readies = self.round(self.everyone(), &request, pick).await?;
+        // Otherwise a new member, together with one that missed a revocation, would give a permit.
+        self.until(async || self.sync().await).await?;
+        journal.readies = self.round(&request, only!(Ready)).await?;
         self.transcript(journal)?;
         files.save(journal)
+    }
+
+    /// Fetches the openings anew before each request to the dealers, so that nothing is dealt to a member that has been
+    /// locked or restarted since it opened.
+    async fn deal(&self) -> Attempt<(Vec<Signed<Opening>>, Vec<Signed<Dealing>>)> {
+        let (order, mut request) = (&self.order, Request::of(self.order.clone()));
+        request.openings = match self.ask(self.everyone(), &request, only!(Opening)).await? {
+            Ok(openings) => openings,
+            Err(waiting) => return Ok(Err(waiting)),
+        };
+        self.checked(order.check_openings(&request.openings))?;
+        let dealers = order
+            .dealers
+            .iter()
+            .map(|dealer| dealer.authority)
+            .collect();
+        let dealings = self.ask(dealers, &request, only!(Dealing)).await?;
+        if let Ok(dealings) = &dealings {
+            self.checked(order.check_dealings(&request.openings, dealings))?;
+        }
+        Ok(dealings.map(|dealings| (request.openings, dealings)))
     }
 
     /// The last two rounds.
@@ -110,24 +117,34 @@ impl<'a> Carrier<'a> {
             readies: journal.readies.clone(),
             ..Request::of(order.clone())
         };
-        let pick = |answer| {
-            if let Answer::Kept(kept) = answer {
-                Some(kept)
-            } else {
-                None
-            }
-        };
-        self.round(self.everyone(), &request, pick).await?;
-        self.sync().await?;
-        // The wait for the last backup may have taken longer than the others' word counts.
-        let kepts = self.round(self.everyone(), &request, pick).await?;
+        self.round(&request, only!(Kept)).await?;
+        self.until(async || self.sync().await).await?;
+        // The sync may have taken longer than the members' word counts.
+        let kepts = self.round(&request, only!(Kept)).await?;
         self.checked(order.check_kepts(transcript, &kepts, unix_seconds()))?;
-        let request = Request {
-            kepts,
-            ..Request::of(order.clone())
-        };
-        let pick = |answer| (answer == Answer::Finished(order.hash())).then_some(());
-        self.round(self.everyone(), &request, pick).await.map(drop)
+        self.round(
+            &Request {
+                kepts,
+                ..Request::of(order.clone())
+            },
+            only!(Finished),
+        )
+        .await?;
+        for (name, ready) in self.names.iter().zip(&journal.readies) {
+            let infos = self
+                .client
+                .authorities(Source::One(name))
+                .await
+                .unwrap_or_default();
+            let keys = infos
+                .into_iter()
+                .filter_map(|(_, info)| info.customer)
+                .flat_map(|customer| customer.keys);
+            for other in keys.filter(|key| key.key != ready.says.key) {
+                self.args.say(&format!("{name} also serves {}; if nothing uses that key, its operator should retire it", other.key));
+            }
+        }
+        Ok(())
     }
 
     /// Checks all messages up to the readies.
@@ -140,9 +157,14 @@ impl<'a> Carrier<'a> {
         Ok(transcript)
     }
 
-    async fn sync(&self) -> Result {
-        let synced = revoke::sync(&self.client, self.args.force, |_| Ok(())).await;
-        for (dta, synced) in synced.context("the revocations could not be synced")? {
+    async fn sync(&self) -> Attempt<()> {
+        let synced = match revoke::sync(&self.client, self.args.force, |_| Ok(())).await {
+            Err(error) if may_pass(&error) => {
+                return Ok(Err(vec![("the sync".to_owned(), causes(&error))]));
+            }
+            synced => synced.context("the revocations could not be synced")?,
+        };
+        for (dta, synced) in synced {
             if synced.added > 0 {
                 self.args.say(&format!(
                     "{dta} got {} revocations from the others",
@@ -159,7 +181,7 @@ impl<'a> Carrier<'a> {
                 ));
             }
         }
-        Ok(())
+        Ok(Ok(()))
     }
 
     fn everyone(&self) -> Vec<AuthorityIdHex> {
@@ -179,51 +201,20 @@ impl<'a> Carrier<'a> {
         at.map_or("", |at| &self.names[at])
     }
 
-    /// Asks these members until each has given an answer that `pick` takes.
-    async fn round<T>(
-        &self,
-        members: Vec<AuthorityIdHex>,
-        request: &Request,
-        pick: impl Fn(Answer) -> Option<T>,
-    ) -> Result<Vec<T>> {
-        let body = base::json::canonical(request);
-        let mut answers: Vec<_> = members
-            .into_iter()
-            .map(|member| (self.name_of(member), None))
-            .collect();
+    /// Asks all members until each gives an answer that `pick` takes.
+    async fn round<T>(&self, request: &Request, pick: fn(Answer) -> Option<T>) -> Result<Vec<T>> {
+        self.until(async || self.ask(self.everyone(), request, pick).await)
+            .await
+    }
+
+    /// Repeats an attempt, and says what it waits for whenever that changes.
+    async fn until<T>(&self, attempt: impl AsyncFn() -> Attempt<T>) -> Result<T> {
         let mut told = Vec::new();
         loop {
-            let open: Vec<_> = answers
-                .iter_mut()
-                .filter(|(_, answer)| answer.is_none())
-                .collect();
-            let replies = join_all(
-                open.iter()
-                    .map(|(name, _)| self.client.split_round(name, body.clone())),
-            )
-            .await;
-            let mut waiting = Vec::new();
-            for ((name, answer), reply) in open.into_iter().zip(replies) {
-                let nonsense = || {
-                    refused(format!(
-                        "the check `answer` failed for D-TA {name}: it is not what this round asks for"
-                    ))
-                };
-                match reply.map(|body| serde_json::from_slice(&body)) {
-                    Ok(Ok(Answer::Waiting(awaited))) => {
-                        waiting.push((*name, awaits(awaited).to_owned()))
-                    }
-                    Ok(Ok(other)) => *answer = Some(pick(other).ok_or_else(nonsense)?),
-                    Ok(Err(_)) => return Err(nonsense()),
-                    Err(error) => waiting.push((*name, self.if_it_may_pass(error)?)),
-                }
-            }
-            if waiting.is_empty() {
-                return Ok(answers
-                    .into_iter()
-                    .filter_map(|(_, answer)| answer)
-                    .collect());
-            }
+            let waiting = match attempt().await? {
+                Ok(outcome) => return Ok(outcome),
+                Err(waiting) => waiting,
+            };
             for (name, what) in waiting.iter().filter(|one| !told.contains(*one)) {
                 self.args.say(&format!("waiting for {name}: {what}"));
             }
@@ -235,23 +226,69 @@ impl<'a> Carrier<'a> {
         }
     }
 
-    /// The reason to wait, for a member that is away. Any other failure ends the command.
-    fn if_it_may_pass(&self, error: ClientError) -> Result<String> {
-        if let Some(problem) = error
+    /// Asks each of these members once.
+    async fn ask<T>(
+        &self,
+        members: Vec<AuthorityIdHex>,
+        request: &Request,
+        pick: fn(Answer) -> Option<T>,
+    ) -> Attempt<Vec<T>> {
+        let body = base::json::canonical(request);
+        let names: Vec<_> = members
+            .into_iter()
+            .map(|member| self.name_of(member))
+            .collect();
+        let replies = join_all(
+            names
+                .iter()
+                .map(|name| self.client.split_round(name, body.clone())),
+        )
+        .await;
+        let (mut answers, mut waiting) = (Vec::new(), Vec::new());
+        for (name, reply) in names.into_iter().zip(replies) {
+            let nonsense = || {
+                refused(format!(
+                    "the check `answer` failed for D-TA {name}: it is not what this round asks for"
+                ))
+            };
+            match reply
+                .map(|body| serde_json::from_slice(&body))
+                .map_err(|error| self.failure(error))
+            {
+                Ok(Ok(Answer::Waiting(awaited))) => {
+                    waiting.push((name.to_owned(), awaits(awaited).to_owned()))
+                }
+                Ok(answer) => answers.push(answer.ok().and_then(pick).ok_or_else(nonsense)?),
+                Err(error) if may_pass(&error) => waiting.push((name.to_owned(), causes(&error))),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(if waiting.is_empty() {
+            Ok(answers)
+        } else {
+            Err(waiting)
+        })
+    }
+
+    fn failure(&self, error: ClientError) -> Error {
+        match error
             .problem()
             .filter(|problem| problem.extension("check").is_some())
         {
-            let said = named(problem.detail(), &self.order, &self.names);
-            return Err(refused(format!("{error} refuses: {said}")).remedy_is(BEGIN_ANEW));
-        }
-        let error = failure::client(error);
-        match error.exit() {
-            Exit::Refused | Exit::Usage => Err(error),
-            _ => Ok(causes(&error)),
+            Some(problem) => self.refusal(&format!("{error} refuses: {}", problem.detail())),
+            None => failure::client(error),
         }
     }
 
-    fn stop_waiting<T>(&self, waiting: &[(&str, String)]) -> Result<T> {
+    fn refusal(&self, text: &str) -> Error {
+        refused(named(text, &self.order, &self.names)).remedy_is(if self.args.finish {
+            RENEW
+        } else {
+            BEGIN_ANEW
+        })
+    }
+
+    fn stop_waiting<T>(&self, waiting: &[(String, String)]) -> Result<T> {
         if self.args.json {
             let hash = self.order.hash();
             let waiting: Vec<_> = waiting
@@ -262,18 +299,21 @@ impl<'a> Carrier<'a> {
                 &json!({ "split": hash, "words": words::of_hash(&hash.0), "state": "waiting", "waiting": waiting }),
             )?;
         }
-        let names: Vec<_> = waiting.iter().map(|(name, _)| *name).collect();
+        let names: Vec<_> = waiting.iter().map(|(name, _)| name.as_str()).collect();
         Err(
             conflict(format!("the split is waiting for {}", names.join(", ")))
                 .remedy_is("run the same command again later"),
         )
     }
 
-    fn checked<T>(&self, outcome: Result<T, Refusal>) -> Result<T, Error> {
-        outcome.map_err(|refusal| {
-            refused(named(&refusal.to_string(), &self.order, &self.names)).remedy_is(BEGIN_ANEW)
-        })
+    fn checked<T>(&self, outcome: Result<T, Refusal>) -> Result<T> {
+        outcome.map_err(|refusal| self.refusal(&refusal.to_string()))
     }
+}
+
+/// Whether a member is merely away.
+fn may_pass(error: &Error) -> bool {
+    !matches!(error.exit(), Exit::Refused | Exit::Usage | Exit::Conflict)
 }
 
 fn awaits(awaited: Awaited) -> &'static str {

@@ -9,7 +9,12 @@ use super::{Dta, write_private};
 impl Customer {
     /// Registers this customer at a new D-TA. Returns the path of the section that its operator sends.
     pub fn section(&self, dta: &Dta) -> String {
-        let (ca, public) = (format!("{}-ca.pem", dta.name), self.arg("customer.pub"));
+        self.section_as(dta, &dta.name)
+    }
+
+    /// The same, in files of another name.
+    pub fn section_as(&self, dta: &Dta, stem: &str) -> String {
+        let (ca, public) = (format!("{stem}-ca.pem"), self.arg("customer.pub"));
         write_private(&self.path(&ca), &dta.ca_pem);
         let added = dta.operator(&[
             "customer",
@@ -20,7 +25,7 @@ impl Customer {
             "--ca-file",
             &ca,
         ]);
-        let section = format!("{}.toml", dta.name);
+        let section = format!("{stem}.toml");
         write_private(&self.path(&section), &added.ok());
         self.arg(&section)
     }

@@ -31,6 +31,11 @@ impl Splits {
                 }
             }
             Event::SplitSigned { split, slot, .. } => {
+                if set.is_some_and(|set| !(1..=set.n).contains(slot)) {
+                    return Some(format!(
+                        "split {split} was signed for share {slot}, which the set does not have"
+                    ));
+                }
                 self.signed.get_mut(split)?.insert(*slot);
             }
             Event::SplitClosed { split, .. } => {

@@ -180,6 +180,8 @@ fn a_dealing_is_impossible_without_m_unused_signatures_in_an_open_session() {
         );
         only_the_last_is_impossible(&[before, vec![dealt()]].concat(), &why);
     }
+    let why = format!("split {SPLIT} was signed for share 9, which the set does not have");
+    only_the_last_is_impossible(&[asked(SPLIT), signed(SPLIT, 9)], &why);
 }
 
 #[test]

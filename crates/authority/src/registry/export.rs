@@ -42,7 +42,6 @@ impl Controller {
             generation: backup.generation(),
             operator: uid,
         })?;
-        controller.backed_up = Some(backup.generation());
         self.shared.status.note_backup(Some(unix_seconds()));
         reply(&backup)
     }

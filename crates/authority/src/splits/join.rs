@@ -125,7 +125,7 @@ impl Controller {
         Ok(controller.report_split(customer).into())
     }
 
-    /// Joining again changes nothing, but opens a new session if the last one has expired.
+    /// Joining again keeps the opening. It opens a new session if the last one has expired, or the names have changed.
     fn join(
         &self,
         controller: &mut ControllerState,
@@ -139,17 +139,19 @@ impl Controller {
         })?;
         let before = controller.report_split(customer).joined;
         let before = before.filter(|before| before.order == order);
-        if before.is_some_and(|before| !before.must_deal || before.consent.is_some()) {
+        let deals = order.dealer(id_of(controller.state.chain())).is_some();
+        let must_deal = before.as_ref().map_or(deals, |before| before.must_deal);
+        if before.is_some_and(|before| {
+            before.members == members && (!must_deal || before.consent.is_some())
+        }) {
             return Ok(());
         }
-        // The customer has begun anew, so the holders' word for its earlier order is void.
+        // The holders have signed for another order, or for other names.
         if controller.consenting(customer).is_some() {
             self.abort_change(controller, "operator");
         }
-        let consenting = match order.dealer(id_of(controller.state.chain())) {
-            Some(_) => Some(self.ask_holders(controller, customer, (&order, &members), minutes)?),
-            None => None,
-        };
+        let ask = || self.ask_holders(controller, customer, (&order, &members), minutes);
+        let consenting = must_deal.then(ask).transpose()?;
         self.log(Event::SplitJoined {
             customer: customer.to_string(),
             split,

@@ -8,6 +8,7 @@
 //!
 //! `join` has the operator's and the holders' side, and `rounds` the customer's.
 
+mod backup_book;
 mod join;
 mod rounds;
 
@@ -18,10 +19,11 @@ use wire::api::{AuthorityIdHex, Suite};
 use wire::keys::VerifyingKey;
 
 use crate::controller::{Controller, ControllerState};
-use crate::problems::problem;
+use crate::problems::{problem, state_problem};
 use crate::registry::customers::mpin_suite;
 use crate::unlock::keyring::describe_master;
 
+pub(crate) use self::backup_book::BackupBook;
 pub(crate) use self::join::Consenting;
 pub(crate) use self::rounds::SplitCall;
 
@@ -33,6 +35,8 @@ impl Controller {
         customer: &CustomerId,
         decide: impl FnOnce(&mut Pending, &ThisMember<'_>) -> Result<T, Refusal>,
     ) -> Result<T, Problem> {
+        // The registry in memory lags behind, because revocations do not replace it.
+        let generation = controller.state.generation().map_err(state_problem)?;
         let consenting = controller.consenting(customer);
         let consent = consenting.and_then(|consenting| consenting.given());
         let (chain, signer) = (controller.state.chain(), &*self.shared.node);
@@ -67,8 +71,8 @@ impl Controller {
                 node_keys: node_keys.collect(),
                 suites: Suite::ALL.iter().copied().filter(is_allowed).collect(),
                 keys: keys.collect(),
-                generation: registry.generation(),
-                backed_up: controller.backed_up,
+                generation,
+                backed_up: self.shared.backups.generation(),
                 consent,
                 now: base::time::unix_seconds(),
             };

@@ -489,6 +489,11 @@ fn a_body_that_is_no_request_is_refused_with_what_was_expected() {
         (String::new(), "expected a JSON object"),
         ("[]".to_owned(), "expected a JSON object"),
         ("{}".to_owned(), "missing field `order`"),
+        (good.replacen("{", "{\"kepts\":[],", 1), "no empty list"),
+        (
+            good.replacen("\"key\":\"k1\"", "\"key\":\"k1\",\"number\":null", 1),
+            "no `null`",
+        ),
         (
             good.replacen("\"threshold\":2", "\"threshold\":256", 1),
             "expected u8",
