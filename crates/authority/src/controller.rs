@@ -143,6 +143,8 @@ impl Controller {
         let checkpointer = &self.shared.checkpointer;
         match effect {
             Effect::Gives | Effect::Forgives => checkpointer.cover_done()?,
+            // The backup is good without one, and a split then asks for another.
+            Effect::BacksUp => drop(checkpointer.cover()),
             Effect::Restricts => checkpointer.after_restriction(),
             Effect::Locks => checkpointer.after_lock(),
             Effect::Other => {}
@@ -424,6 +426,8 @@ enum Effect {
     Gives,
     /// Waives the destruction of an owed key.
     Forgives,
+    /// Only a signed entry of a backup lets a split finish after a restart.
+    BacksUp,
     Restricts,
     Locks,
     /// None of the above, or a ceremony that waits for its own checkpoint.
@@ -442,6 +446,7 @@ impl Effect {
             Op::CustomerSuspend { .. } | Op::CustomerRetire { .. } | Op::KeyRevoke { .. } => {
                 Self::Restricts
             }
+            Op::Backup {} => Self::BacksUp,
             Op::Lock {} => Self::Locks,
             _ => Self::Other,
         }

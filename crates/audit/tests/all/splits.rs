@@ -41,7 +41,7 @@ fn signed(split: Hash, slot: u8) -> Event {
         split,
         session: "2f1c".to_owned(),
         slot,
-        holder: ["alice", "bob"][usize::from(slot) - 1].to_owned(),
+        holder: if slot == 1 { "alice" } else { "bob" }.to_owned(),
         consent: Hex([0xc5; 32]),
         signature: Hex([0x51; 64]),
     }
