@@ -306,6 +306,14 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
     );
     assert!(refused(&[], &["--purpose=unlock"], 2).contains("needs your share"));
     assert!(refused(&[&east], &["--purpose=unlock"; 3], 2).contains("once for each request"));
+    let keyless = visit(
+        &east,
+        &[&east, &west],
+        &[&east],
+        &["--purpose=unlock", "--json"],
+    );
+    let report: Value = serde_json::from_str(&east.dta(&keyless).stdout).unwrap();
+    assert_eq!(report["unanswered"][1]["request"], west.arg("request.txt"));
     let said = east.dta(&line(&east, &["--paper", "-"])).failed(2);
     assert!(said.contains("one request takes at most"), "{said}");
 

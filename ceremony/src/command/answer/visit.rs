@@ -297,8 +297,19 @@ impl<'a> Visit<'a> {
     /// Fails with the exit code of the first request that failed.
     fn report(self, ended: Result) -> Result {
         if self.args.json {
-            let one = |(file, error): &(&Path, Error)| json!({ "request": file.to_string_lossy(), "error": causes(error), "remedy": error.remedy() });
-            let unanswered: Vec<_> = self.unanswered.iter().map(one).collect();
+            let one = |file: &Path, error: &Error| json!({ "request": file.to_string_lossy(), "error": causes(error), "remedy": error.remedy() });
+            let mut unanswered =
+                Vec::from_iter(self.unanswered.iter().map(|(file, error)| one(file, error)));
+            if let Err(error) = &ended {
+                let reported = Vec::from_iter(
+                    self.answered
+                        .iter()
+                        .chain(&unanswered)
+                        .map(|report| report["request"].clone()),
+                );
+                let rest = self.args.requests.iter().map(|file| one(file, error));
+                unanswered.extend(rest.filter(|report| !reported.contains(&report["request"])));
+            }
             print_json(&json!({ "answers": self.answered, "unanswered": unanswered }))?;
         }
         ended?;
