@@ -263,6 +263,7 @@ pub(super) fn restored(
     eprintln!(
         "Start the verifier. Then import your list of users again, since the backup may lack changes."
     );
+    eprintln!("With a group, also run `dta request revocations --sync` once.");
 }
 
 fn line(device: &DeviceView) -> String {

@@ -29,8 +29,10 @@ export class Members {
   }
 
   async troubles() {
-    await linger(this.#members.flatMap(({ late }) => [...late]), GRACE_MS);
-    const named = this.#members.filter(({ trouble, late }) => trouble || late.size);
+    // Calls that become late meanwhile do not count, or a busy client would always find some.
+    const awaited = this.#members.flatMap(({ late }) => [...late]);
+    await linger(awaited, GRACE_MS);
+    const named = this.#members.filter(({ trouble, late }) => trouble || awaited.some((call) => late.has(call)));
     return new Map(named.map(({ dta, trouble }) => [dta.pins.name, trouble || LAGS]));
   }
 

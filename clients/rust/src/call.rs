@@ -15,7 +15,7 @@ use crate::config::{Config, KeyPin};
 use crate::dta::{By, Dta, Manner, SealedShare, Verified};
 use crate::error::{ClientError, DtaError};
 use crate::group::Group;
-use crate::race::{GRACE, Race, Standing};
+use crate::race::{Errand, GRACE, Race, complaint};
 use crate::tickets::{TicketOrder, Tickets};
 use crate::together::{Together, Which};
 
@@ -98,16 +98,15 @@ impl Client {
         self.together.group()
     }
 
-    /// The members of a group whose last call failed, or that are behind with one, each with the reason. A call succeeds
-    /// without them, so this is where they are named. Waits a moment for calls that are still running.
+    /// The members of a group whose last call failed, that are behind with one, or that did not issue when last asked
+    /// to, each with the reason. A call succeeds without them, so this is where they are named. Waits a moment for calls
+    /// that are still running.
     pub async fn troubles(&self) -> Vec<(String, String)> {
-        let settled = self.dtas.iter().map(|dta| async {
-            let _ = dta.standing.subscribe().wait_for(Standing::is_idle).await;
-        });
-        let _ = tokio::time::timeout(GRACE, join_all(settled)).await;
-        let named =
-            |dta: &Arc<Dta>| Some((dta.name().to_owned(), dta.standing.borrow().complaint()?));
-        self.dtas.iter().filter_map(named).collect()
+        let named = self
+            .dtas
+            .iter()
+            .map(|dta| async { Some((dta.name().to_owned(), complaint(dta).await?)) });
+        join_all(named).await.into_iter().flatten().collect()
     }
 
     /// Signs one ticket per D-TA for a device, and returns each with the D-TA's name. Sends nothing.
@@ -164,7 +163,8 @@ impl Client {
         let call = |Asked { dta, by, version }| async move {
             dta.client_share(&by, &identity, version).await
         };
-        let (shares, keys) = self.collect(question.group, question.enough(call).await?)?;
+        let (shares, keys) =
+            self.collect(question.group, question.enough(Errand::Issue, call).await?)?;
         let share = keys.combine(shares)?;
         Ok(keys.issued(share))
     }
@@ -216,7 +216,7 @@ impl Client {
             });
             return try_join_all(each).await;
         };
-        let mut race = Race::start(group, question, call);
+        let mut race = Race::start(group, question, Errand::Issue, call);
         if is_patient {
             race.ask_everyone();
         }
@@ -241,7 +241,8 @@ impl Client {
     ) -> Result<Issued<ServerShare>, ClientError> {
         let question = self.signed(source, which.into())?;
         let call = |Asked { dta, by, version }| async move { dta.server_share(&by, version).await };
-        let (shares, keys) = self.collect(question.group, question.enough(call).await?)?;
+        let (shares, keys) =
+            self.collect(question.group, question.enough(Errand::Issue, call).await?)?;
         let share = keys.combine(shares)?;
         Ok(keys.issued(share))
     }
@@ -468,6 +469,7 @@ impl Question<'_> {
     /// The answers of all D-TAs, or of the first t parties of a group.
     pub(crate) async fn enough<T, Call>(
         &self,
+        errand: Errand,
         call: impl Fn(Asked) -> Call,
     ) -> Result<Vec<(&Dta, T)>, ClientError>
     where
@@ -475,7 +477,7 @@ impl Question<'_> {
         Call: Future<Output = Result<T, DtaError>> + Send + 'static,
     {
         if let Some(group) = self.group {
-            return Race::start(group, self, call).first().await;
+            return Race::start(group, self, errand, call).first().await;
         }
         let results = join_all(self.asked.iter().cloned().map(call)).await;
         let answers = self
@@ -490,7 +492,9 @@ impl Question<'_> {
     }
 
     pub(crate) async fn authorities(&self) -> Result<Vec<(String, AuthorityInfo)>, ClientError> {
-        let infos = self.enough(|Asked { dta, by, .. }| async move { dta.authority(&by).await });
+        let infos = self.enough(Errand::Other, |Asked { dta, by, .. }| async move {
+            dta.authority(&by).await
+        });
         let named = |(dta, info): (&Dta, _)| (dta.name().to_owned(), info);
         Ok(infos.await?.into_iter().map(named).collect())
     }

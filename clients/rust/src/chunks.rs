@@ -8,7 +8,7 @@ use wire::api::{
 use crate::call::{Asked, Client, DayRange, Issued, Keys, Permit, Question, failed};
 use crate::dta::{PermitStream, Verified, VerifiedChunk};
 use crate::error::{ClientError, DtaError};
-use crate::race;
+use crate::race::{self, Errand};
 
 /// The permits for a run of consecutive identities in the list.
 #[derive(Debug)]
@@ -165,7 +165,7 @@ impl<'a> PermitChunks<'a> {
                 Ok((stream, first))
             }
         };
-        let answers = self.question.enough(call).await?;
+        let answers = self.question.enough(Errand::Issue, call).await?;
         let (streams, chunks) = answers.into_iter().map(|(_, answer)| answer).unzip();
         Ok((Replies { request, streams }, chunks))
     }
@@ -181,7 +181,7 @@ impl<'a> PermitChunks<'a> {
             match (result, self.question.group) {
                 (Ok(chunk), _) => chunks.push(chunk),
                 (failure, Some(_)) => {
-                    race::note(&stream.dta, &failure);
+                    race::note(&stream.dta, Errand::Issue, &failure);
                     self.question.reserves.push(stream.dta.name().to_owned());
                 }
                 (Err(_), None) if is_cut => {}

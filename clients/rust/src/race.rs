@@ -4,6 +4,7 @@
 //! slowest keeps its connection, and one that hangs or lies is found out. To keep such calls from piling up, a member
 //! that is [behind](Standing::is_behind) is asked only if the others fail or take long.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,69 +24,96 @@ pub(crate) const GRACE: Duration = Duration::from_millis(300);
 /// How many abandoned calls a member may have before it counts as behind.
 const MOST_LATE: usize = 64;
 
-/// How a member has been doing.
+/// What a call asks for. A member can answer the one kind and fail the other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Errand {
+    /// A share or permits.
+    Issue,
+    Other,
+}
+
+/// How a member has been doing. Its calls are numbered as they begin.
 #[derive(Debug, Default)]
 pub(crate) struct Standing {
-    running: usize,
+    begun: u64,
+    running: BTreeSet<u64>,
     /// The running calls that nobody waits for.
-    late: usize,
+    late: BTreeSet<u64>,
     /// Why its last call failed.
     trouble: Option<String>,
+    /// Why it did not issue when it was last asked to.
+    unissued: Option<String>,
 }
 
 impl Standing {
     /// A member in trouble gets one call at a time, which finds out when it is back.
     fn is_behind(&self) -> bool {
-        self.late >= if self.trouble.is_some() { 1 } else { MOST_LATE }
+        self.late.len() >= self.failure().map_or(MOST_LATE, |_| 1)
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
-        self.running == 0
+    fn failure(&self) -> Option<&String> {
+        self.trouble.as_ref().or(self.unissued.as_ref())
     }
+}
 
-    /// What is wrong with the member, if anything.
-    pub(crate) fn complaint(&self) -> Option<String> {
-        let lags = || (self.late > 0).then(|| "has not answered yet".to_owned());
-        self.trouble.clone().or_else(lags)
-    }
+/// What is wrong with the member, if anything, once its running calls have had a moment. Calls that begin meanwhile do
+/// not count, or a busy client would always find some that are late.
+pub(crate) async fn complaint(dta: &Dta) -> Option<String> {
+    let mut standing = dta.standing.subscribe();
+    let begun = standing.borrow().begun;
+    let has_older = |calls: &BTreeSet<u64>| calls.first().is_some_and(|first| *first <= begun);
+    let _ = timeout(GRACE, standing.wait_for(|now| !has_older(&now.running))).await;
+    let standing = standing.borrow();
+    let lags = || has_older(&standing.late).then(|| "has not answered yet".to_owned());
+    standing.failure().cloned().or_else(lags)
 }
 
 /// Counts a call for as long as it lives.
 struct Counted {
     standing: watch::Sender<Standing>,
-    is_late: bool,
+    number: u64,
 }
 
 impl Counted {
     fn begin(dta: &Dta) -> Self {
-        dta.standing.send_modify(|standing| standing.running += 1);
+        let mut number = 0;
+        dta.standing.send_modify(|standing| {
+            standing.begun += 1;
+            number = standing.begun;
+            standing.running.insert(number);
+        });
         Self {
             standing: dta.standing.clone(),
-            is_late: false,
+            number,
         }
     }
 
-    fn abandon(&mut self) {
-        self.standing.send_modify(|standing| standing.late += 1);
-        self.is_late = true;
+    fn abandon(&self) {
+        self.standing.send_modify(|standing| {
+            standing.late.insert(self.number);
+        });
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
         self.standing.send_modify(|standing| {
-            standing.running -= 1;
-            standing.late -= usize::from(self.is_late);
+            standing.running.remove(&self.number);
+            standing.late.remove(&self.number);
         });
     }
 }
 
 /// Records how a member's call ended.
-pub(crate) fn note<T>(dta: &Dta, result: &Result<T, DtaError>) {
+pub(crate) fn note<T>(dta: &Dta, errand: Errand, result: &Result<T, DtaError>) {
     let trouble = result.as_ref().err().filter(|error| !is_revoked(error));
     let trouble = trouble.map(|error| causes(error));
-    dta.standing
-        .send_modify(|standing| standing.trouble = trouble);
+    dta.standing.send_modify(|standing| {
+        if errand == Errand::Issue {
+            standing.unissued.clone_from(&trouble);
+        }
+        standing.trouble = trouble;
+    });
 }
 
 fn is_revoked(error: &DtaError) -> bool {
@@ -105,6 +133,7 @@ type Outcome<T> = (usize, Result<T, DtaError>);
 pub(crate) struct Race<'a, T, F> {
     group: &'a Group,
     members: &'a [Asked],
+    errand: Errand,
     lanes: Vec<Lane<T>>,
     call: F,
     sender: mpsc::Sender<Outcome<T>>,
@@ -118,13 +147,19 @@ where
     Call: Future<Output = Result<T, DtaError>> + Send + 'static,
 {
     /// Asks every member that is neither behind nor a reserve.
-    pub(crate) fn start(group: &'a Group, question: &'a Question<'_>, call: F) -> Self {
+    pub(crate) fn start(
+        group: &'a Group,
+        question: &'a Question<'_>,
+        errand: Errand,
+        call: F,
+    ) -> Self {
         let members = question.asked.as_slice();
         let (sender, outcomes) = mpsc::channel(members.len().max(1));
         let lanes = members.iter().map(|_| Lane::Held).collect();
         let mut race = Self {
             group,
             members,
+            errand,
             lanes,
             call,
             sender,
@@ -146,8 +181,8 @@ where
                 continue;
             }
             *lane = Lane::Running;
-            let (dta, sender) = (Arc::clone(&member.dta), self.sender.clone());
-            let (call, begun, mut counted) = (
+            let (dta, errand, sender) = (Arc::clone(&member.dta), self.errand, self.sender.clone());
+            let (call, begun, counted) = (
                 (self.call)(member.clone()),
                 Instant::now(),
                 Counted::begin(&dta),
@@ -162,7 +197,7 @@ where
                         timeout(left, call).await.unwrap_or(Err(DtaError::Timeout(dta.timeout())))
                     }
                 };
-                note(&dta, &result);
+                note(&dta, errand, &result);
                 drop(counted);
                 // There is room for every member, and nobody may be listening any more.
                 let _ = sender.try_send((at, result));

@@ -9,13 +9,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use wire::api::{
-    FieldError, IdentityHex, LiftRequest, PermitDate, RevocationInfo, RevocationList, RevokeRequest,
+    FieldError, IdentityHex, LiftRequest, MAX_REVOCATIONS, PermitDate, RevocationInfo,
+    RevocationList, RevokeRequest,
 };
 
 use crate::call::{Asked, Client, Question, Source, failed};
 use crate::dta::Dta;
 use crate::error::{ClientError, DtaError};
-use crate::race::Race;
+use crate::race::{Errand, Race};
 use crate::together::Which;
 
 /// How long the other members of a group get once a revocation is in force. Each must write it to disk and have its
@@ -56,7 +57,10 @@ impl Client {
         let Some(group) = question.group else {
             return Ok(question.each(call).await);
         };
-        let (mut race, begun) = (Race::start(group, &question, call), Instant::now());
+        let (mut race, begun) = (
+            Race::start(group, &question, Errand::Other, call),
+            Instant::now(),
+        );
         race.ask_everyone();
         while group
             .in_force_by(|dta| Some(race.answer_of(dta)?.effective_from))
@@ -120,13 +124,23 @@ fn answered<T>((dta, result): (&Dta, Result<T, DtaError>)) -> Answered<T> {
     )
 }
 
+/// Twice the pages that the 50,000 revocations of one customer fill.
+const MOST_PAGES: usize = 100;
+
 /// The identity after which the next page begins, or `None` after the last page. A page must start where the request
 /// asked, and its cursor must be its own last entry. Otherwise a D-TA could keep the client asking for ever, or pass
-/// off part of the list as all of it.
+/// off part of the list as all of it. Pages are numbered from 1.
 pub(crate) fn next_page(
+    number: usize,
     asked_after: Option<IdentityHex>,
     page: &RevocationList,
 ) -> Result<Option<IdentityHex>, FieldError> {
+    if page.revocations.len() > MAX_REVOCATIONS || number >= MOST_PAGES && page.next.is_some() {
+        return Err(FieldError {
+            field: "revocations".to_owned(),
+            reason: format!("expected at most {MOST_PAGES} pages of {MAX_REVOCATIONS}"),
+        });
+    }
     let mut after = asked_after;
     for info in &page.revocations {
         if after.is_some_and(|after| info.identity <= after) {
@@ -172,10 +186,13 @@ mod tests {
     #[test]
     fn a_list_whose_next_page_does_not_go_on_is_refused() {
         let after = |byte: u8| Some(IdentityHex::from_bytes([byte; 32]));
-        assert_eq!(next_page(None, &page(&[1, 2], Some(2))), Ok(after(2)));
-        assert_eq!(next_page(after(2), &page(&[3, 4], Some(4))), Ok(after(4)));
-        assert_eq!(next_page(after(4), &page(&[5], None)), Ok(None));
-        assert_eq!(next_page(None, &page(&[], None)), Ok(None));
+        assert_eq!(next_page(1, None, &page(&[1, 2], Some(2))), Ok(after(2)));
+        assert_eq!(
+            next_page(1, after(2), &page(&[3, 4], Some(4))),
+            Ok(after(4))
+        );
+        assert_eq!(next_page(1, after(4), &page(&[5], None)), Ok(None));
+        assert_eq!(next_page(1, None, &page(&[], None)), Ok(None));
         for (asked, identities, next, field) in [
             (None, &[1, 2][..], Some(1), "next"),
             (None, &[1, 2], Some(3), "next"),
@@ -186,8 +203,20 @@ mod tests {
             (None, &[2, 1], Some(1), "revocations"),
             (None, &[1, 1], Some(1), "revocations"),
         ] {
-            let error = next_page(asked, &page(identities, next)).unwrap_err();
+            let error = next_page(1, asked, &page(identities, next)).unwrap_err();
             assert_eq!(error.field, field, "{identities:?} {next:?}");
+        }
+    }
+
+    #[test]
+    fn a_list_that_is_longer_than_any_d_ta_holds_is_refused() {
+        assert_eq!(next_page(MOST_PAGES, None, &page(&[1], None)), Ok(None));
+        for (number, page) in [
+            (MOST_PAGES, page(&[1], Some(1))),
+            (1, page(&[1; 1001], None)),
+        ] {
+            let error = next_page(number, None, &page).unwrap_err();
+            assert_eq!(error.reason, "expected at most 100 pages of 1000");
         }
     }
 }

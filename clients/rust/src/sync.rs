@@ -21,7 +21,7 @@ pub const MOST_SYNCED: usize = 25_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Synced {
-    /// How many revocations it was sent.
+    /// How many revocations it got, or now enforces from an earlier day.
     pub added: usize,
     /// How many it lacks because the lists together are beyond the limit.
     pub withheld: usize,
@@ -87,19 +87,32 @@ async fn catch_up(
             unnamed,
         });
     }
+    if lacking.is_empty() {
+        return Ok(Synced {
+            unnamed,
+            ..Synced::default()
+        });
+    }
     for request in &lacking {
         patiently(|| dta.revoke(by, request)).await?;
     }
-    // Revoking an identity again gives its unnamed revocation a name.
-    let unnamed = match unnamed > 0 && !lacking.is_empty() {
-        true => patiently(|| dta.revocations(by)).await?.unnamed,
-        false => unnamed,
-    };
+    // Only the list tells what changed. A day cannot move before a permit that this D-TA has issued, and an unnamed
+    // revocation may have got its name.
+    let after = patiently(|| dta.revocations(by)).await?;
+    let (before, now) = (days(list), days(&after));
+    let has_changed = |one: &&RevokeRequest| before.get(&one.identity) != now.get(&one.identity);
     Ok(Synced {
-        added: lacking.len(),
+        added: lacking.iter().filter(has_changed).count(),
         withheld: 0,
-        unnamed,
+        unnamed: after.unnamed,
     })
+}
+
+fn days(list: &Revocations) -> BTreeMap<IdentityHex, PermitDate> {
+    list.named
+        .iter()
+        .map(|info| (info.identity, info.effective_from))
+        .collect()
 }
 
 /// What a list does not have, or only from a later day that is still to come.
@@ -108,11 +121,7 @@ fn lacking(
     all: &BTreeMap<IdentityHex, PermitDate>,
     today: Option<PermitDate>,
 ) -> Vec<RevokeRequest> {
-    let own: BTreeMap<_, _> = list
-        .named
-        .iter()
-        .map(|info| (info.identity, info.effective_from))
-        .collect();
+    let own = days(list);
     let lacks = |(identity, from): &(&IdentityHex, &PermitDate)| {
         own.get(identity)
             .is_none_or(|own| own > *from && Some(*own) > today)

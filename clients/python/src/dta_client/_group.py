@@ -51,8 +51,10 @@ class Members:
         self._troubles: dict[Dta, str | None] = dict.fromkeys(dtas)
 
     def troubles(self) -> dict[str, str]:
-        wait([call for call, dta in _late.copy().items() if dta in self._dtas], _GRACE)
-        return {dta.name: self._troubles[dta] or _LAGS for dta in self._dtas if _late_at(dta) or self._troubles[dta]}
+        # Calls that become late meanwhile do not count, or a busy client would always find some.
+        late = {call: dta for call, dta in _late.copy().items() if dta in self._dtas}
+        lagging = {late[call] for call in wait(late, _GRACE).not_done}
+        return {dta.name: self._troubles[dta] or _LAGS for dta in self._dtas if dta in lagging or self._troubles[dta]}
 
     def first(self, call: Callable[[Dta], _T], is_revoked: Callable[[_T], bool]) -> dict[Dta, _T]:
         """The answers of the first t parties. Fewer are returned only if one of them `is_revoked`."""

@@ -39,18 +39,19 @@ impl Dta {
     /// Fetches all revocations, page by page.
     pub(crate) async fn revocations(&self, by: &By) -> Result<Revocations, DtaError> {
         let (mut all, mut query) = (Revocations::default(), RevocationQuery::default());
-        loop {
+        for number in 1.. {
             let ask = Ask {
                 query: query.to_text(),
                 ..Ask::get(REVOCATIONS_PATH)
             };
             let page = RevocationList::parse(&self.call(by, ask).await?.body)?;
-            query.after = next_page(query.after, &page)?;
+            query.after = next_page(number, query.after, &page)?;
             all.named.extend(page.revocations);
             all.unnamed = page.unnamed;
             if query.after.is_none() {
-                return Ok(all);
+                break;
             }
         }
+        Ok(all)
     }
 }

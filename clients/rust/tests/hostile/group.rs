@@ -138,6 +138,34 @@ async fn each_member_in_turn_may_hang_be_sealed_or_lie_and_is_named() {
 }
 
 #[tokio::test]
+async fn a_member_that_answers_but_does_not_issue_is_named_until_it_issues() {
+    let group = Group::of(&[1, 2, 3]).await;
+    let (client, recipient) = (group.client(), RecipientKey::derive(&[7; 32]).public());
+    // These calls wait for every member.
+    let issue = || client.sealed_client_shares_patiently(&ALICE, recipient);
+    group.dtas[2].play(Trick::Refuse);
+    issue().await.unwrap();
+    group.dtas[2].play(Trick::None);
+    group.dtas[0].play(Trick::Refuse);
+    client.authorities(Source::All).await.unwrap();
+    assert!(
+        client
+            .troubles()
+            .await
+            .iter()
+            .any(|(dta, _)| dta == "gamma")
+    );
+    issue().await.unwrap();
+    assert!(
+        client
+            .troubles()
+            .await
+            .iter()
+            .all(|(dta, _)| dta != "gamma")
+    );
+}
+
+#[tokio::test]
 async fn permits_go_on_without_a_member_that_fails_before_or_in_the_middle_of_its_reply() {
     let group = Group::of(&[1, 2, 3]).await;
     for (dta, trick) in group

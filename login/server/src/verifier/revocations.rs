@@ -239,6 +239,10 @@ impl Contact<'_> {
             for lost in confirmed.difference(&listed) {
                 record.confirmed.remove(lost);
             }
+            // Without a group nothing is owed again, so each revocation is sent even if the list has it already.
+            if self.client.group().is_none() {
+                return;
+            }
             // One that begins later may have been made elsewhere, and for a later day than ours would be.
             let begun = list
                 .named

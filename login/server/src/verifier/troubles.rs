@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use base::error::causes;
 use base::sync::lock;
-use client::{Client, Source};
-use wire::api::{CustomerStatus, MasterKeyInfo};
+use base::time::unix_seconds;
+use client::{Client, DayRange, PermitDate, Source};
+use mpin::server::PermitPolicy;
+use wire::api::{CustomerStatus, IdentityHex, MasterKeyInfo, Role};
 
 use super::state::Context;
 
@@ -56,13 +58,30 @@ impl Context {
         }
     }
 
-    /// Logs the members that failed a call, and asks each group again. Otherwise one that is back would count as
-    /// away until the next enrolment.
+    /// Logs the members that failed a call, and tries them again. Otherwise one that is back would count as away until
+    /// the next enrolment.
     pub(super) async fn call_the_roll(&self) {
         self.troubles().await;
-        for (_, client) in self.loaded.masters() {
-            if client.group().is_some() {
-                let _ = client.authorities(Source::All).await;
+        for (master, client) in self.loaded.masters() {
+            if client.group().is_none() {
+                continue;
+            }
+            let _ = client.authorities(Source::All).await;
+            let lists = |(dta, _): &(String, String)| {
+                let records = lock(&self.verifier.records);
+                let record = records.get(&(master.id, dta.clone()));
+                record.is_some_and(|record| record.outcome == Some(Ok(())))
+            };
+            // Only a permit shows that a member issues again. This one is for an identity that no device has.
+            if master.permits == PermitPolicy::Required
+                && client.troubles().await.iter().any(lists)
+                && let Some(from) = PermitDate::from_unix_seconds(unix_seconds())
+            {
+                let (nobody, today) = (
+                    [IdentityHex::from_bytes([0; 32])],
+                    DayRange { from, days: 1 },
+                );
+                let _ = client.time_permits(&nobody, today, None, Source::All).await;
             }
         }
     }
@@ -84,6 +103,9 @@ pub(super) async fn lacks_part(client: &Client, dta: &str) -> Option<String> {
         Some(customer) if customer.status != CustomerStatus::Active => {
             Some(format!("D-TA {dta} has suspended this customer"))
         }
+        Some(customer) if !customer.roles.contains(&Role::Enrol) => Some(format!(
+            "D-TA {dta} has not given the signing key the role `enrol`"
+        )),
         Some(customer) if customer.keys.iter().any(is_pinned) => None,
         _ => Some(format!("D-TA {dta} does not serve its pinned part")),
     }
