@@ -68,7 +68,7 @@ struct Wish {
     /// How many parties are needed, at least 2. That many can impersonate your users [default: as now].
     #[arg(long, value_name = "NUMBER")]
     threshold: Option<u8>,
-    /// Add a party: the [[dta]] section from its operator; may be repeated.
+    /// Add a party: the `[[dta]]` section from its operator; may be repeated.
     #[arg(long, value_name = "FILE")]
     add: Vec<PathBuf>,
     /// Add another machine to the party of D-TA NAME; may be repeated.
