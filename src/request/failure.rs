@@ -13,7 +13,12 @@ pub(crate) fn config(error: ConfigError) -> Error {
 
 /// A call that failed.
 pub(crate) fn client(error: ClientError) -> Error {
-    let remedy = error.remedy();
+    let remedy = match error.problem().map(|problem| problem.kind()) {
+        Some(ProblemType::KeyUnknown) => Some(
+            "`dta request key` lists the keys in service; after a split or a rotation, use the new customer.toml".into(),
+        ),
+        _ => error.remedy(),
+    };
     match (exit(&error), &error) {
         // A locked D-TA cannot sign its reply, so leave that cause out.
         (Exit::Sealed, ClientError::Dta { source, .. })

@@ -324,12 +324,10 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         )
     );
     assert_eq!(issued(&customer, "customer.toml", &identity), before);
-    says(
-        customer
-            .sh("dta request server-share --config customer.toml.old")
-            .failed(4),
-        "key-unknown",
-    );
+    let with_the_old_file = customer.sh("dta request server-share --config customer.toml.old");
+    let said = flat(with_the_old_file.failed(4));
+    says(&said, "key-unknown");
+    says(&said, "use the new customer.toml");
     assert_eq!(
         customer.client_share(&east, &identity).json()["type"],
         "/problems/key-required"
