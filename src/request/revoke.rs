@@ -76,12 +76,8 @@ fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>, json: 
     let lacking = failures(&answers);
     let (done, error) = split(answers);
     if json {
-        let lacking: Vec<_> = lacking
-            .iter()
-            .map(|(dta, error)| json!({ "dta": dta, "error": error }))
-            .collect();
         print_json(
-            &json!({ "dtas": objects(&done), "in_force_from": in_force, "lacking": lacking }),
+            &json!({ "dtas": objects(&done), "in_force_from": in_force, "lacking": error_objects(&lacking) }),
         )?;
     } else {
         for (dta, info) in &done {
@@ -121,6 +117,11 @@ fn failures<T>(answers: &[Answered<T>]) -> Vec<(String, String)> {
     failed.collect()
 }
 
+fn error_objects(failures: &[(String, String)]) -> Vec<serde_json::Value> {
+    let object = |(dta, error): &(String, String)| json!({ "dta": dta, "error": error });
+    failures.iter().map(object).collect()
+}
+
 fn objects(done: &[(String, RevocationInfo)]) -> Vec<serde_json::Value> {
     let object = |(dta, info): &(String, RevocationInfo)| {
         let mut object = json!(info);
@@ -156,12 +157,8 @@ fn tell_synced(answers: &[Answered<Synced>], json: bool) -> Result {
         .filter_map(|(dta, answer)| Some((dta, answer.as_ref().ok()?)));
     if json {
         let done = done.map(|(dta, one)| json!({ "dta": dta, "added": one.added, "withheld": one.withheld, "unnamed": one.unnamed }));
-        let failed = failures(answers)
-            .into_iter()
-            .map(|(dta, error)| json!({ "dta": dta, "error": error }));
-        return print_json(
-            &json!({ "dtas": Vec::from_iter(done), "failed": Vec::from_iter(failed) }),
-        );
+        let failed = error_objects(&failures(answers));
+        return print_json(&json!({ "dtas": Vec::from_iter(done), "failed": failed }));
     }
     for (dta, synced) in done {
         match synced.withheld {

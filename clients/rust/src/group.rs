@@ -94,10 +94,8 @@ impl Group {
     /// How many more parties may be away if only these members serve. Negative if they are already too few.
     pub fn spare<'a>(&self, serving: impl IntoIterator<Item = &'a str>) -> i32 {
         let parties = serving.into_iter().filter_map(|dta| self.number_of(dta));
-        let parties = BTreeSet::from_iter(parties)
-            .into_iter()
-            .fold(0, |count, _| count + 1);
-        parties - i32::from(self.threshold)
+        let parties = BTreeSet::from_iter(parties).len();
+        i32::try_from(parties).expect("at most 8") - i32::from(self.threshold)
     }
 
     /// The first day on which no t parties give a permit, by the members' answers to a revocation. `None` while some t

@@ -52,7 +52,7 @@ impl Tickets {
         })
     }
 
-    /// The last ticket for this authority, as a credential.
+    /// The ticket for this D-TA, as a credential. If there are several, takes the last, which is the newest.
     pub(crate) fn of(&self, authority: AuthorityIdHex) -> Option<By> {
         let mut tickets = self.tickets.iter().rev();
         let (_, ticket) = tickets.find(|(audience, _)| *audience == authority)?;

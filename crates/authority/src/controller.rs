@@ -143,7 +143,7 @@ impl Controller {
         let checkpointer = &self.shared.checkpointer;
         match effect {
             Effect::Gives | Effect::Forgives => checkpointer.cover_done()?,
-            // The backup is good without one, and a split then asks for another.
+            // The backup itself is good even if this fails. After a crash, a split would then ask for a new one.
             Effect::BacksUp => drop(checkpointer.cover()),
             Effect::Restricts => checkpointer.after_restriction(),
             Effect::Locks => checkpointer.after_lock(),

@@ -110,12 +110,9 @@ impl Pending {
         split: Hash,
         parties: &[Vec<Vouched>],
     ) -> Result<(Order, Vec<String>), Refusal> {
-        let known = self
-            .joined()
-            .map(|(order, _)| order)
-            .into_iter()
-            .chain(&self.offered);
-        let Some(order) = known.into_iter().find(|order| order.hash() == split) else {
+        let joined = self.joined().map(|(order, _)| order);
+        let mut known = joined.into_iter().chain(&self.offered);
+        let Some(order) = known.find(|order| order.hash() == split) else {
             return Err(Refusal::new(
                 "words",
                 "the customer's newest order has other words",

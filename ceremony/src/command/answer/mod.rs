@@ -189,13 +189,13 @@ impl Request {
 impl AnswerArgs {
     fn answer_one(&self, file: &Path) -> Result {
         let shares = ShareArgs::each_of(&self.given());
-        if shares
-            .len()
-            .max(self.pin_file.len())
-            .max(self.plan.len())
-            .max(self.purpose.len())
-            > 1
-        {
+        let counts = [
+            shares.len(),
+            self.pin_file.len(),
+            self.plan.len(),
+            self.purpose.len(),
+        ];
+        if counts.iter().any(|count| *count > 1) {
             return Err(usage(
                 "one request takes at most one purpose, one plan, one share and one PIN",
             )

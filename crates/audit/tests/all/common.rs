@@ -370,3 +370,15 @@ pub fn closed_by_a_removed_hsm() -> Place {
     drop(log);
     place
 }
+
+/// Each event is written as its line of `pinned`, and is read back from it.
+#[track_caller]
+pub fn are_the_pinned_ones(events: &[Event], pinned: &str) {
+    assert_eq!(pinned.lines().count(), events.len());
+    for (line, event) in pinned.lines().zip(events) {
+        let value = serde_json::to_value(event).unwrap();
+        assert_eq!(line, value.to_string());
+        assert_eq!(value["event"], event.name());
+        assert_eq!(&serde_json::from_str::<Event>(line).unwrap(), event);
+    }
+}

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use audit::{Event, Hex, Participant, Set};
 
+use crate::common::are_the_pinned_ones;
+
 fn drill(kind: &str, reason: Option<&str>, held: Option<u64>) -> Event {
     let holder = |index, name: &str| Participant {
         index,
@@ -43,11 +45,5 @@ fn the_events_of_drills_are_the_pinned_ones_and_read_back() {
             due: 1_795_200_480,
         },
     ];
-    assert_eq!(pinned.lines().count(), events.len());
-    for (line, event) in pinned.lines().zip(events) {
-        let value = serde_json::to_value(&event).unwrap();
-        assert_eq!(line, value.to_string());
-        assert_eq!(value["event"], event.name());
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
-    }
+    are_the_pinned_ones(&events, &pinned);
 }

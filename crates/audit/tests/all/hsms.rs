@@ -4,6 +4,8 @@ use std::path::Path;
 
 use audit::{Event, Hex, HsmEvent, Participant, Roots};
 
+use crate::common::are_the_pinned_ones;
+
 fn change(transcript: Option<Hex<32>>) -> HsmEvent {
     HsmEvent {
         hsm: "8a4b1c2d".to_owned(),
@@ -51,13 +53,7 @@ fn the_steps_of_a_change_of_hsms_are_the_pinned_events_and_read_back() {
             reason: "expired".to_owned(),
         },
     ];
-    assert_eq!(pinned.lines().count(), events.len());
-    for (line, event) in pinned.lines().zip(events) {
-        let value = serde_json::to_value(&event).unwrap();
-        assert_eq!(line, value.to_string());
-        assert_eq!(value["event"], event.name());
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
-    }
+    are_the_pinned_ones(&events, &pinned);
 }
 
 #[test]
@@ -77,11 +73,5 @@ fn the_events_of_a_change_of_hsms_are_the_pinned_ones_and_read_back() {
             reason: "removed".to_owned(),
         },
     ];
-    assert_eq!(pinned.lines().count(), events.len());
-    for (line, event) in pinned.lines().zip(events) {
-        let value = serde_json::to_value(&event).unwrap();
-        assert_eq!(line, value.to_string());
-        assert_eq!(value["event"], event.name());
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
-    }
+    are_the_pinned_ones(&events, &pinned);
 }

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use audit::{CustomerChange, Event, Hex, Roots, Set};
 
+use crate::common::are_the_pinned_ones;
+
 fn change(generation: u64) -> CustomerChange {
     CustomerChange {
         customer: "acme".to_owned(),
@@ -61,11 +63,5 @@ fn the_events_of_rotations_backups_and_restores_are_the_pinned_ones_and_read_bac
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/keys.ndjson");
     let pinned = std::fs::read_to_string(path).unwrap();
     let events = every_event();
-    assert_eq!(pinned.lines().count(), events.len());
-    for (line, event) in pinned.lines().zip(events) {
-        let value = serde_json::to_value(&event).unwrap();
-        assert_eq!(line, value.to_string());
-        assert_eq!(value["event"], event.name());
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
-    }
+    are_the_pinned_ones(&events, &pinned);
 }

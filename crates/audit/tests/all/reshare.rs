@@ -4,6 +4,8 @@ use std::path::Path;
 
 use audit::{Event, Hex, Participant, Roots, Set};
 
+use crate::common::are_the_pinned_ones;
+
 fn holder(index: u8, name: &str) -> Participant {
     Participant {
         index,
@@ -71,13 +73,7 @@ fn the_events_of_a_reshare_are_the_pinned_ones_and_read_back() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/reshare.ndjson");
     let pinned = std::fs::read_to_string(path).unwrap();
     let events = every_event();
-    assert_eq!(pinned.lines().count(), events.len());
-    for (line, event) in pinned.lines().zip(events) {
-        let value = serde_json::to_value(&event).unwrap();
-        assert_eq!(line, value.to_string());
-        assert_eq!(value["event"], event.name());
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
-    }
+    are_the_pinned_ones(&events, &pinned);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use audit::{CustomerChange, Event, Hash, Hex, Outcome, Roots, SignedRequest};
 
-use crate::common::locked;
+use crate::common::{are_the_pinned_ones, locked};
 use crate::history::{found, holders, only_the_last_is_impossible, set, unlocked};
 
 const SPLIT: Hash = Hex([0x5b; 32]);
@@ -125,14 +125,11 @@ fn the_events_of_a_split_are_the_pinned_ones_and_read_back() {
         finished(),
         wiped(),
     ];
-    assert_eq!(pinned.lines().count(), events.len());
-    for (line, event) in pinned.lines().zip(events) {
+    are_the_pinned_ones(&events, &pinned);
+    for event in events {
         let value = serde_json::to_value(&event).unwrap();
-        assert_eq!(line, value.to_string());
-        assert_eq!(value["event"], event.name());
-        assert_eq!(serde_json::from_str::<Event>(line).unwrap(), event);
         let has_failed = Outcome::of(value.as_object().unwrap()) == Outcome::Failed;
-        assert_eq!(has_failed, event == closed(), "{line}");
+        assert_eq!(has_failed, event == closed(), "{value}");
     }
 }
 

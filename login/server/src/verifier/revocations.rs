@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use super::dtas::{Permits, at_dta, here, permit_days};
 use super::rest;
 use super::state::{Context, Verifier};
-use super::troubles::lacks_part;
+use super::troubles::why_not_serving;
 
 /// How long a start waits for the lists, before it makes do with one.
 const LISTS_WITHIN: Duration = Duration::from_secs(10);
@@ -207,13 +207,13 @@ impl Contact<'_> {
             Some(_) => context.on_store(|login| login.settled(master)).await,
             None => Ok(Vec::new()),
         };
-        let (list, lack) = tokio::join!(self.fetch_list(), lacks_part(client, dta));
+        let (list, hindrance) = tokio::join!(self.fetch_list(), why_not_serving(client, dta));
         let list = list.map_err(|error| causes(&error));
         let imported = match (&list, settled) {
             (Ok(list), Ok(settled)) => self.import(list, &confirmed, settled).await,
             (_, settled) => settled.map(drop),
         };
-        let trouble = list.as_ref().err().cloned().or(lack);
+        let trouble = list.as_ref().err().cloned().or(hindrance);
         self.record(|record| record.outcome = Some(trouble.map_or(Ok(()), Err)));
         context.verifier.asked.send_replace(());
         imported.map(|()| list.ok())

@@ -67,14 +67,14 @@ impl Context {
                 continue;
             }
             let _ = client.authorities(Source::All).await;
-            let lists = |(dta, _): &(String, String)| {
+            let gives_its_list = |(dta, _): &(String, String)| {
                 let records = lock(&self.verifier.records);
                 let record = records.get(&(master.id, dta.clone()));
                 record.is_some_and(|record| record.outcome == Some(Ok(())))
             };
             // Only a permit shows that a member issues again. This one is for an identity that no device has.
             if master.permits == PermitPolicy::Required
-                && client.troubles().await.iter().any(lists)
+                && client.troubles().await.iter().any(gives_its_list)
                 && let Some(from) = PermitDate::from_unix_seconds(unix_seconds())
             {
                 let (nobody, today) = (
@@ -88,7 +88,7 @@ impl Context {
 }
 
 /// Why this member of a group would not issue with its pinned part. `None` if it would, or if there is no group.
-pub(super) async fn lacks_part(client: &Client, dta: &str) -> Option<String> {
+pub(super) async fn why_not_serving(client: &Client, dta: &str) -> Option<String> {
     client.group()?;
     let customer = match client.authorities(Source::One(dta)).await {
         Ok(mut infos) => infos.remove(0).1.customer,
