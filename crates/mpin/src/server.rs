@@ -27,6 +27,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use sha2::{Digest, Sha256};
+use zeroize::Zeroizing;
 
 use crate::encoding::{DecodeError, Encoding, decode_g2};
 use crate::login::one_pass_challenge;
@@ -56,16 +57,29 @@ pub enum Login {
 }
 
 /// An M-Pin server's secret and its policy.
-#[derive(Debug)]
 pub struct Verifier<C: Curve = DefaultCurve> {
-    share: ServerShare<C>,
+    /// `Q` and `s * Q`.
+    generator: C::Prepared,
+    share: Zeroizing<C::Prepared>,
     permits: PermitPolicy,
+}
+
+impl<C: Curve> fmt::Debug for Verifier<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Verifier")
+            .field("permits", &self.permits)
+            .finish_non_exhaustive()
+    }
 }
 
 impl<C: Curve> Verifier<C> {
     /// Takes the combined server share of all D-TAs.
     pub fn new(share: ServerShare<C>, permits: PermitPolicy) -> Self {
-        Self { share, permits }
+        Self {
+            generator: C::prepare(&C::g2_generator()),
+            share: Zeroizing::new(C::prepare(&share.point)),
+            permits,
+        }
     }
 
     /// Takes the first message of a two-pass login and makes a fresh challenge.
@@ -106,7 +120,12 @@ impl<C: Curve> Verifier<C> {
     /// # }
     /// ```
     pub fn finish(&self, pending: PendingLogin<C>, v: &LoginPoint<C>) -> Login {
-        self.finish_for(pending, v, &DeviceKey(C::g2_generator()))
+        self.decide(
+            &pending.base,
+            &pending.u,
+            &pending.y.scalar,
+            (v, &self.generator),
+        )
     }
 
     /// Finishes a login for a device that has multiplied its share by its own secret. The device's identity must commit
@@ -117,7 +136,12 @@ impl<C: Curve> Verifier<C> {
         v: &LoginPoint<C>,
         key: &DeviceKey<C>,
     ) -> Login {
-        self.decide(&pending.base, &pending.u, &pending.y.scalar, (v, &key.0))
+        self.decide(
+            &pending.base,
+            &pending.u,
+            &pending.y.scalar,
+            (v, &C::prepare(&key.0)),
+        )
     }
 
     /// Decides a one-pass login at `now` (Unix seconds). `cache` bounds the time and remembers
@@ -148,7 +172,7 @@ impl<C: Curve> Verifier<C> {
         let base = claim.base();
         let slot = cache.slot::<C>(&base, login, now)?;
         let y = one_pass_challenge(login.time, &login.u, &login.message);
-        let outcome = self.decide(&base, &login.u, &y, (&login.v, &C::g2_generator()));
+        let outcome = self.decide(&base, &login.u, &y, (&login.v, &self.generator));
         if outcome == Login::Accepted {
             cache.remember(slot);
         }
@@ -168,10 +192,10 @@ impl<C: Curve> Verifier<C> {
         base: &C::G1,
         u: &LoginPoint<C>,
         y: &C::Scalar,
-        (v, q): (&LoginPoint<C>, &C::G2),
+        (v, q): (&LoginPoint<C>, &C::Prepared),
     ) -> Login {
         let commitment = C::g1_add(&u.point, &C::g1_mul(base, y));
-        let holds = C::pairings_cancel((&v.point, q), (&commitment, &self.share.point));
+        let holds = C::prepared_cancel([(&v.point, q), (&commitment, &self.share)]);
         if holds {
             Login::Accepted
         } else {

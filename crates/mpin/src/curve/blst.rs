@@ -19,6 +19,21 @@ pub struct G1(::blst::blst_p1);
 #[derive(Clone, Copy, PartialEq)]
 pub struct G2(::blst::blst_p2);
 
+/// The lines of a point's Miller loop. Infinity has none.
+pub struct Lines(Option<Box<ffi::Lines>>);
+
+impl Zeroize for Lines {
+    fn zeroize(&mut self) {
+        let lines = self.0.iter_mut().flat_map(|lines| lines.iter_mut());
+        for part in lines
+            .flat_map(|line| &mut line.fp2)
+            .flat_map(|pair| &mut pair.fp)
+        {
+            part.l.zeroize();
+        }
+    }
+}
+
 impl Zeroize for Scalar {
     fn zeroize(&mut self) {
         self.0.b.zeroize();
@@ -48,6 +63,7 @@ impl Curve for Blst {
     type Scalar = Scalar;
     type G1 = G1;
     type G2 = G2;
+    type Prepared = Lines;
 
     fn scalar_from_be_bytes(bytes: &[u8; 32]) -> Option<Scalar> {
         ffi::scalar_from_be(bytes).map(Scalar)
@@ -178,5 +194,23 @@ impl Curve for Blst {
             return first_is_one && second_is_one;
         }
         ffi::pairings_equal((&p1.0, &q1.0), (&ffi::g1_neg(&p2.0), &q2.0))
+    }
+
+    fn prepare(a: &G2) -> Lines {
+        Lines((!Self::g2_is_identity(a)).then(|| ffi::lines_of(&a.0)))
+    }
+
+    fn prepared_cancel(pairs: [(&G1, &Lines); 2]) -> bool {
+        let unless_one = pairs.map(|(point, lines)| {
+            let lines = lines
+                .0
+                .as_deref()
+                .filter(|_| !Self::g1_is_identity(point))?;
+            Some((&point.0, lines))
+        });
+        match unless_one {
+            [Some(first), Some(second)] => ffi::product_is_one([first, second]),
+            [first, second] => first.is_none() && second.is_none(),
+        }
     }
 }

@@ -11,15 +11,16 @@
 #![allow(unsafe_code)]
 
 use ::blst::{
-    BLST_ERROR, blst_bendian_from_scalar, blst_encode_to_g1, blst_fp12, blst_hash_to_g1, blst_p1,
-    blst_p1_add_or_double, blst_p1_affine, blst_p1_affine_in_g1, blst_p1_cneg, blst_p1_compress,
-    blst_p1_deserialize, blst_p1_from_affine, blst_p1_generator, blst_p1_is_inf, blst_p1_mult,
-    blst_p1_serialize, blst_p1_to_affine, blst_p1_uncompress, blst_p2, blst_p2_add_or_double,
-    blst_p2_affine, blst_p2_affine_in_g2, blst_p2_compress, blst_p2_deserialize,
-    blst_p2_from_affine, blst_p2_generator, blst_p2_is_inf, blst_p2_mult, blst_p2_serialize,
-    blst_p2_to_affine, blst_p2_uncompress, blst_scalar, blst_scalar_fr_check,
-    blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check, blst_sk_inverse,
-    blst_sk_mul_n_check, blst_sk_sub_n_check,
+    BLST_ERROR, blst_bendian_from_scalar, blst_encode_to_g1, blst_fp, blst_fp_add, blst_fp_cneg,
+    blst_fp_mul, blst_fp6, blst_fp12, blst_fp12_is_one, blst_fp12_mul_by_xy00z0, blst_fp12_sqr,
+    blst_hash_to_g1, blst_p1, blst_p1_add_or_double, blst_p1_affine, blst_p1_affine_in_g1,
+    blst_p1_cneg, blst_p1_compress, blst_p1_deserialize, blst_p1_from_affine, blst_p1_generator,
+    blst_p1_is_inf, blst_p1_mult, blst_p1_serialize, blst_p1_to_affine, blst_p1_uncompress,
+    blst_p2, blst_p2_add_or_double, blst_p2_affine, blst_p2_affine_in_g2, blst_p2_compress,
+    blst_p2_deserialize, blst_p2_from_affine, blst_p2_generator, blst_p2_is_inf, blst_p2_mult,
+    blst_p2_serialize, blst_p2_to_affine, blst_p2_uncompress, blst_precompute_lines, blst_scalar,
+    blst_scalar_fr_check, blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check,
+    blst_sk_inverse, blst_sk_mul_n_check, blst_sk_sub_n_check,
 };
 
 use super::PointFault;
@@ -300,4 +301,67 @@ pub(super) fn pairings_equal(
         &blst_fp12::miller_loop(&g2_to_affine(q1), &g1_to_affine(p1)),
         &blst_fp12::miller_loop(&g2_to_affine(q2), &g1_to_affine(p2)),
     )
+}
+
+/// One line for each of the Miller loop's 63 doublings and 5 additions.
+pub(super) type Lines = [blst_fp6; 68];
+
+/// `q` must not be infinity.
+pub(super) fn lines_of(q: &blst_p2) -> Box<Lines> {
+    let mut lines = Box::new([blst_fp6::default(); 68]);
+    // SAFETY: reads one point, writes 68 lines.
+    unsafe { blst_precompute_lines(lines.as_mut_ptr(), &g2_to_affine(q)) };
+    lines
+}
+
+/// Whether the product of two pairings is 1. None of the points may be infinity.
+///
+/// blst has a loop over stored lines only for one pairing. Running two in one loop saves half of the squarings. No
+/// branch depends on the points or the lines.
+pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
+    /// The curve's parameter, without its sign. The sign inverts the product, and 1 stays 1.
+    const LOOP: u64 = 0xd201_0000_0001_0000;
+    let pairs = pairs.map(|(point, lines)| (line_factors(point), lines));
+    let (mut product, mut next) = (blst_fp12::default(), 0);
+    for bit in (0..63).rev() {
+        let before = product;
+        // SAFETY: reads one element, writes one.
+        unsafe { blst_fp12_sqr(&mut product, &before) };
+        for _ in 0..=(LOOP >> bit & 1) {
+            for (factors, lines) in &pairs {
+                multiply_by_line(&mut product, &lines[next], factors);
+            }
+            next += 1;
+        }
+    }
+    // SAFETY: reads one element.
+    unsafe { blst_fp12_is_one(&product.final_exp()) }
+}
+
+/// `-2x` and `2y`, by which blst's lines are evaluated at a point.
+fn line_factors(point: &blst_p1) -> [blst_fp; 2] {
+    let (point, [mut doubled, mut x, mut y]) = (g1_to_affine(point), [blst_fp::default(); 3]);
+    // SAFETY: each call reads one or two elements, and writes another.
+    unsafe {
+        blst_fp_add(&mut doubled, &point.x, &point.x);
+        blst_fp_cneg(&mut x, &doubled, true);
+        blst_fp_add(&mut y, &point.y, &point.y);
+    }
+    [x, y]
+}
+
+fn multiply_by_line(product: &mut blst_fp12, line: &blst_fp6, factors: &[blst_fp; 2]) {
+    let (mut value, before) = (*line, *product);
+    for (coefficient, factor) in (1..).zip(factors) {
+        for part in 0..2 {
+            let (out, stored) = (
+                &mut value.fp2[coefficient].fp[part],
+                &line.fp2[coefficient].fp[part],
+            );
+            // SAFETY: reads two elements, writes one.
+            unsafe { blst_fp_mul(out, stored, factor) };
+        }
+    }
+    // SAFETY: reads one element and one line, writes one element.
+    unsafe { blst_fp12_mul_by_xy00z0(product, &before, &value) };
 }

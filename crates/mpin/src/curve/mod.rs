@@ -68,6 +68,8 @@ pub trait Curve:
     type G1: Copy + PartialEq + Zeroize + Send + Sync;
     /// Point of G2.
     type G2: Copy + PartialEq + Zeroize + Send + Sync;
+    /// A point of G2 that is ready for many pairings. It is as secret as the point.
+    type Prepared: Zeroize + Send + Sync;
 
     /// Reads a canonical scalar; `None` when it is not below `r`.
     fn scalar_from_be_bytes(bytes: &[u8; 32]) -> Option<Self::Scalar>;
@@ -134,4 +136,8 @@ pub trait Curve:
 
     /// Whether `e(p1, q1) * e(p2, q2) = 1`. A pair with infinity in it contributes 1.
     fn pairings_cancel(first: (&Self::G1, &Self::G2), second: (&Self::G1, &Self::G2)) -> bool;
+    /// Does the part of a pairing that depends on `a` alone.
+    fn prepare(a: &Self::G2) -> Self::Prepared;
+    /// As [`Curve::pairings_cancel`].
+    fn prepared_cancel(pairs: [(&Self::G1, &Self::Prepared); 2]) -> bool;
 }

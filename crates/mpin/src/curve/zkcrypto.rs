@@ -56,6 +56,8 @@ impl Curve for Zkcrypto {
     type Scalar = Scalar;
     type G1 = G1;
     type G2 = G2;
+    /// The library's own prepared point cannot be wiped.
+    type Prepared = G2;
 
     fn scalar_from_be_bytes(bytes: &[u8; 32]) -> Option<Scalar> {
         let mut little_endian = Zeroizing::new(*bytes);
@@ -193,6 +195,14 @@ impl Curve for Zkcrypto {
         let q2 = G2Prepared::from(G2Affine::from(q2.0));
         let terms = [(&G1Affine::from(p1.0), &q1), (&G1Affine::from(p2.0), &q2)];
         multi_miller_loop(&terms).final_exponentiation() == Gt::identity()
+    }
+
+    fn prepare(a: &G2) -> G2 {
+        *a
+    }
+
+    fn prepared_cancel([first, second]: [(&G1, &G2); 2]) -> bool {
+        Self::pairings_cancel(first, second)
     }
 }
 

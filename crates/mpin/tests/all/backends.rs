@@ -64,6 +64,18 @@ fn groups<C: Curve>(message: &[u8], dst: &[u8], scalar: &[u8; 64]) -> Vec<Vec<u8
     assert!(C::g1_is_identity(&C::g1_add(&ro, &C::g1_neg(&ro))));
     assert!(C::pairings_cancel((&C::g1_neg(&product), &q), (&ro, &sq)));
     assert!(!C::pairings_cancel((&product, &q), (&ro, &sq)));
+    let (prepared, infinity) = (
+        [q, sq].map(|point| C::prepare(&point)),
+        C::g1_add(&ro, &C::g1_neg(&ro)),
+    );
+    for first in [C::g1_neg(&product), product, infinity] {
+        for second in [ro, infinity] {
+            assert_eq!(
+                C::prepared_cancel([(&first, &prepared[0]), (&second, &prepared[1])]),
+                C::pairings_cancel((&first, &q), (&second, &sq))
+            );
+        }
+    }
     let mut out: Vec<Vec<u8>> = [ro, nu, sum, doubled, product, C::g1_neg(&ro)]
         .iter()
         .flat_map(|p| {
