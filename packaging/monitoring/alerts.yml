@@ -200,6 +200,14 @@ groups:
           summary: "A D-TA of the group is away, and no further party may fail."
           remedy: "Run dta user status. Ask the other operators to put off any restart."
 
+      - alert: DtaLoginVerifiersDiffer
+        expr: dta_login_verifiers_differ == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The login's verifiers differ in their release or their settings."
+          remedy: "Run dta user status. Finish the upgrade, or copy the changed files to every machine and reload."
+
       - alert: DtaLoginAuthorityAway
         expr: dta_login_dta_up == 0 or dta_login_revocations_owed > 0
         for: 15m

@@ -16,6 +16,7 @@ needs=(
 # Packages that only the tests need, and those that only the long tests need.
 if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime" "valgrind:valgrind")
+  needs+=("postgresql:$(printf '%s\n' /usr/lib/postgresql/*/bin/initdb | tail -n 1)" "haproxy:/usr/sbin/haproxy")
   needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "jq:jq" "openssh-client:ssh-keygen" "systemd:systemd-analyze" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
 fi
 if [ "${1:-}" = long-tests ]; then

@@ -14,7 +14,22 @@ cargo test --workspace --locked --no-run "$@" || exit
 sync
 summary=target/schemathesis/summary.txt
 rm -f "$summary"
-cargo test --workspace --locked --no-fail-fast "$@" 2>&1 | tee "$log"
+run() { cargo test --workspace --locked --no-fail-fast "$@"; }
+# The login's tests once more, on PostgreSQL. Those of several machines have run there already.
+on_postgres() {
+  local program found=0 status=0
+  printf '\n== the login on PostgreSQL\n'
+  while read -r name program; do
+    found=$((found + 1))
+    case $name in
+      login) (cd login/core && DTA_TEST_DATABASE=postgres "$program") || status=1 ;;
+      system) DTA_TEST_DATABASE=postgres "$program" logins:: --skip logins::machines || status=1 ;;
+    esac
+  done < <(cargo test --workspace --locked --no-run --quiet --message-format=json |
+    jq -r 'select(.profile.test and (.target.name | IN("login", "system"))) | "\(.target.name) \(.executable)"')
+  [ "$found" -eq 2 ] && return "$status"
+}
+{ run "$@"; status=$?; [ $# -gt 0 ] || on_postgres || status=1; exit "$status"; } 2>&1 | tee "$log"
 status=${PIPESTATUS[0]}
 if [ "$status" -eq 0 ]; then
   if [ -e "$summary" ]; then printf '\n== the live service held to docs/openapi.json'; cat "$summary"; fi

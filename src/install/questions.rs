@@ -17,7 +17,9 @@ use super::failed;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta setup east --public-authority localhost:8443 --softhsm --self-signed\n  \
-    dta setup login --issuer https://login.example --customer customer.toml --self-signed"
+    dta setup login --issuer https://login.example --customer customer.toml --self-signed\n  \
+    dta setup login --join copy-of-the-first --self-signed",
+    group = clap::ArgGroup::new("login").conflicts_with_all(["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"])
 )]
 pub(crate) struct SetupArgs {
     /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
@@ -27,13 +29,28 @@ pub(crate) struct SetupArgs {
     #[arg(long, value_name = "HOST", value_parser = public_authority)]
     public_authority: Option<PublicAuthority>,
     /// Set up a login service at this address, instead of a D-TA.
-    #[arg(long, value_name = "URL", requires = "customer", conflicts_with_all = ["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"])]
+    #[arg(long, value_name = "URL", requires = "customer", group = "login")]
     pub(super) issuer: Option<Origin>,
     /// Its customer.toml, which names the D-TAs. It is copied, with its key.
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub(super) customer: Option<PathBuf>,
+    /// Keep its data in PostgreSQL, so that more machines can join: `postgres://USER@HOST[,HOST]/DATABASE`.
+    #[arg(long, value_name = "URL", requires = "issuer")]
+    pub(super) database: Option<String>,
+    /// A file of mode 0600 with the database's password. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
+    pub(super) database_password_file: Option<PathBuf>,
+    /// The certificate of the database's private CA. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
+    pub(super) database_ca_file: Option<PathBuf>,
+    /// Add this machine to a login service on PostgreSQL. DIR is a copy of /etc/dta/NAME from one of its machines.
+    #[arg(long, value_name = "DIR", group = "login", conflicts_with_all = ["customer", "database"])]
+    pub(super) join: Option<PathBuf>,
+    /// The address of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
+    #[arg(long = "balancer", value_name = "ADDRESS", requires = "login")]
+    pub(super) balancers: Vec<IpAddr>,
     /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
-    #[arg(long, requires_all = ["issuer", "listen"], conflicts_with_all = ["self_signed", "tls_cert"])]
+    #[arg(long, requires_all = ["login", "listen"], conflicts_with_all = ["self_signed", "tls_cert"])]
     pub(super) behind_proxy: bool,
     /// Where the proxy listens. By default it uses the public port, on all addresses unless the host is localhost.
     #[arg(long, value_name = "ADDRESS:PORT")]

@@ -1,5 +1,6 @@
 //! Finds the verifier and sends it a command.
 
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -76,7 +77,10 @@ impl Common {
 pub(crate) fn ask<T: DeserializeOwned>(config: &Config, order: &Order) -> Result<T> {
     let mut body = Vec::new();
     ask_into(config, order, &mut body)?.map_err(failed)?;
-    serde_json::from_slice(&body).map_err(failed)
+    serde_json::from_slice(&body).map_err(|error| match error.is_eof() {
+        true => failed("the verifier's answer broke off").remedy_is("its log has the cause"),
+        false => failed(error),
+    })
 }
 
 /// Writes the result to `out` as it arrives. The inner error is one of writing.
@@ -88,9 +92,9 @@ pub(super) fn ask_into(
     let request = Request::post("/")
         .body(serde_json::to_vec(order).map_err(failed)?.into())
         .map_err(failed)?;
-    // An import has to wait for all its mails to be sent, and a backup takes as long as the database is large.
+    // An import has to wait for all its mails to be sent, and a backup or a list takes as long as the database is large.
     let patience = match order {
-        Order::Import { .. } | Order::Backup => Duration::MAX,
+        Order::Import { .. } | Order::Backup | Order::List => Duration::MAX,
         _ => Duration::from_secs(90),
     };
     wait(async {
@@ -108,6 +112,36 @@ pub(super) fn ask_into(
         ))
         .remedy_is("start it (systemctl start dta-login@NAME.target), and run this as root")
     })?
+}
+
+/// Syncs a file as it grows. One sync of a whole backup would keep the disk from the verifier's commits.
+pub(super) struct Paced<'f> {
+    file: &'f File,
+    unsynced: usize,
+}
+
+impl<'f> Paced<'f> {
+    const STEP: usize = 4 << 20;
+
+    pub(super) fn new(file: &'f File) -> Self {
+        Self { file, unsynced: 0 }
+    }
+}
+
+impl Write for Paced<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.unsynced >= Self::STEP {
+            self.flush()?;
+        }
+        self.file
+            .write(bytes)
+            .inspect(|written| self.unsynced += written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.unsynced = 0;
+        self.file.sync_data()
+    }
 }
 
 /// The errors are, from the outside in: the connection's, the verifier's, and that of `out`.

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use login::api::DeviceView;
 use login::mail::moment;
-use login::{Event, Restored, State};
+use login::{Durability, Event, Restored, State};
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
 use qrcode::QrCode;
@@ -12,6 +12,8 @@ use qrcode::render::unicode::Dense1x2;
 
 pub(crate) const FEW_LISTS: &str =
     "too few parties have sent their revocations since the start, so some may be unknown here";
+pub(crate) const NO_LOSS: &str = "each commit waits for a standby";
+pub(crate) const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
 
 pub(super) fn list(owners: &[Owner]) {
     for Owner { user, devices } in owners {
@@ -191,6 +193,7 @@ pub(super) fn status(
         dtas,
         spare,
         lacks_lists,
+        cluster,
     }: &Status,
 ) {
     println!("state     {}", health.reason.as_deref().unwrap_or("ready"));
@@ -225,6 +228,44 @@ pub(super) fn status(
             "D-TA      {name}: {}",
             trouble.as_deref().unwrap_or("answers")
         );
+    }
+    let Some(cluster) = cluster else { return };
+    println!(
+        "database  PostgreSQL; {}",
+        risk(&cluster.durability).unwrap_or(NO_LOSS)
+    );
+    for one in &cluster.verifiers {
+        println!(
+            "verifier  {}: release {}, settings {}, seen {}",
+            one.name,
+            one.release,
+            one.settings,
+            moment(one.seen_at)
+        );
+    }
+    if !cluster.agrees() {
+        println!("warning   {VERIFIERS_DIFFER}");
+    }
+}
+
+/// What PostgreSQL can lose with these settings, if anything.
+pub(crate) fn risk(durability: &Durability) -> Option<&'static str> {
+    match durability {
+        Durability { fsync: false, .. } => Some("fsync is off, so a power cut can lose anything"),
+        Durability {
+            synchronous: true,
+            standbys: 0,
+            ..
+        } => Some("commits wait for a standby, and none is connected"),
+        Durability {
+            synchronous: true, ..
+        } => None,
+        Durability { standbys: 0, .. } => {
+            Some("it has no standby, so logins stop with its machine")
+        }
+        _ => Some(
+            "its standby is asynchronous, so a fail-over can lose tries, sign-outs and the use of invitations",
+        ),
     }
 }
 

@@ -16,7 +16,7 @@ use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::link::{Common, ask_into};
+use super::link::{Common, Paced, ask_into};
 use super::report;
 use crate::request::wait;
 use crate::web::Agent;
@@ -135,14 +135,14 @@ enum Command {
     /// Show whether users can log in, and how long they still could without the D-TAs.
     #[command(after_help = "Example: dta user status")]
     Status,
-    /// Write a copy of login.db while the verifier runs.
+    /// Write a copy of the database, as an SQLite file, while the verifier runs.
     #[command(after_help = "Example: dta user backup --out login-backup.db")]
     Backup {
         /// The file to create.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Put a backup in the place of login.db, while the verifier is stopped.
+    /// Put a backup in the place of login.db, or into an empty PostgreSQL database, while the verifier is stopped.
     ///
     /// Ends all invitations and sessions. Logins go on once every D-TA has given its list of revocations, or enough parties of a group.
     #[command(after_help = "Example: dta user restore login-backup.db")]
@@ -156,7 +156,7 @@ enum Command {
     /// After a restore, let people in although a D-TA has not given its list. A device that only it knows as revoked gets in.
     #[command(after_help = "Example: dta user resume")]
     Resume,
-    /// Begin again without users, because login.db and its backups are lost.
+    /// Begin again without users, because the database and its backups are lost.
     #[command(after_help = "Example: dta user new-database")]
     NewDatabase,
     /// Check that a portal serves the PIN page of this release.
@@ -303,7 +303,7 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             let config = common.config()?;
             base::files::refuse_existing(&out)?;
             let draft = Draft::of(&out, Privacy::Secret)?;
-            ask_into(&config, &Order::Backup, &mut draft.file())?
+            ask_into(&config, &Order::Backup, &mut Paced::new(draft.file()))?
                 .map_err(|error| draft.not_written(error))?;
             draft.create()?;
             common.print(&json!({ "file": out }), |_| {

@@ -2,10 +2,10 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt};
 use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::header::{
@@ -158,17 +158,24 @@ pub fn file_reply(
     file: std::fs::File,
     length: u64,
 ) -> Response<ReplyBody> {
-    let frames = futures_util::stream::unfold(tokio::fs::File::from_std(file), |mut file| async {
+    let parts = futures_util::stream::unfold(tokio::fs::File::from_std(file), |mut file| async {
         let mut part = Vec::with_capacity(64 * 1024);
         let read = file.read_buf(&mut part).await.ok()?;
-        (read > 0).then(|| (Ok(Frame::data(part.into())), file))
+        (read > 0).then_some((part, file))
     });
-    with(
-        reply(200, media_type, Vec::new(), None),
-        CONTENT_LENGTH,
-        &length.to_string(),
-    )
-    .map(|_| Either::Right(StreamBody::new(Box::pin(frames) as Frames)))
+    let mut reply = parts_reply(media_type, parts);
+    reply.headers_mut().insert(CONTENT_LENGTH, length.into());
+    reply
+}
+
+/// Sends each part as it is made.
+pub fn parts_reply(
+    media_type: &'static str,
+    parts: impl Stream<Item = Vec<u8>> + Send + 'static,
+) -> Response<ReplyBody> {
+    let frames = parts.map(|part| Ok(Frame::data(part.into())));
+    reply(200, media_type, Vec::new(), None)
+        .map(|_| Either::Right(StreamBody::new(Box::pin(frames) as Frames)))
 }
 
 pub fn see_other(address: &str) -> Reply {
@@ -238,6 +245,19 @@ pub async fn serve_one<B, F: Future<Output = Response<B>>>(
 ) where
     B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + 'static,
 {
+    serve_until(stream, limit, None::<std::future::Pending<()>>, answer).await;
+}
+
+/// Answers a peer on this machine until `end`, and finishes the request that is then in flight. Without an `end`, it
+/// answers one.
+pub async fn serve_until<B, F: Future<Output = Response<B>>>(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    limit: usize,
+    end: Option<impl Future<Output = ()>>,
+    answer: impl Fn(Parts, Bytes) -> F,
+) where
+    B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + 'static,
+{
     let service = hyper::service::service_fn(|request: http::Request<Incoming>| async {
         let (head, body) = request.into_parts();
         Ok::<_, Infallible>(match read_body(body, limit).await {
@@ -247,11 +267,20 @@ pub async fn serve_one<B, F: Future<Output = Response<B>>>(
     });
     let mut server = hyper::server::conn::http1::Builder::new();
     // With `half_close`, the work finishes even if the caller disconnects.
-    server
-        .timer(TokioTimer::new())
-        .keep_alive(false)
-        .half_close(true);
-    if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
+    server.keep_alive(end.is_some()).half_close(true);
+    // Only the peer closes a connection that is kept, or its next request could cross our close.
+    if end.is_none() {
+        server.timer(TokioTimer::new());
+    }
+    let mut connection = pin!(server.serve_connection(TokioIo::new(stream), service));
+    let served = tokio::select! {
+        served = &mut connection => served,
+        Some(()) = futures_util::future::OptionFuture::from(end) => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = served {
         tracing::debug!(%error, "a connection ended with an error");
     }
 }

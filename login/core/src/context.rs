@@ -1,48 +1,113 @@
 //! What every decision has at hand: the store, the settings, the time, and who is asking.
 
-use crate::ids::{DeviceId, Epoch, UserId};
+use std::fs::File;
+use std::time::{Duration, Instant};
+
+use sql::{Access, End};
+
+use crate::ids::{DeviceId, Epoch, Era, UserId};
 use crate::records::Event;
 use crate::settings::Settings;
-use crate::store::{Backup, Budget, Note, Store};
-use crate::{DAY, Refusal, Result, Seconds, budgets};
+use crate::store::{Budget, Database, Note, Store};
+use crate::{DAY, Key, Refusal, Result, Seconds, budgets};
 
 /// The event after which a user's routine events are not recorded, until midnight UTC.
 pub(crate) const EVENTS_DROPPED: &str = "events-dropped";
+/// A login may wait for one or two of these at each of its commits.
+const TURN: Duration = Duration::from_millis(4);
+const MOST_IN_A_TURN: usize = 200;
 
 /// The service at one moment, for one caller.
 pub struct Login<'a> {
-    pub(crate) store: &'a Store,
+    pub(crate) store: Store<'a>,
     pub(crate) settings: &'a Settings,
     pub(crate) now: Seconds,
+    pub(crate) began: Instant,
     address: &'a str,
 }
 
 impl<'a> Login<'a> {
     /// # Errors
-    /// If something else has replaced the database or changed its schema.
-    pub fn new(
-        store: &'a Store,
-        settings: &'a Settings,
-        now: Seconds,
-        address: &'a str,
-    ) -> Result<Self> {
-        store.watch()?;
+    /// If the database is away, or something else has replaced it or changed its schema.
+    pub fn new(database: &'a Database, settings: &'a Settings, address: &'a str) -> Result<Self> {
+        let store = database.store(settings)?;
         Ok(Self {
+            now: store.head().now,
+            began: Instant::now(),
             store,
             settings,
-            now,
             address,
         })
     }
 
-    /// When this returns, either all of `work` is on disk or none of it. A nested call joins the outer transaction.
+    /// When this returns `Ok`, all of `work` is on disk. A nested call joins the outer transaction.
     pub fn atomically<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.store.atomically(work)
     }
 
+    /// The same, with the lock on all that belongs to `user`. What `work` checks, it must read itself.
+    pub(crate) fn as_user<T>(&self, user: UserId, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.atomically(|| {
+            self.store.lock_user(user)?;
+            work()
+        })
+    }
+
+    /// For something whose user is not known yet: finds it, locks its user, and finds it again for `work`.
+    pub(crate) fn with_locked<F, T>(
+        &self,
+        find: impl Fn() -> Result<Option<F>>,
+        user_of: impl FnOnce(&F) -> UserId,
+        work: impl FnOnce(F) -> Result<T>,
+    ) -> Result<Option<T>> {
+        match find()? {
+            Some(found) => self.as_user(user_of(&found), || find()?.map(work).transpose()),
+            None => Ok(None),
+        }
+    }
+
+    /// Long work as many short transactions, between which logins get their turn.
+    pub(crate) fn in_turns<I>(
+        &self,
+        access: Access,
+        items: impl IntoIterator<Item = I>,
+        mut work: impl FnMut(I) -> Result<()>,
+    ) -> Result<()> {
+        let mut items = items.into_iter().peekable();
+        while items.peek().is_some() {
+            self.store.transaction(access, End::Commit, || {
+                let began = Instant::now();
+                // PostgreSQL does its part later, so the time alone is no bound.
+                for item in items.by_ref().take(MOST_IN_A_TURN) {
+                    work(item)?;
+                    if began.elapsed() > TURN {
+                        break;
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
     /// Returns the result of `work`, and rolls back its changes.
     pub fn on_trial<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.store.on_trial(work)
+        self.store.transaction(Access::Shared, End::RollBack, work)
+    }
+
+    /// The database's time when this decision began.
+    pub fn now(&self) -> Seconds {
+        self.now
+    }
+
+    pub fn era(&self) -> Era {
+        self.store.head().era
+    }
+
+    /// Authenticates logins in progress. They end with the era, because the record of their use may be lost.
+    pub(crate) fn fleeting(&self) -> Key {
+        let era = self.era().to_string();
+        Key::derive(&*self.settings.key.bytes(&["fleeting", &era]))
     }
 
     pub fn today(&self) -> u32 {
@@ -55,20 +120,15 @@ impl<'a> Login<'a> {
             .sweep(self.now, self.now - self.settings.keep_events)
     }
 
-    /// A copy of the database, without what has expired.
-    pub fn backup(&self) -> Result<Backup> {
+    /// A checked copy of the database, without what has expired: a file that has no name, and its length.
+    pub fn backup(&self) -> Result<(File, u64)> {
         self.sweep()?;
-        self.store.backup()
+        self.store.backup(self.settings)
     }
 
     /// After a reload: makes the database open under the new keys.
     pub fn follow_keys(&self) -> Result<()> {
         self.store.follow_keys(self.settings)
-    }
-
-    /// After a failure: whether the database works again.
-    pub fn check_again(&self) -> Result<()> {
-        self.store.check_again()
     }
 
     /// The last `most` events, for all users or for this one, oldest first.
@@ -77,14 +137,14 @@ impl<'a> Login<'a> {
     }
 
     /// `None` until the first clean-up or restore.
-    pub fn epoch(&self) -> Result<Option<Epoch>> {
+    pub fn epoch(&self) -> Option<Epoch> {
         self.store.epoch()
     }
 
     /// Where to send a browser for the PIN page.
-    pub(crate) fn page(&self) -> Result<String> {
-        let path = self.epoch()?.map_or_else(|| "/".to_owned(), Epoch::path);
-        Ok(format!("{}{path}", self.settings.page))
+    pub(crate) fn page(&self) -> String {
+        let path = self.epoch().map_or_else(|| "/".to_owned(), Epoch::path);
+        format!("{}{path}", self.settings.page)
     }
 
     /// Spends one of each budget, or nothing if one of them is used up.
@@ -100,8 +160,8 @@ impl<'a> Login<'a> {
         Ok(true)
     }
 
-    pub(crate) fn spend_or_refuse(&self, budget: Budget) -> Result<()> {
-        match self.atomically(|| self.afford(&[budget]))? {
+    pub(crate) fn spend_or_refuse(&self, user: UserId, budget: Budget) -> Result<()> {
+        match self.as_user(user, || self.afford(&[budget]))? {
             true => Ok(()),
             false => Err(Refusal::TooMany.into()),
         }

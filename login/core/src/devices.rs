@@ -32,29 +32,26 @@ pub struct Counts {
 impl Login<'_> {
     /// Every device that this user ever finished enrolling, oldest first.
     pub fn devices(&self, user: UserId) -> Result<Vec<DeviceView>> {
-        let all = self.store.devices_of(user)?;
-        let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
-        let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
-        let view = |device: Device| DeviceView {
-            state: device.standing(),
-            descends_from: kept.get(&device.identity).copied(),
-            after_revoked: revoked.contains_key(&device.identity),
-            identity: device.identity,
-            user: device.user,
-            label: device.label,
-            added_by: device.added_by,
-            enrolled_at: device.enrolled_at,
-            last_login: device.last_login,
-            wrong_in_a_row: device.wrong_in_a_row,
-            owed: device.owed,
-            withheld: device.withheld,
-            listed_by: device.listed_by,
+        Ok(views(self.store.devices_of(&[user])?))
+    }
+
+    /// The next few users by name, each with the same devices. Empty after the last.
+    pub fn owners(&self, after: Option<&User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
+        let users = self
+            .store
+            .users_after(after.map_or("", |last| &last.folded))?;
+        let (ids, mut owned) = (
+            Vec::from_iter(users.iter().map(|user| user.id)),
+            HashMap::<_, Vec<_>>::new(),
+        );
+        for device in self.store.devices_of(&ids)? {
+            owned.entry(device.user).or_default().push(device);
+        }
+        let with_devices = |user: User| {
+            let devices = views(owned.remove(&user.id).unwrap_or_default());
+            (user, devices)
         };
-        Ok(all
-            .into_iter()
-            .filter(|device| device.last_login.is_some())
-            .map(view)
-            .collect())
+        Ok(users.into_iter().map(with_devices).collect())
     }
 
     pub fn counts(&self) -> Result<Counts> {
@@ -118,6 +115,31 @@ impl Login<'_> {
             found => Ok(Some(found?.0)),
         }
     }
+}
+
+/// One user's devices, without those that have not finished enrolling.
+fn views(all: Vec<Device>) -> Vec<DeviceView> {
+    let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
+    let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
+    let view = |device: Device| DeviceView {
+        state: device.standing(),
+        descends_from: kept.get(&device.identity).copied(),
+        after_revoked: revoked.contains_key(&device.identity),
+        identity: device.identity,
+        user: device.user,
+        label: device.label,
+        added_by: device.added_by,
+        enrolled_at: device.enrolled_at,
+        last_login: device.last_login,
+        wrong_in_a_row: device.wrong_in_a_row,
+        owed: device.owed,
+        withheld: device.withheld,
+        listed_by: device.listed_by,
+    };
+    all.into_iter()
+        .filter(|device| device.last_login.is_some())
+        .map(view)
+        .collect()
 }
 
 /// The one walk along who added whom. For each of a user's devices, oldest first, it finds the nearest one before it

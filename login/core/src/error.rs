@@ -14,16 +14,32 @@ pub enum Error {
     /// A mistake in an operator's or a site's request.
     #[error("{0}")]
     Mistake(String),
-    #[error("login.db: {0}")]
-    Database(#[from] rusqlite::Error),
+    #[error("{name}: {0}", name = name_of(.0))]
+    Database(sql::Error),
     /// A row, a value or a part of the schema.
-    #[error("login.db was changed by something else: {0} is not as the verifier left it")]
+    #[error("the database was changed by something else: {0} is not as the verifier left it")]
     Forged(String),
     /// The database cannot be opened, and an operator knows what to do about it.
     #[error("{what}")]
     Unusable { what: String, remedy: &'static str },
     #[error("{0}")]
     Broken(String),
+}
+
+impl From<sql::Error> for Error {
+    fn from(error: sql::Error) -> Self {
+        match error {
+            sql::Error::Nul => Refusal::Malformed.into(),
+            other => Self::Database(other),
+        }
+    }
+}
+
+fn name_of(error: &sql::Error) -> &'static str {
+    match error {
+        sql::Error::Postgres(_) => "PostgreSQL",
+        _ => "login.db",
+    }
 }
 
 impl Error {

@@ -1,9 +1,10 @@
 //! The keys that sign ID tokens. All are published, and the first of each algorithm signs.
 
 use aws_lc_rs::encoding::AsDer;
+use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::{KeyPair, KeySize};
-use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse, ThumbprintHash};
 use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation};
 use serde::de::DeserializeOwned;
@@ -31,10 +32,16 @@ impl From<Algorithm> for jsonwebtoken::Algorithm {
 
 pub struct IdTokenKey {
     algorithm: Algorithm,
-    private: EncodingKey,
+    private: Signer,
     public: Jwk,
     /// Derived from the private key, to guard the key of `login.db`'s MACs.
     guard: Key,
+}
+
+/// Parsed once. For RSA, parsing takes as long as signing.
+enum Signer {
+    Rsa(KeyPair),
+    Ecdsa(EcdsaKeyPair),
 }
 
 impl IdTokenKey {
@@ -50,7 +57,13 @@ impl IdTokenKey {
         Some(Self {
             algorithm,
             guard: Key::derive(private.as_bytes()),
-            private,
+            private: match algorithm {
+                Algorithm::Rs256 => Signer::Rsa(KeyPair::from_der(private.as_bytes()).ok()?),
+                Algorithm::Es256 => Signer::Ecdsa(
+                    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, private.as_bytes())
+                        .ok()?,
+                ),
+            },
             public,
         })
     }
@@ -75,6 +88,33 @@ impl IdTokenKey {
         );
         lines.push("-----END PRIVATE KEY-----\n");
         Zeroizing::new(lines.join("\n"))
+    }
+
+    /// A JWS in its compact form (RFC 7515, section 7.1).
+    fn sign(&self, claims: &impl Serialize) -> Option<String> {
+        let mut header = Header::new(self.algorithm.into());
+        header.kid.clone_from(&self.public.common.key_id);
+        let parts = [
+            serde_json::to_vec(&header).ok()?,
+            serde_json::to_vec(claims).ok()?,
+        ];
+        let signed = parts
+            .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part))
+            .join(".");
+        let (message, random) = (signed.as_bytes(), &SystemRandom::new());
+        let signature = match &self.private {
+            Signer::Rsa(key) => {
+                let mut signature = vec![0; key.public_modulus_len()];
+                key.sign(&RSA_PKCS1_SHA256, random, message, &mut signature)
+                    .ok()?;
+                signature
+            }
+            Signer::Ecdsa(key) => key.sign(random, message).ok()?.as_ref().to_vec(),
+        };
+        Some(format!(
+            "{signed}.{}",
+            BASE64_URL_SAFE_NO_PAD.encode(signature)
+        ))
     }
 }
 
@@ -103,11 +143,7 @@ impl IdTokenKeys {
             .0
             .iter()
             .find(|key| key.algorithm == algorithm)
-            .and_then(|key| {
-                let mut header = Header::new(algorithm.into());
-                header.kid.clone_from(&key.public.common.key_id);
-                jsonwebtoken::encode(&header, claims, &key.private).ok()
-            });
+            .and_then(|key| key.sign(claims));
         signed.ok_or_else(|| {
             Error::Broken("no key in `id_token_keys` can sign for this application".to_owned())
         })

@@ -53,6 +53,10 @@ id!(
     /// A random part of the page's path. A browser has nothing cached under a path that nobody could guess.
     Epoch, 8
 );
+id!(
+    /// A time in which the database has lost no commit. A restart, a fail-over and a restore each begin a new one.
+    Era, 8
+);
 
 impl From<Identity> for DeviceId {
     fn from(identity: Identity) -> Self {

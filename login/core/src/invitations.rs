@@ -60,8 +60,9 @@ pub(crate) struct Open {
 
 impl Login<'_> {
     /// An operator's invitation. It replaces every earlier one, whoever made it and however far it has got.
-    pub fn invite(&self, user: User, life: Seconds, by_mail: bool) -> Result<Invitation> {
-        self.atomically(|| {
+    pub fn invite(&self, user: UserId, life: Seconds, by_mail: bool) -> Result<Invitation> {
+        self.as_user(user, || {
+            let user = self.store.user(user)?;
             self.store.end_codes(Codes::Enrolments(user.id, None))?;
             let letter = self.letter(&user, None).filter(|_| by_mail);
             let letter = letter.map(|letter| Letter {
@@ -69,16 +70,6 @@ impl Login<'_> {
                 ..letter
             });
             self.invite_by(user, Maker::Operator, life, letter, |_| ())
-        })
-    }
-
-    /// Invites every user who has never had a device and has no invitation.
-    pub fn invite_newcomers(&self, life: Seconds, by_mail: bool) -> Result<Vec<Invitation>> {
-        self.atomically(|| {
-            let newcomers = self.store.newcomers(self.now)?.into_iter();
-            newcomers
-                .map(|user| self.invite(user, life, by_mail))
-                .collect()
         })
     }
 
@@ -124,11 +115,14 @@ impl Login<'_> {
         language: Option<String>,
         network: &str,
     ) -> Result<bool> {
+        let Some(user) = self.meant_by(typed)? else {
+            return Ok(false);
+        };
         self.atomically(|| {
-            let Some(user) = self.meant_by(typed)?.filter(|user| !user.is_disabled()) else {
-                return Ok(false);
-            };
-            let Some(mut letter) = self.letter(&user, None) else {
+            self.store.lock("the budgets of mail")?;
+            self.store.lock_user(user.id)?;
+            let user = self.store.user(user.id)?;
+            let Some(mut letter) = self.letter(&user, None).filter(|_| !user.is_disabled()) else {
                 return Ok(false);
             };
             let budgets = budgets::asked_mails(user.id, network, self.settings.mails_per_hour);
@@ -157,19 +151,21 @@ impl Login<'_> {
         if device.public_key.len() != 65 {
             return Err(Refusal::Malformed.into());
         }
-        self.atomically(|| {
-            let Open { pass, .. } = self.open_code(code, Use::Enrol)?;
-            self.claim(&pass, &self.settings.master, device, label)?;
-            Ok(Claim {
-                is_repeated: pass.attempts > 0,
-                invitation: pass.hash,
-            })
-        })
+        self.with_code(
+            || self.open_code(code, Use::Enrol),
+            |Open { pass, .. }| {
+                self.claim(&pass, &self.settings.master, device, label)?;
+                Ok(Claim {
+                    is_repeated: pass.attempts > 0,
+                    invitation: pass.hash,
+                })
+            },
+        )
     }
 
     /// Counts a request for shares before it goes to the D-TAs.
     pub fn ask_for_shares(&self, user: UserId) -> Result<()> {
-        self.spend_or_refuse(budgets::share_fetches(user))
+        self.spend_or_refuse(user, budgets::share_fetches(user))
     }
 
     /// Checks the user's one-time password, and uses it up.
@@ -180,8 +176,8 @@ impl Login<'_> {
                 "this application does not have radius",
             ));
         }
-        self.atomically(|| {
-            let Open { pass, .. } = self.open_code_of(name, password, Use::Password)?;
+        let open = || self.open_code_of(name, password, Use::Password);
+        self.with_code(open, |Open { pass, .. }| {
             self.store.end_codes(Codes::One(&pass))?;
             self.note_routine(
                 "password-used",
@@ -204,7 +200,7 @@ impl Login<'_> {
         if name.user() != pass.user || self.store.device(identity)?.is_some() {
             return Err(Refusal::Malformed.into());
         }
-        let others = self.store.devices_of(pass.user)?;
+        let others = self.store.devices_of(&[pass.user])?;
         let is_in_use =
             |device: &&Device| device.standing() == State::Active && device.last_login.is_some();
         if others.iter().filter(is_in_use).count() >= budgets::DEVICES {
@@ -278,6 +274,15 @@ impl Login<'_> {
         Ok(next)
     }
 
+    /// Opens a code, locks its user, and opens it again for `work`.
+    pub(crate) fn with_code<T>(
+        &self,
+        open: impl Fn() -> Result<Open>,
+        work: impl FnOnce(Open) -> Result<T>,
+    ) -> Result<T> {
+        self.as_user(open()?.user.id, || work(open()?))
+    }
+
     pub(crate) fn open_code(&self, code: &Secret, purpose: Use) -> Result<Open> {
         let pass = self.store.pass(&self.hash_of(code, purpose))?;
         let pass = pass
@@ -300,7 +305,7 @@ impl Login<'_> {
     }
 
     /// The code follows the `#`, so no browser sends it.
-    pub(crate) fn address_of(&self, code: &Secret, user: &User) -> Result<Secret> {
+    pub(crate) fn address_of(&self, code: &Secret, user: &User) -> Secret {
         // MIRACL's client also reads the user from the URL, after a question mark.
         let named = self.settings.stock.as_ref().map(|_| {
             format!(
@@ -308,12 +313,12 @@ impl Login<'_> {
                 form_urlencoded::byte_serialize(user.name.as_bytes()).collect::<String>()
             )
         });
-        Ok(Secret(format!(
+        Secret(format!(
             "{}#{}code={}",
-            self.page()?,
+            self.page(),
             named.unwrap_or_default(),
             code.0
-        )))
+        ))
     }
 
     fn verified(&self, who: &Who<'_>) -> Result<User> {
@@ -321,10 +326,11 @@ impl Login<'_> {
             Who::Name(name) => name,
             Who::Sub(id) => {
                 let unknown = || Error::Mistake("no user has this sub".to_owned());
+                self.store.lock_user(id)?;
                 return self.store.find_user(id)?.ok_or_else(unknown);
             }
         };
-        match self.find_user(name)? {
+        match self.lock_name(name)? {
             Some(user) if user.name.eq_ignore_ascii_case(name) => Ok(user),
             // The site may have verified somebody else, whose name only looks the same to us.
             Some(_) => Err(Error::Mistake(
@@ -350,11 +356,7 @@ impl Login<'_> {
         if user.is_disabled() {
             return Err(Error::Mistake(format!("{} is disabled", user.name)));
         }
-        if !(1..=LONGEST_LIFE).contains(&life) {
-            return Err(Error::Mistake(
-                "an invitation must expire within the next 30 days".to_owned(),
-            ));
-        }
+        check_life(life)?;
         let code = letter
             .as_ref()
             .map_or_else(Secret::long, |letter| self.code_of(letter));
@@ -371,7 +373,7 @@ impl Login<'_> {
             _ => self.note("invited", user.id, None, Some(&maker))?,
         }
         Ok(Invitation {
-            url: self.address_of(&code, &user)?,
+            url: self.address_of(&code, &user),
             user,
             expires: pass.expires,
             letter: letter.map(|letter| letter.id),
@@ -452,5 +454,14 @@ impl Login<'_> {
         self.settings
             .key
             .tag(&["invitation", purpose, &code.as_meant().0])
+    }
+}
+
+pub(crate) fn check_life(life: Seconds) -> Result<()> {
+    match (1..=LONGEST_LIFE).contains(&life) {
+        true => Ok(()),
+        false => Err(Error::Mistake(
+            "an invitation must expire within the next 30 days".to_owned(),
+        )),
     }
 }

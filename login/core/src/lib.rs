@@ -1,11 +1,11 @@
-//! The decisions of the login service, and `login.db`.
+//! The decisions of the login service, and its database.
 //!
-//! There is no network here, and the time comes from the caller. A [`Login`] decides one request, and the [`Store`] keeps
-//! what it decided.
+//! There is no HTTP here. A [`Login`] decides one request, and the [`Database`] keeps what it decided. Many decide at once,
+//! on one machine or on several.
 //!
 //! | module | what it decides |
 //! |---|---|
-//! | [`users`], [`roster`] | who the users are |
+//! | [`users`], [`roster`], [`imports`] | who the users are |
 //! | [`invitations`] | who may enrol a device |
 //! | [`devices`], `revocations`, `permits` | which devices are valid |
 //! | `pin` | whether the PIN is right, and how many tries are left |
@@ -13,17 +13,20 @@
 //! | [`oidc`] | what applications learn about the user |
 //! | [`miracl`] | the same for MIRACL's browser client |
 //! | [`outbox`] | which mail goes out next |
+//! | `chores` | which verifier does what for all |
 //! | `budgets` | how much one user or stranger can use up |
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod api;
 mod budgets;
+mod chores;
 mod context;
 pub mod devices;
 mod error;
 pub mod id_tokens;
 pub mod ids;
+pub mod imports;
 pub mod invitations;
 pub mod mail;
 pub mod miracl;
@@ -50,7 +53,7 @@ pub use records::{Event, State, User};
 pub use revocations::{Ending, Listing};
 pub use secrets::{Key, Secret, random};
 pub use sessions::Browser;
-pub use store::{Backup, Found, Past, Restored, Store, Trust};
+pub use store::{Database, Durability, Found, Lease, Member, Past, Place, Restored, Trust};
 
 /// Seconds since 1970, or a number of seconds.
 pub type Seconds = i64;

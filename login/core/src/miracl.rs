@@ -16,7 +16,8 @@
 
 use base::{Hash, Hex};
 use mpin::server::DeviceKey;
-use mpin::{Claim, Day, Encoding, LoginPoint, Suite};
+use mpin::{Challenge, Claim, Day, Encoding, LoginPoint, Suite};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::api::DeviceName;
@@ -25,7 +26,6 @@ use crate::invitations::{Open, SHORT_LIFE};
 use crate::pin::{ANSWER_WITHIN, Proof, Try};
 use crate::records::Use;
 use crate::settings::{App, Master};
-use crate::store::StockLogin;
 use crate::{DAY, Error, Login, MINUTE, Refusal, Result, Seconds, Secret, random};
 
 /// The length of a public key on BN254CX.
@@ -35,6 +35,19 @@ pub struct Registration {
     pub mpin_id: Hex<32>,
     /// The client uses this to fetch its shares. `None` on BN254CX.
     pub voucher: Option<String>,
+}
+
+/// The client cannot carry a login's state from one call to the next.
+#[derive(Serialize, Deserialize)]
+struct StockLogin {
+    device: DeviceName,
+    /// Whether this login requests a code to enrol another device.
+    for_code: bool,
+    /// `U` and `y`. `None` on BN254CX.
+    opened: Option<(Hex<48>, Hex<32>)>,
+    #[serde(with = "hex::serde")]
+    v: Vec<u8>,
+    expires: Seconds,
 }
 
 pub enum Authenticated {
@@ -47,8 +60,8 @@ pub enum Authenticated {
 impl Login<'_> {
     /// Exchanges an invitation or a quick code for an activation token.
     pub fn stock_confirm(&self, name: &str, code: &Secret) -> Result<Secret> {
-        self.atomically(|| {
-            let open = self.open_as_either(name, code, [Use::Enrol, Use::QuickCode])?;
+        let open = || self.open_as_either(name, code, [Use::Enrol, Use::QuickCode]);
+        self.with_code(open, |open| {
             let token = Secret::long();
             self.advance(&open.pass, &token, Use::Activation, SHORT_LIFE)?;
             Ok(token)
@@ -62,9 +75,8 @@ impl Login<'_> {
         public_key: Vec<u8>,
         label: &str,
     ) -> Result<Registration> {
-        self.atomically(|| {
-            let Open { pass, user } =
-                self.open_as_either(name, token, [Use::Activation, Use::Registration])?;
+        let open = || self.open_as_either(name, token, [Use::Activation, Use::Registration]);
+        self.with_code(open, |Open { pass, user }| {
             let device = DeviceName::new(user.id, public_key);
             let mut voucher = None;
             if device.public_key.len() != FIRST_KEY_BYTES {
@@ -72,7 +84,7 @@ impl Login<'_> {
                 // The token is single-use. The device claims a successor that nobody knows.
                 let claimed = self.advance(&pass, &Secret::long(), Use::Claimed, SHORT_LIFE)?;
                 self.claim(&claimed, self.stock()?, &device, label)?;
-                voucher = Some(self.store.fleeting.pack(
+                voucher = Some(self.fleeting().pack(
                     "shares",
                     &(device.id(), user.id),
                     self.now + MINUTE,
@@ -92,8 +104,7 @@ impl Login<'_> {
     /// The device whose shares `voucher` fetches, and its user, until that device first logs in.
     pub fn stock_shares(&self, voucher: &str) -> Result<(DeviceId, UserId)> {
         let (identity, user) = self
-            .store
-            .fleeting
+            .fleeting()
             .unpack("shares", voucher, self.now)
             .ok_or(Refusal::Expired)?;
         match self.usable(self.stock()?, identity, user)?.1.last_login {
@@ -104,29 +115,26 @@ impl Login<'_> {
 
     /// Returns `y`, in the length that the client's curve requires.
     pub fn stock_pass1(&self, device: DeviceName, u: &[u8], for_code: bool) -> Result<Vec<u8>> {
-        let (login, y) = if device.public_key.len() == FIRST_KEY_BYTES {
+        let (opened, y) = if device.public_key.len() == FIRST_KEY_BYTES {
             self.open_code(&as_code(&device), Use::FirstLogin)?;
             (None, [[0; 16], random().0].concat())
         } else {
             self.recognise(self.stock()?, &device)?;
-            let claim = Claim::without_permit(Suite::Milagro, &device.identity());
-            let login = self
-                .stock()?
-                .verifier
-                .open(&claim, Day::new(self.today()), point(u)?)
-                .map_err(|_| Refusal::Unavailable)?;
-            let y = [&[0; 16][..], &login.challenge().to_be_bytes()].concat();
-            (Some(login), y)
+            let y = <Challenge>::random()
+                .map_err(|_| Refusal::Unavailable)?
+                .to_be_bytes();
+            let u = point(u)?.to_compressed();
+            (Some((Hex(u), Hex(y))), [&[0; 16][..], &y].concat())
         };
         let ticket = base::sha256(&device.mpin_id.0);
         let login = StockLogin {
             device,
             for_code,
-            login,
+            opened,
             v: Vec::new(),
             expires: self.now + ANSWER_WITHIN,
         };
-        self.store.keep_stock_login(ticket, login, self.now)?;
+        self.keep_stock_login(&ticket, &login)?;
         Ok(y)
     }
 
@@ -135,24 +143,17 @@ impl Login<'_> {
         if v.len() > 97 {
             return Err(Refusal::Malformed.into());
         }
-        let (login, ticket) = (
-            self.store
-                .take_stock_login(&base::sha256(&mpin_id.0), self.now)?,
-            random(),
-        );
-        self.store
-            .keep_stock_login(ticket, StockLogin { v, ..login }, self.now)?;
+        let (login, ticket) = (self.take_stock_login(&base::sha256(&mpin_id.0))?, random());
+        self.keep_stock_login(&ticket, &StockLogin { v, ..login })?;
         Ok(ticket)
     }
 
     pub fn stock_authenticate(&self, app: &App, ticket: &Hash) -> Result<Authenticated> {
-        let pending = self.store.take_stock_login(ticket, self.now)?;
-        let Some(login) = pending.login else {
-            return self.atomically(|| {
-                let (open, token) = (
-                    self.open_code(&as_code(&pending.device), Use::FirstLogin)?,
-                    Secret::long(),
-                );
+        let pending = self.take_stock_login(ticket)?;
+        let Some((u, y)) = pending.opened else {
+            let open = || self.open_code(&as_code(&pending.device), Use::FirstLogin);
+            return self.with_code(open, |open| {
+                let token = Secret::long();
                 self.advance(&open.pass, &token, Use::Registration, MINUTE)?;
                 Ok(Authenticated::RegisterAgain(token))
             });
@@ -167,13 +168,26 @@ impl Login<'_> {
         if self.is_a_sub(&user.name)? {
             return Err(Refusal::OtherUser.into());
         }
+        let claim = Claim::without_permit(Suite::Milagro, &pending.device.identity());
+        let login = LoginPoint::from_compressed(&u.0)
+            .ok()
+            .zip(Challenge::from_be_bytes(&y.0).ok())
+            .and_then(|(u, y)| {
+                master
+                    .verifier
+                    .open_with(&claim, Day::new(self.today()), u, y)
+                    .ok()
+            })
+            .ok_or(Refusal::Unavailable)?;
         let (id, expires) = (random::<32>(), self.now + MINUTE);
         let attempt = Try {
             master,
             device: device.identity,
             user: user.id,
-            receipt: id,
+            receipt: y,
+            expires: pending.expires,
             proof: Proof::NotNeeded,
+            displaces: None,
         };
         let finished = self.try_pin(
             &attempt,
@@ -182,7 +196,7 @@ impl Login<'_> {
         )?;
         // Applications see the signed token, so it must not be exchangeable for a code.
         let token = match pending.for_code {
-            true => self.store.fleeting.pack(
+            true => self.fleeting().pack(
                 "quick code",
                 &(id, expires, device.identity, user.id),
                 expires,
@@ -204,15 +218,34 @@ impl Login<'_> {
     /// A code for another device, and how long it is valid.
     pub fn stock_quick_code(&self, token: &Secret) -> Result<(Secret, Seconds)> {
         let (id, expires, identity, user) = self
-            .store
-            .fleeting
+            .fleeting()
             .unpack("quick code", &token.0, self.now)
             .ok_or(Refusal::Expired)?;
-        self.store.answer_once(id, expires, self.now)?;
-        self.atomically(|| {
+        self.as_user(user, || {
+            self.store.answer_once(id, expires)?;
             let (_, device) = self.usable(self.stock()?, identity, user)?;
             Ok((self.short_code(&device, Use::QuickCode)?, SHORT_LIFE))
         })
+    }
+
+    /// Under a keyed hash of its ticket, so that whoever reads the table can neither take nor change it.
+    fn keep_stock_login(&self, ticket: &Hash, login: &StockLogin) -> Result<()> {
+        let (key, user) = (self.fleeting(), login.device.user());
+        let hash = key.tag(&["ticket", &ticket.to_string()]);
+        let content = key.pack(&hash, login, login.expires);
+        self.as_user(user, || {
+            self.store
+                .keep_stock_login(&hash, user, &content, (self.now, login.expires))
+        })
+    }
+
+    fn take_stock_login(&self, ticket: &Hash) -> Result<StockLogin> {
+        let key = self.fleeting();
+        let hash = key.tag(&["ticket", &ticket.to_string()]);
+        let content = self.store.take_stock_login(&hash)?;
+        Ok(content
+            .and_then(|content| key.unpack(&hash, &content, self.now))
+            .ok_or(Refusal::Expired)?)
     }
 
     fn open_as_either(&self, name: &str, code: &Secret, [one, other]: [Use; 2]) -> Result<Open> {

@@ -1,6 +1,8 @@
 //! Mail that is still to be sent. A letter is written in the transaction of the change that it tells of, and leaves the
 //! outbox only when the mail command has taken it. So a mail may arrive twice, but a restart loses none.
 
+use sql::Access;
+
 use crate::ids::{DeviceId, LetterId};
 use crate::mail::Mail;
 use crate::records::{Letter, Use, User};
@@ -21,7 +23,11 @@ pub enum Duty {
 impl Login<'_> {
     /// The next mail to send. It comes again after a pause, unless [`Self::mailed`] hears of it.
     pub fn next_mail(&self, duty: Duty) -> Result<Option<(LetterId, Mail)>> {
+        if self.due_letter(duty)?.is_none() {
+            return Ok(None);
+        }
         self.atomically(|| {
+            self.store.lock("the outbox")?;
             while let Some(mut letter) = self.due_letter(duty)? {
                 if self.now - letter.made_at > GIVE_UP_AFTER {
                     self.note("mail-dropped", letter.user, letter.device, None)?;
@@ -40,23 +46,31 @@ impl Login<'_> {
 
     /// These letters were sent, or their invitations were handed to the operator.
     pub fn mailed(&self, letters: &[LetterId]) -> Result<()> {
-        self.atomically(|| {
-            letters
-                .iter()
-                .try_for_each(|id| self.store.drop_letter(*id))
-        })
+        self.in_turns(Access::Shared, letters, |id| self.store.drop_letter(*id))
     }
 
-    /// At a start: nobody is sending any letter, so all are due.
-    pub fn reopen_outbox(&self) -> Result<()> {
-        self.atomically(|| {
-            self.store.letters()?.into_iter().try_for_each(|letter| {
+    /// Makes the letters due that nobody is sending any more. The caller has the lease for imports, which hold theirs
+    /// for long. At the start of the only verifier, that is all of them.
+    pub(crate) fn reopen_outbox(&self, is_start: bool) -> Result<()> {
+        loop {
+            let held = self.held_letters(is_start)?;
+            if held.is_empty() {
+                return Ok(());
+            }
+            self.in_turns(Access::Shared, held, |letter| {
                 self.store.save_letter(&Letter {
                     due: Some(self.now),
                     ..letter
                 })
-            })
-        })
+            })?;
+        }
+    }
+
+    pub(crate) fn held_letters(&self, is_start: bool) -> Result<Vec<Letter>> {
+        match is_start && self.crew()?.is_empty() {
+            true => self.store.held_letters(Seconds::MAX, self.now),
+            false => self.store.held_letters(self.now - MINUTE, Seconds::MAX),
+        }
     }
 
     /// A letter to `user` that is due now and not saved yet. `None` if no mail can reach them.
@@ -89,7 +103,7 @@ impl Login<'_> {
         let (mut user, site) = (self.store.user(letter.user)?, &self.settings.page);
         user.language = user.language.or_else(|| letter.language.clone());
         if let Some(device) = letter.device {
-            let (device, page) = (self.store.device(device)?, self.page()?);
+            let (device, page) = (self.store.device(device)?, self.page());
             return Ok(device.and_then(|device| Mail::new_device(&user, &device, &page, site)));
         }
         let code = self.code_of(letter);
@@ -97,7 +111,7 @@ impl Login<'_> {
             Err(Error::Refused(_)) => Ok(None),
             open => Ok(Mail::invitation(
                 &user,
-                &self.address_of(&code, &user)?,
+                &self.address_of(&code, &user),
                 open?.pass.expires,
                 site,
             )),

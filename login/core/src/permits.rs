@@ -2,13 +2,11 @@
 
 use base::Hex;
 use mpin::server::PermitPolicy;
+use sql::Access;
 
 use crate::api::DeviceName;
 use crate::ids::{DeviceId, UserId};
 use crate::{DAY, Login, Result, Seconds, budgets};
-
-/// A D-TA issues permits at most this many days ahead.
-const MOST_DAYS: u32 = 31;
 
 impl Login<'_> {
     /// The permit of a device that may log in, if it is stored.
@@ -19,7 +17,13 @@ impl Login<'_> {
 
     /// Counts a request for a permit that is not stored, before it goes to the D-TAs.
     pub fn ask_for_permit(&self, user: UserId) -> Result<()> {
-        self.spend_or_refuse(budgets::permit_fetches(user))
+        self.spend_or_refuse(user, budgets::permit_fetches(user))
+    }
+
+    /// Whether some device lacks a permit for one of so many days from today on.
+    pub fn are_permits_due(&self, days: u32) -> Result<bool> {
+        let until = self.store.permits_until(self.settings.master.id)?;
+        Ok(until.is_some_and(|day| day < (self.today() + days).into()))
     }
 
     /// The identities that need a permit for `day`.
@@ -29,10 +33,9 @@ impl Login<'_> {
 
     /// Skips devices that are no longer active.
     pub fn keep_permits(&self, day: u32, permits: &[(DeviceId, Hex<48>)]) -> Result<()> {
-        self.atomically(|| {
-            permits
-                .iter()
-                .try_for_each(|(device, permit)| self.store.keep_permit(*device, day, *permit))
+        self.in_turns(Access::Shared, permits, |(device, permit)| {
+            self.store
+                .keep_permit(*device, (day, self.today()), *permit)
         })
     }
 
@@ -40,11 +43,7 @@ impl Login<'_> {
         if self.settings.master.permits == PermitPolicy::NotRequired {
             return Ok(None);
         }
-        for day in self.today()..=self.today() + MOST_DAYS {
-            if !self.lacking_permits(day)?.is_empty() {
-                return Ok(Some(Seconds::from(day) * DAY));
-            }
-        }
-        Ok(None)
+        let day = self.store.permits_until(self.settings.master.id)?;
+        Ok(day.map(|day| day.max(self.today().into()).saturating_mul(DAY)))
     }
 }

@@ -4,6 +4,8 @@
 //! of `x` is next, so the try tests this device's PIN and nobody else's. Then the try is recorded as wrong. Only then
 //! is the pairing computed, so neither a crash nor a race gives a free guess.
 
+use std::collections::BTreeSet;
+
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use base::{Hash, Hex};
 use mpin::server::{Login as Verdict, PendingLogin};
@@ -40,9 +42,12 @@ pub(crate) struct Try<'a> {
     pub(crate) master: &'a Master,
     pub(crate) device: DeviceId,
     pub(crate) user: UserId,
-    /// Unique to this try, so that its refund takes back no other.
+    /// Unique to this try. It works once, and the refund takes back no other.
     pub(crate) receipt: Hash,
+    pub(crate) expires: Seconds,
     pub(crate) proof: Proof,
+    /// Who is signed in at that browser, and would be signed out.
+    pub(crate) displaces: Option<UserId>,
 }
 
 /// What shows that a try is about this device's own PIN.
@@ -85,7 +90,7 @@ impl Login<'_> {
             expires: self.now + ANSWER_WITHIN,
         };
         Ok(Begun {
-            login: self.store.fleeting.pack("login", &pending, pending.expires),
+            login: self.fleeting().pack("login", &pending, pending.expires),
             y,
             takes_proof: true,
         })
@@ -93,8 +98,7 @@ impl Login<'_> {
 
     pub fn finish(&self, finish: &Finish, browser: &Browser) -> Result<Finished> {
         let pending: Pending = self
-            .store
-            .fleeting
+            .fleeting()
             .unpack("login", &finish.login, self.now)
             .ok_or(Refusal::Expired)?;
         let signed = signed_text(
@@ -120,10 +124,10 @@ impl Login<'_> {
             device: pending.identity,
             user: pending.user,
             receipt: pending.y,
+            expires: pending.expires,
             proof: finish.proof.map_or(Proof::Missing, |_| Proof::Checked),
+            displaces: self.stored_session(browser)?.map(|session| session.user),
         };
-        self.store
-            .answer_once(pending.y, pending.expires, self.now)?;
         if !finish.proof.is_none_or(is_valid) {
             return self.refuse(&attempt, Refusal::BadProof);
         }
@@ -141,7 +145,7 @@ impl Login<'_> {
         pairing: impl FnOnce() -> Verdict,
         reward: impl FnOnce(&User, &Device, &mut Finished) -> Result<()>,
     ) -> Result<Finished> {
-        let left = match self.atomically(|| self.spend_try(attempt)) {
+        let left = match self.as_user(attempt.user, || self.spend_try(attempt)) {
             Err(Error::Refused(Refusal::ProofRequired)) => {
                 return self.refuse(attempt, Refusal::ProofRequired);
             }
@@ -152,7 +156,7 @@ impl Login<'_> {
                 0 => Refusal::Locked,
                 left => Refusal::WrongPin { left },
             };
-            self.atomically(|| {
+            self.as_user(attempt.user, || {
                 self.note(&refusal.code(), attempt.user, Some(attempt.device), None)?;
                 if attempt.proof == Proof::Missing && self.unproven_left(attempt.user)? == 0 {
                     self.note("unproven-limit", attempt.user, Some(attempt.device), None)?;
@@ -162,18 +166,28 @@ impl Login<'_> {
             return Err(refusal.into());
         }
         self.atomically(|| {
+            // In their order, so that two such logins cannot wait for each other.
+            BTreeSet::from_iter(attempt.displaces.into_iter().chain([attempt.user]))
+                .into_iter()
+                .try_for_each(|user| self.store.lock_user(user))?;
             // Read again: it may have ended during the pairing. A lock does not count, since this very try may be its
             // cause.
-            let mut device = self.store.device(attempt.device)?.ok_or(Refusal::Removed)?;
+            let before = self.store.device(attempt.device)?.ok_or(Refusal::Removed)?;
+            let mut device = before.clone();
             if device.state == State::Locked {
                 device.state = State::Active;
             }
             let user = self.admit(&device)?;
             self.store
                 .refund(&budgets::tries(attempt.device), attempt.receipt)?;
-            self.store
-                .refund(&budgets::unproven_tries(attempt.user), attempt.receipt)?;
+            if attempt.proof == Proof::Missing {
+                self.store
+                    .refund(&budgets::unproven_tries(attempt.user), attempt.receipt)?;
+            }
             let mut finished = self.welcome(&user, &mut device)?;
+            if !self.store.change_device(&before, &device)? {
+                return Err(Refusal::Expired.into());
+            }
             reward(&user, &device, &mut finished)?;
             Ok(finished)
         })
@@ -182,6 +196,7 @@ impl Login<'_> {
     /// Records the try as wrong, and returns how many the device has left after it.
     fn spend_try(&self, attempt: &Try<'_>) -> Result<u32> {
         let (_, before) = self.usable(attempt.master, attempt.device, attempt.user)?;
+        self.store.answer_once(attempt.receipt, attempt.expires)?;
         if attempt.proof == Proof::Missing {
             if self.settings.require_proof
                 || before.proves
@@ -211,7 +226,7 @@ impl Login<'_> {
             proves: before.proves || attempt.proof == Proof::Checked,
             ..before.clone()
         };
-        if !self.store.spend_try(&before, &after)? {
+        if !self.store.change_device(&before, &after)? {
             return Err(Refusal::Expired.into());
         }
         self.store.spend(&lately, self.now, Some(attempt.receipt))?;
@@ -224,7 +239,10 @@ impl Login<'_> {
 
     /// Refuses before the pairing, so the answer is the same for every PIN and costs no try.
     fn refuse(&self, attempt: &Try<'_>, refusal: Refusal) -> Result<Finished> {
-        self.note_routine(&refusal.code(), attempt.user, Some(attempt.device), None)?;
+        self.as_user(attempt.user, || {
+            self.store.answer_once(attempt.receipt, attempt.expires)?;
+            self.note_routine(&refusal.code(), attempt.user, Some(attempt.device), None)
+        })?;
         Err(refusal.into())
     }
 
@@ -272,7 +290,6 @@ impl Login<'_> {
         finished.accepted.wrong = device.wrong_in_a_row.saturating_sub(1);
         device.wrong_in_a_row = 0;
         device.last_login = Some(self.now);
-        self.store.save_device(device)?;
         self.note_routine("login", user.id, Some(device.identity), None)?;
         Ok(finished)
     }
@@ -301,7 +318,7 @@ impl Login<'_> {
                 request: Some(request),
             } => self.held_request(request, browser)?.expect_user(user),
             Purpose::Remove { devices, .. } => {
-                let own = self.store.devices_of(user.id)?;
+                let own = self.store.devices_of(&[user.id])?;
                 match devices
                     .iter()
                     .all(|one| own.iter().any(|device| device.identity == *one))
@@ -332,7 +349,7 @@ impl Login<'_> {
             }
             Purpose::AddDevice => {
                 let code = self.short_code(device, Use::Enrol)?;
-                finished.accepted.url = Some(self.address_of(&code, user)?);
+                finished.accepted.url = Some(self.address_of(&code, user));
                 finished.accepted.code = Some(code);
             }
             Purpose::GetPassword => {

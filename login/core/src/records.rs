@@ -1,9 +1,9 @@
-//! What the store keeps. Each struct but [`Event`] is a row with a MAC over all its fields.
+//! What the store keeps. The rows have a MAC over all their fields, except [`Event`].
 
 use serde::{Deserialize, Serialize};
 
 use crate::Seconds;
-use crate::ids::{DeviceId, LetterId, Maker, MasterId, SessionId, UserId};
+use crate::ids::{DeviceId, Era, LetterId, Maker, MasterId, SessionId, UserId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
@@ -181,6 +181,9 @@ pub(crate) struct Terms {
     pub(crate) scopes: Vec<String>,
     pub(crate) nonce: Option<String>,
     pub(crate) challenge: Option<String>,
+    /// In PostgreSQL a code ends with its era, since a fail-over may have lost its use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) era: Option<Era>,
 }
 
 /// A mail that is still to be sent. Its text is made when it leaves, so the outbox holds no code.
@@ -196,6 +199,38 @@ pub(crate) struct Letter {
     /// `None` while an operator's command is sending it.
     pub(crate) due: Option<Seconds>,
     pub(crate) tries: u32,
+}
+
+/// An update to a user. `None` keeps a field, and an empty value clears it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    pub name: String,
+    pub email: Option<String>,
+    pub groups: Option<Vec<String>>,
+    pub language: Option<String>,
+}
+
+/// A part of an import that is under way.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) number: i64,
+    pub(crate) steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Step {
+    Save(Person),
+    Disable(UserId),
+    HandOut(Handout),
+}
+
+/// The invitations of an import, which the operator has not received yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Handout {
+    pub(crate) made_at: Seconds,
+    pub(crate) expires: Seconds,
+    pub(crate) by_mail: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -4,6 +4,8 @@
 
 use std::collections::HashSet;
 
+use sql::{Access, End};
+
 use crate::api::DeviceView;
 use crate::context::EVENTS_DROPPED;
 use crate::devices::ancestors;
@@ -27,15 +29,15 @@ pub enum Ending {
 pub enum Listing {
     /// These, and maybe more.
     Part,
-    /// These, and no others.
-    Whole,
+    /// These, and no others, when it was asked at this time.
+    Whole(Seconds),
 }
 
 impl Login<'_> {
     /// Each entry of `wanted` is a label or the start of an identity. An empty list means all devices, and also ends the
     /// enrolments that are under way.
     pub fn revoke(&self, user: &User, wanted: &[String], ending: Ending) -> Result<()> {
-        self.atomically(|| {
+        self.as_user(user.id, || {
             let all = self.devices(user.id)?;
             let find = |text: &String| {
                 let is_meant = |one: &&DeviceView| {
@@ -65,8 +67,14 @@ impl Login<'_> {
 
     /// Cleans up after a break-in at the portal. Revokes each device that the portal may have seen in that period, and
     /// those that it has added since. Ends every session and invitation from before the end, and moves the page.
-    pub fn clean(&self, from: Seconds, to: Seconds) -> Result<Vec<(User, DeviceView)>> {
-        self.atomically(|| {
+    pub fn clean(
+        &self,
+        from: Seconds,
+        to: Seconds,
+        dry_run: bool,
+    ) -> Result<Vec<(User, DeviceView)>> {
+        let end = if dry_run { End::RollBack } else { End::Commit };
+        self.store.transaction(Access::Exclusive, end, || {
             self.store.end_sessions(Sessions::BegunUntil(to))?;
             self.store.end_codes(Codes::MadeUntil(to))?;
             self.store.draw_epoch()?;
@@ -94,38 +102,51 @@ impl Login<'_> {
         named: &[DeviceId],
         listing: Listing,
     ) -> Result<()> {
-        self.atomically(|| {
-            for identity in named {
-                let is_news = |device: &Device| {
-                    device.master == master.id
-                        && device.state != State::Revoked
-                        && device.listed_by.iter().all(|one| one != dta)
-                };
-                if let Some(mut device) = self.store.device(*identity)?.filter(is_news) {
-                    device.listed_by.push(dta.to_owned());
-                    self.shut_out(&device)?;
-                    self.note("blocked", device.user, Some(*identity), Some(dta))?;
-                }
-            }
-            if listing == Listing::Part {
+        let is_news = |device: &Device| {
+            device.master == master.id
+                && device.state != State::Revoked
+                && device.listed_by.iter().all(|one| one != dta)
+        };
+        self.change_devices(named, is_news, |mut device| {
+            device.listed_by.push(dta.to_owned());
+            self.shut_out(&device)?;
+            self.note("blocked", device.user, Some(device.identity), Some(dta))
+        })?;
+        let Listing::Whole(asked_at) = listing else {
+            return Ok(());
+        };
+        let named: HashSet<_> = named.iter().collect();
+        // A D-TA that has left `customer.toml` names nobody.
+        let still_lists = |one: &String, device: DeviceId| {
+            master.dtas.contains(one) && (one != dta || named.contains(&device))
+        };
+        let is_freed = |device: &Device| {
+            device
+                .listed_by
+                .iter()
+                .any(|one| !still_lists(one, device.identity))
+        };
+        let listed = self.store.listed_devices(master.id)?;
+        let freed = listed
+            .into_iter()
+            .filter(is_freed)
+            .map(|device| device.identity);
+        self.change_devices(&Vec::from_iter(freed), is_freed, |mut device| {
+            // Another verifier may have had a newer list.
+            if self.store.is_shared()
+                && self
+                    .store
+                    .has_event(device.user, "blocked", asked_at, Seconds::MAX)?
+            {
                 return Ok(());
             }
-            let named: HashSet<_> = named.iter().collect();
-            for mut device in self.store.listed_devices(master.id)? {
-                let before = device.listed_by.len();
-                // A D-TA that has left `customer.toml` names nobody.
-                device.listed_by.retain(|one| {
-                    master.dtas.contains(one) && (one != dta || named.contains(&device.identity))
-                });
-                if device.listed_by.len() < before {
-                    self.store.save_device(&device)?;
-                    self.note("unblocked", device.user, Some(device.identity), Some(dta))?;
-                }
-            }
-            let mut awaited = self.store.awaited_lists()?;
-            awaited.retain(|list| *list != master.list_of(dta));
-            self.store.await_lists(awaited)
-        })
+            device
+                .listed_by
+                .retain(|one| still_lists(one, device.identity));
+            self.store.save_device(&device)?;
+            self.note("unblocked", device.user, Some(device.identity), Some(dta))
+        })?;
+        self.stop_awaiting(|list| list == master.list_of(dta))
     }
 
     /// The D-TAs that have not given a whole list since a restore. Any of them may be the only one that knows of a
@@ -145,19 +166,13 @@ impl Login<'_> {
     /// Ends the wait for a group's lists. The caller has whole ones from t parties, and those hold every revocation
     /// that is in force.
     pub fn has_enough_lists(&self, master: &Master) -> Result<()> {
-        let mut awaited = self.store.awaited_lists()?;
-        let before = awaited.len();
-        awaited.retain(|list| master.dtas.iter().all(|dta| *list != master.list_of(dta)));
-        match awaited.len() < before {
-            true => self.store.await_lists(awaited),
-            false => Ok(()),
-        }
+        self.stop_awaiting(|list| master.dtas.iter().any(|dta| list == master.list_of(dta)))
     }
 
     /// The operator overrules [`Self::waiting_for`], whose last answer this returns.
     pub fn stop_waiting(&self) -> Result<Vec<String>> {
         let unheard = self.waiting_for()?;
-        self.store.await_lists(Vec::new())?;
+        self.stop_awaiting(|_| true)?;
         Ok(unheard)
     }
 
@@ -178,17 +193,16 @@ impl Login<'_> {
 
     /// Records that every D-TA has confirmed these revocations.
     pub fn settle(&self, identities: &[DeviceId]) -> Result<()> {
-        self.atomically(|| {
-            for identity in identities {
-                if let Some(device) = self.store.device(*identity)? {
-                    self.store.save_device(&Device {
-                        owed: false,
-                        ..device
-                    })?;
-                }
-            }
-            Ok(())
-        })
+        self.change_devices(
+            identities,
+            |device| device.owed,
+            |device| {
+                self.store.save_device(&Device {
+                    owed: false,
+                    ..device
+                })
+            },
+        )
     }
 
     /// The revocations that were made here, and that every D-TA has confirmed.
@@ -200,46 +214,76 @@ impl Login<'_> {
     /// revocation is withheld.
     pub fn owe_again(&self, identities: &[DeviceId]) -> Result<()> {
         let is_ours = |device: &Device| device.state == State::Revoked && !device.withheld;
+        self.change_devices(identities, is_ours, |device| {
+            self.store.save_device(&Device {
+                owed: true,
+                ..device
+            })
+        })
+    }
+
+    /// Runs `change` on those that need it, as they are under their user's lock. One user to a transaction, so that
+    /// none waits for another's lock while it holds one.
+    fn change_devices(
+        &self,
+        identities: &[DeviceId],
+        needs_it: impl Fn(&Device) -> bool,
+        change: impl Fn(Device) -> Result<()>,
+    ) -> Result<()> {
+        let found = self.store.devices_among(identities)?;
+        found.into_iter().filter(&needs_it).try_for_each(|device| {
+            self.as_user(device.user, || {
+                let device = self.store.device(device.identity)?;
+                device.filter(&needs_it).map_or(Ok(()), &change)
+            })
+        })
+    }
+
+    fn stop_awaiting(&self, has_come: impl Fn(&str) -> bool) -> Result<()> {
+        if !self
+            .store
+            .awaited_lists()?
+            .iter()
+            .any(|list| has_come(list))
+        {
+            return Ok(());
+        }
         self.atomically(|| {
-            for identity in identities {
-                if let Some(device) = self.store.device(*identity)?.filter(is_ours) {
-                    self.store.save_device(&Device {
-                        owed: true,
-                        ..device
-                    })?;
-                }
-            }
-            Ok(())
+            self.store.lock("the awaited lists")?;
+            let mut awaited = self.store.awaited_lists()?;
+            awaited.retain(|list| !has_come(list));
+            self.store.await_lists(awaited)
         })
     }
 
     pub(crate) fn end(&self, identity: DeviceId, ending: Ending) -> Result<()> {
-        self.atomically(|| {
-            let Some(mut device) = self.store.device(identity)? else {
-                return Ok(());
-            };
-            let (state, is_passed_on) = match (ending, device.state) {
-                (Ending::Lost, State::Revoked) if device.withheld => (State::Revoked, true),
-                (_, State::Revoked) | (Ending::Replaced, State::Removed) => return Ok(()),
-                (Ending::Replaced, _) => (State::Removed, false),
-                (Ending::ReportedLost, _) => (
-                    State::Revoked,
-                    self.afford(&[budgets::revocations(device.user)])?,
-                ),
-                (Ending::Lost, _) => (State::Revoked, true),
-            };
-            device.state = state;
-            device.owed = is_passed_on;
-            device.withheld = state == State::Revoked && !is_passed_on;
-            device.listed_by.retain(|_| state != State::Revoked);
-            self.shut_out(&device)?;
-            let what = if device.withheld {
-                "revoked-here"
-            } else {
-                state.as_str()
-            };
-            self.note(what, device.user, Some(identity), None)
-        })
+        self.change_devices(
+            &[identity],
+            |_| true,
+            |mut device| {
+                let (state, is_passed_on) = match (ending, device.state) {
+                    (Ending::Lost, State::Revoked) if device.withheld => (State::Revoked, true),
+                    (_, State::Revoked) | (Ending::Replaced, State::Removed) => return Ok(()),
+                    (Ending::Replaced, _) => (State::Removed, false),
+                    (Ending::ReportedLost, _) => (
+                        State::Revoked,
+                        self.afford(&[budgets::revocations(device.user)])?,
+                    ),
+                    (Ending::Lost, _) => (State::Revoked, true),
+                };
+                device.state = state;
+                device.owed = is_passed_on;
+                device.withheld = state == State::Revoked && !is_passed_on;
+                device.listed_by.retain(|_| state != State::Revoked);
+                self.shut_out(&device)?;
+                let what = if device.withheld {
+                    "revoked-here"
+                } else {
+                    state.as_str()
+                };
+                self.note(what, device.user, Some(identity), None)
+            },
+        )
     }
 
     /// Saves a device that may no longer log in, and ends all that came of it. None of that returns if the device does.
@@ -255,7 +299,7 @@ impl Login<'_> {
     /// The user's devices whose PIN, token or invitation the portal may have seen, with those that they added since.
     fn exposed(&self, user: UserId, from: Seconds, to: Seconds) -> Result<Vec<DeviceId>> {
         let (all, tried) = (
-            self.store.devices_of(user)?,
+            self.store.devices_of(&[user])?,
             self.store.devices_tried(user, from, to)?,
         );
         let has_gap = self

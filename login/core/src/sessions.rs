@@ -31,10 +31,13 @@ impl Login<'_> {
 
     /// Ends the browser's session, with its codes and access tokens.
     pub fn sign_out(&self, browser: &Browser) -> Result<()> {
-        self.atomically(|| match self.stored_session(browser)? {
-            Some(session) => self.end_session(&session),
-            None => Ok(()),
-        })
+        let find = || self.stored_session(browser);
+        self.with_locked(
+            find,
+            |session| session.user,
+            |session| self.end_session(&session),
+        )
+        .map(drop)
     }
 
     /// The browser's session, if it still holds.
@@ -46,6 +49,24 @@ impl Login<'_> {
         Ok(self
             .user_at(session.device, session.user)?
             .map(|user| (user, session)))
+    }
+
+    /// Runs `work` on the browser's session, with its user's lock. `None` unless it holds and `will_do`.
+    pub(crate) fn with_session<T>(
+        &self,
+        browser: &Browser,
+        will_do: impl Fn(&User, &Session) -> bool,
+        work: impl FnOnce(&Session) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let Some(stored) = self.stored_session(browser)? else {
+            return Ok(None);
+        };
+        self.as_user(stored.user, || {
+            let found = self
+                .session(browser)?
+                .filter(|(user, session)| will_do(user, session));
+            found.map(|(_, session)| work(&session)).transpose()
+        })
     }
 
     /// Returns the new cookie. The same user keeps the `sid`, and anybody else who was signed in there is signed out.
@@ -86,10 +107,13 @@ impl Login<'_> {
     }
 
     pub(crate) fn keep_awake(&self, session: &Session) -> Result<()> {
-        self.store.save_session(&Session {
-            idle_until: self.now + self.settings.session_idle,
-            ..session.clone()
-        })
+        self.store.renew_session(
+            session,
+            &Session {
+                idle_until: self.now + self.settings.session_idle,
+                ..session.clone()
+            },
+        )
     }
 
     fn end_session(&self, session: &Session) -> Result<()> {
@@ -98,7 +122,7 @@ impl Login<'_> {
         self.note_routine("logout", session.user, Some(session.device), None)
     }
 
-    fn stored_session(&self, browser: &Browser) -> Result<Option<Session>> {
+    pub(crate) fn stored_session(&self, browser: &Browser) -> Result<Option<Session>> {
         match &browser.session {
             Some(cookie) => self.store.session(&self.session_hash(cookie)),
             None => Ok(None),

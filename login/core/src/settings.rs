@@ -52,6 +52,46 @@ impl Settings {
         self.apps.iter().filter(move |app| app.stock || !is_chosen)
     }
 
+    /// Equal for verifiers that decide alike. It is keyed, so it also tells signing keys apart.
+    pub(crate) fn fingerprint(&self) -> String {
+        let Self {
+            issuer,
+            page,
+            key,
+            id_tokens,
+            master: _,
+            stock: _,
+            apps,
+            pin_digits,
+            session_idle,
+            session_life,
+            keep_events,
+            sends_mail,
+            mail_recovery,
+            mails_per_hour,
+            require_proof,
+        } = self;
+        let masters = self
+            .masters()
+            .map(|one| (one.id, &one.dtas, one.permits == PermitPolicy::Required));
+        let all = serde_json::json!([
+            issuer,
+            page,
+            id_tokens.published(),
+            Vec::from_iter(masters),
+            apps,
+            pin_digits,
+            session_idle,
+            session_life,
+            keep_events,
+            sends_mail,
+            mail_recovery,
+            mails_per_hour,
+            require_proof
+        ]);
+        hex::encode(&key.bytes(&["settings", &all.to_string()])[..6])
+    }
+
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Master> {
         [&self.master].into_iter().chain(&self.stock)
     }

@@ -1,25 +1,13 @@
 //! Users. Only an operator, or a site that verifies people itself, can define them.
 
-use std::collections::HashSet;
-
-use serde::{Deserialize, Serialize};
-
 use crate::ids::UserId;
 use crate::names::{LONGEST_TEXT, folded, is_address, is_name, shortened};
+pub use crate::records::Person;
 use crate::records::User;
 use crate::store::{Codes, Sessions};
 use crate::{Error, Login, Result, budgets, mail, random};
 
 const MOST_GROUPS: usize = 200;
-
-/// An update to a user. `None` keeps a field, and an empty value clears it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Person {
-    pub name: String,
-    pub email: Option<String>,
-    pub groups: Option<Vec<String>>,
-    pub language: Option<String>,
-}
 
 impl Person {
     pub fn check(&self) -> std::result::Result<(), String> {
@@ -63,6 +51,21 @@ impl Person {
             None => Ok(()),
         }
     }
+
+    pub(crate) fn applied_to(&self, mut user: User) -> User {
+        for (field, given) in [
+            (&mut user.email, &self.email),
+            (&mut user.language, &self.language),
+        ] {
+            if given.is_some() {
+                *field = given.clone().filter(|text| !text.is_empty());
+            }
+        }
+        if let Some(groups) = &self.groups {
+            user.groups.clone_from(groups);
+        }
+        user
+    }
 }
 
 impl User {
@@ -83,23 +86,18 @@ impl User {
     }
 }
 
-/// The names of the users that an import changed.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Changes {
-    pub added: Vec<String>,
-    pub changed: Vec<String>,
-    pub disabled: Vec<String>,
-    /// Listed, but already disabled. An import does not overrule an operator.
-    pub still_disabled: Vec<String>,
-}
-
 impl Login<'_> {
-    pub fn users(&self) -> Result<Vec<User>> {
-        self.store.users()
+    pub fn find_user(&self, name: &str) -> Result<Option<User>> {
+        match name.contains('\0') {
+            true => Ok(None),
+            false => self.store.user_named(&folded(name)),
+        }
     }
 
-    pub fn find_user(&self, name: &str) -> Result<Option<User>> {
-        self.store.user_named(&folded(name))
+    /// Finds and locks the user with this name. If there is none, nobody else can add one in this transaction.
+    pub(crate) fn lock_name(&self, name: &str) -> Result<Option<User>> {
+        self.store.lock(&format!("the name {}", folded(name)))?;
+        self.with_locked(|| self.find_user(name), |user| user.id, Ok)
     }
 
     pub fn named(&self, name: &str) -> Result<User> {
@@ -111,7 +109,7 @@ impl Login<'_> {
     /// Finds a user by name, or by mail address if only one user has it.
     pub(crate) fn meant_by(&self, text: &str) -> Result<Option<User>> {
         match self.find_user(text)? {
-            None => self.store.user_at(text.trim()),
+            None if !text.contains('\0') => self.store.user_at(text.trim()),
             named => Ok(named),
         }
     }
@@ -124,25 +122,27 @@ impl Login<'_> {
         }
     }
 
+    /// Adds a user, unless the name is taken.
+    pub fn add(&self, person: &Person) -> Result<User> {
+        self.atomically(|| match self.lock_name(&person.name)? {
+            None => self.save(person),
+            Some(user) => Err(Error::Mistake(format!(
+                "{} already exists; use `dta user invite` for a new invitation",
+                user.name
+            ))),
+        })
+    }
+
     /// Adds or updates the user with this name.
     pub fn save(&self, person: &Person) -> Result<User> {
         person.check().map_err(Error::Mistake)?;
         self.atomically(|| {
-            let before = self.find_user(&person.name)?;
-            let mut user = before
-                .clone()
-                .map_or_else(|| self.newcomer(&person.name), Ok)?;
-            for (field, given) in [
-                (&mut user.email, &person.email),
-                (&mut user.language, &person.language),
-            ] {
-                if given.is_some() {
-                    *field = given.clone().filter(|text| !text.is_empty());
-                }
-            }
-            if let Some(groups) = &person.groups {
-                user.groups.clone_from(groups);
-            }
+            let before = self.lock_name(&person.name)?;
+            let user = person.applied_to(match before.clone() {
+                Some(user) => user,
+                None => self.newcomer(&person.name)?,
+            });
+            self.store.lock_user(user.id)?;
             let what = match before {
                 None => "user-added",
                 Some(old) if old == user => return Ok(user),
@@ -162,7 +162,7 @@ impl Login<'_> {
 
     /// Ends the user's sessions, tokens and invitations. The devices stay, and work again if the user is enabled.
     pub fn disable(&self, user: UserId) -> Result<()> {
-        self.atomically(|| {
+        self.as_user(user, || {
             self.store.save_user(&User {
                 disabled_at: Some(self.now),
                 ..self.store.user(user)?
@@ -175,7 +175,7 @@ impl Login<'_> {
 
     /// Also forgets the user's wrong PINs without a proof.
     pub fn enable(&self, user: UserId) -> Result<()> {
-        self.atomically(|| {
+        self.as_user(user, || {
             let before = self.store.user(user)?;
             if before.is_disabled() {
                 // Version 1 of the database kept a disabled user's tokens.
@@ -190,40 +190,7 @@ impl Login<'_> {
         })
     }
 
-    /// Adds or updates `people`, and disables all other users. Without `force`, refuses a list that looks truncated.
-    pub fn import(&self, people: &[Person], force: bool) -> Result<Changes> {
-        let listed: HashSet<_> = people.iter().map(|person| folded(&person.name)).collect();
-        self.atomically(|| {
-            let (stay, gone): (Vec<_>, Vec<_>) = self
-                .users()?
-                .into_iter()
-                .filter(|user| !user.is_disabled())
-                .partition(|user| listed.contains(&user.folded));
-            if !force && gone.len() > stay.len().max(10) {
-                return Err(Error::Mistake(format!(
-                    "this list would disable {} of {} users; if you intend that, pass --force",
-                    gone.len(),
-                    gone.len() + stay.len()
-                )));
-            }
-            let mut changes = Changes::default();
-            for person in people {
-                match (self.find_user(&person.name)?, self.save(person)?) {
-                    (None, new) => changes.added.push(new.name),
-                    (_, user) if user.is_disabled() => changes.still_disabled.push(user.name),
-                    (Some(old), new) if old != new => changes.changed.push(new.name),
-                    _ => {}
-                }
-            }
-            for user in gone {
-                self.disable(user.id)?;
-                changes.disabled.push(user.name);
-            }
-            Ok(changes)
-        })
-    }
-
-    fn newcomer(&self, name: &str) -> Result<User> {
+    pub(crate) fn newcomer(&self, name: &str) -> Result<User> {
         if self.is_a_sub(name)? {
             return Err(Error::Mistake(format!(
                 "{name:?} is another user's `sub`, so it cannot be a name"

@@ -1,16 +1,11 @@
-//! The protocol between `dta portal` and `dta verifier`: HTTP/1.1 over a Unix socket, one request per connection.
+//! The protocol between `dta portal` and `dta verifier`: HTTP/1.1 over a Unix socket.
 
-use std::io;
-use std::path::Path;
-
-use bytes::Bytes;
-use http::{HeaderName, Request, Response};
+use http::HeaderName;
 use login::Refusal;
 use login::settings::Origin;
 use serde::{Deserialize, Serialize};
-use service::http::{Reply, exchange, json_reply, with};
+use service::http::{Reply, json_reply, with};
 use service::link::Health;
-use tokio::net::UnixStream;
 
 /// Answered with [`Site`]. No portal forwards it.
 pub(crate) const SITE_PATH: &str = "/site";
@@ -96,8 +91,4 @@ pub(crate) fn refusal_reply(refusal: Refusal) -> Reply {
         REFUSAL,
         &refusal.code(),
     )
-}
-
-pub(crate) async fn ask(socket: &Path, request: Request<Bytes>) -> io::Result<Response<Bytes>> {
-    exchange(UnixStream::connect(socket).await?, request, usize::MAX).await
 }

@@ -4,12 +4,12 @@ use std::net::TcpStream;
 use std::path::{Path, absolute};
 use std::time::Duration;
 
-use login::DAY;
 use login::mail::moment;
+use login::{DAY, Durability};
 use login_server::link::Audience;
 use login_server::portal;
 use login_server::verifier::operator::Order;
-use login_server::verifier::{self, Loaded, Status};
+use login_server::verifier::{self, Cluster, Loaded, Status, database};
 use service::listener;
 
 use super::{Level, Visit};
@@ -17,12 +17,12 @@ use crate::login_cli::{self, report};
 
 impl Visit<'_> {
     pub(super) fn login_service(&mut self) {
-        let verifier = self.read("verifier", |path| Ok(Loaded::read(path)?.config));
+        let verifier = self.read("verifier", Loaded::read);
         if let Some(portal) = self.read("portal", |path| Ok(portal::Config::read(path)?)) {
-            self.portal(&portal, verifier.as_ref());
+            self.portal(&portal, verifier.as_ref().map(|loaded| &loaded.config));
         }
-        if let Some(config) = &verifier {
-            self.verifier(config);
+        if let Some(loaded) = &verifier {
+            self.verifier(loaded);
         }
     }
 
@@ -75,7 +75,8 @@ impl Visit<'_> {
         }
     }
 
-    fn verifier(&mut self, config: &verifier::Config) {
+    fn verifier(&mut self, loaded: &Loaded) {
+        let config = &loaded.config;
         config
             .files()
             .for_each(|path| self.readable("verifier", path));
@@ -92,7 +93,24 @@ impl Visit<'_> {
                 "install it, or correct `mail_command`",
             );
         }
-        if !config.operator_socket.exists() {
+        let status = config
+            .operator_socket
+            .exists()
+            .then(|| login_cli::ask::<Status>(config, &Order::Status));
+        match &status {
+            Some(Ok(Status {
+                cluster: Some(cluster),
+                ..
+            })) => self.cluster(cluster),
+            _ => {
+                if let Some(Some(durability)) =
+                    self.attempt("database", database::durability(loaded))
+                {
+                    self.durability(&durability);
+                }
+            }
+        }
+        if status.is_none() {
             let start = match self.user("verifier") {
                 Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
                 None => format!(
@@ -101,8 +119,7 @@ impl Visit<'_> {
                 ),
             };
             self.say(Level::Next, "service", "the verifier is not running", start);
-        } else if let Some(status) = self.attempt("service", login_cli::ask(config, &Order::Status))
-        {
+        } else if let Some(status) = status.and_then(|status| self.attempt("service", status)) {
             self.logins(&status);
         }
         if !config.require_proof {
@@ -131,6 +148,34 @@ impl Visit<'_> {
         }
     }
 
+    fn cluster(&mut self, cluster: &Cluster) {
+        self.durability(&cluster.durability);
+        match cluster.agrees() {
+            true => self.ok(
+                "verifiers",
+                format!("{} running, all alike", cluster.verifiers.len()),
+            ),
+            false => self.say(
+                Level::Warn,
+                "verifiers",
+                report::VERIFIERS_DIFFER,
+                "`dta user status` lists them; copy the changed files to every machine, and reload",
+            ),
+        }
+    }
+
+    fn durability(&mut self, durability: &Durability) {
+        match report::risk(durability) {
+            None => self.ok("database", report::NO_LOSS),
+            Some(risk) => self.say(
+                Level::Warn,
+                "database",
+                risk,
+                "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/several-machines.md)",
+            ),
+        }
+    }
+
     fn logins(
         &mut self,
         Status {
@@ -139,6 +184,7 @@ impl Visit<'_> {
             dtas,
             spare,
             lacks_lists,
+            cluster: _,
         }: &Status,
     ) {
         const SEE_TO_IT: &str = "have the D-TA's operators start and unlock it";
@@ -147,14 +193,14 @@ impl Visit<'_> {
             Some("database") => self.say(
                 Level::Fail,
                 "service",
-                "login.db cannot be written, or something else has changed it",
+                "the database cannot be written, or something else has changed it",
                 "the verifier's log has the cause; free disk space, or `dta user restore FILE`",
             ),
             Some(_) if !counts.waiting_for.is_empty() => self.say(
                 Level::Fail,
                 "service",
                 format!(
-                    "login.db was restored, and lacks revocations that only {} may know",
+                    "the database was restored, and lacks revocations that only {} may know",
                     counts.waiting_for.join(", ")
                 ),
                 "have the D-TA's operators start and unlock it, or overrule with `dta user resume`",

@@ -1,7 +1,6 @@
 //! `dta setup NAME --issuer URL`: writes the files that a login service's units expect.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
@@ -9,39 +8,23 @@ use base::{Error, Exit, Result, files};
 use client::{Client, Source, Which};
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::Origin;
-use login_server::verifier::database;
+use login_server::verifier::{Database, database};
 use toml::Value;
 use zeroize::Zeroizing;
 
 use super::{SetupArgs, Site, at, write_missing};
 use crate::request::{failure, wait};
 
-const VERIFIER: &str = "dta-verifier";
+pub(super) const VERIFIER: &str = "dta-verifier";
+const DATABASE_PASSWORD: &str = "database.password";
+const DATABASE_CA: &str = "database-ca.pem";
 const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
     ("id-token-rs256.pem", Algorithm::Rs256),
     ("id-token-es256.pem", Algorithm::Es256),
 ];
 
 pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &Path) -> Result {
-    let has_tls = issuer.is_https() && !args.behind_proxy;
-    let given = if has_tls { args.certificate()? } else { None };
-    let certificate = has_tls.then(|| {
-        given
-            .clone()
-            .unwrap_or_else(|| (site.etc("tls.pem"), site.etc("tls.key")))
-    });
-    let url = issuer.url();
-    let listen = args.listen(&format!(
-        "{}:{}",
-        url.host_str().unwrap_or_default(),
-        url.port_or_known_default().unwrap_or_default()
-    ))?;
-    if !has_tls && !listen.ip().is_loopback() {
-        return Err(Error::new(
-            Exit::Usage,
-            "without TLS, --listen must be a loopback address",
-        ));
-    }
+    let portal = Portal::of(site, args, issuer)?;
     let config = client::Config::load(customer).map_err(failure::config)?;
     let key = config
         .key
@@ -50,30 +33,38 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
         .to_pem()
         .map_err(failed)?;
     let mut texts = copy_of_customer(site, customer)?;
-    texts.extend(configurations(
-        site,
-        issuer,
-        listen,
-        certificate,
-        args.behind_proxy,
-    ));
+    texts.push(verifier(site, args, issuer));
+    texts.extend(portal.texts.iter().cloned());
+    if let Some(ca) = &args.database_ca_file {
+        let text = files::read_text(ca, base::text::LONGEST_FILE)?;
+        texts.push((site.etc(DATABASE_CA), text.to_string()));
+    }
     // Running setup again must not fail over the line that an earlier release did not write.
     texts.retain(|(path, text)| {
         fs::read_to_string(path).ok() != Some(text.replace("require_proof = true\n", ""))
     });
     site.refuse_others(texts.iter().map(|(path, text)| (path, text.as_bytes())))?;
-    // Do this before writing anything, since a D-TA may be sealed.
+    // Do these before writing anything, since the database may be away and a D-TA sealed.
+    if let Some(url) = &args.database {
+        let (password, ca) = (
+            args.database_password_file.clone(),
+            args.database_ca_file.clone(),
+        );
+        if database::has_a_login(&Database::new(url, password, ca))?
+            && !site.etc("verifier.toml").exists()
+        {
+            return Err(
+                Error::new(Exit::Conflict, "this database has a login already")
+                    .remedy_is("add this machine to it with --join, or name an empty database"),
+            );
+        }
+    }
     let client = Client::new(config).map_err(failure::client)?;
     let share = wait(client.server_share(Which::Only, Source::All))?
         .map_err(failure::client)?
         .share;
 
-    for parent in ["var/lib/dta-login", "var/backups/dta-login"] {
-        site.private_directory(&site.place(parent), VERIFIER)?;
-    }
-    let sockets = site.place("run/dta-login");
-    fs::create_dir_all(&sockets).map_err(at(&sockets))?;
-    site.give(&sockets, VERIFIER)?;
+    make_directories(site)?;
     write_missing(&texts, args)?;
     site.secret("customer.key", key.as_bytes(), VERIFIER)?;
     site.secret(
@@ -84,10 +75,24 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
     for (file, algorithm) in ID_TOKEN_KEYS {
         site.secret(file, IdTokenKey::generate(algorithm).as_bytes(), VERIFIER)?;
     }
-    if has_tls && given.is_none() && !site.etc("tls.pem").exists() {
-        site.certificate(&issuer.host(), "dta-portal")?;
+    if let Some(file) = &args.database_password_file {
+        site.secret(
+            DATABASE_PASSWORD,
+            &files::read_secret(file, 1_024)?,
+            VERIFIER,
+        )?;
     }
-    database::set_up(&site.etc("verifier.toml"))
+    portal.certify(site)?;
+    database::set_up(&site.etc("verifier.toml"), false)
+}
+
+pub(super) fn make_directories(site: &Site) -> Result {
+    for parent in ["var/lib/dta-login", "var/backups/dta-login"] {
+        site.private_directory(&site.place(parent), VERIFIER)?;
+    }
+    let sockets = site.place("run/dta-login");
+    fs::create_dir_all(&sockets).map_err(at(&sockets))?;
+    site.give(&sockets, VERIFIER)
 }
 
 /// The copies of `customer.toml` and its certificates to store next to `verifier.toml`.
@@ -113,30 +118,11 @@ fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> 
     Ok(texts)
 }
 
-fn configurations(
-    site: &Site,
-    issuer: &Origin,
-    listen: SocketAddr,
-    certificate: Option<(PathBuf, PathBuf)>,
-    is_behind: bool,
-) -> [(PathBuf, String); 3] {
-    let path = |path: PathBuf| Value::from(path.display().to_string());
-    let socket = |name| path(site.place("run/dta-login").join(name));
-    let monitor = |offset| {
-        (
-            "monitor_listen",
-            format!("127.0.0.1:{}", site.monitor_port() + offset).into(),
-        )
-    };
-    let verifier = [
-        ("issuer", issuer.as_str().into()),
-        ("portal_socket", socket("verifier.sock")),
-        (
-            "portal_users",
-            Vec::from_iter(site.is_system.then_some("dta-portal")).into(),
-        ),
-        ("operator_socket", socket("operator.sock")),
-        ("state_dir", path(site.place("var/lib/dta-login"))),
+fn verifier(site: &Site, args: &SetupArgs, issuer: &Origin) -> (PathBuf, String) {
+    let mut keys = vec![("issuer", issuer.as_str().into())];
+    let [of_sockets @ .., monitor] = own_keys(site);
+    keys.extend(of_sockets);
+    keys.extend([
         ("customer", "customer.toml".into()),
         ("server_share", "server-share".into()),
         (
@@ -144,29 +130,111 @@ fn configurations(
             ID_TOKEN_KEYS.map(|(file, _)| file).to_vec().into(),
         ),
         ("require_proof", true.into()),
-        monitor(0),
-    ];
-    let mut portal = vec![
-        ("listen", listen.to_string().into()),
-        ("verifier_socket", socket("verifier.sock")),
-        monitor(1),
-    ];
-    if let Some((chain, key)) = certificate {
-        portal.extend([("tls_cert", path(chain)), ("tls_key", path(key))]);
-    }
-    if is_behind {
-        portal.extend([
-            ("behind.proxies", vec!["127.0.0.1", "::1"].into()),
-            ("behind.header", "X-Forwarded-For".into()),
-        ]);
-    }
-    [
-        site.configuration("verifier", &verifier),
-        site.configuration("portal", &portal),
-        site.drop_in(
-            "portal",
-            "socket",
-            format!("[Socket]\nListenStream=\nListenStream={listen}\n"),
+        monitor,
+    ]);
+    let database = [
+        ("database.url", args.database.as_deref()),
+        (
+            "database.password_file",
+            args.database_password_file
+                .as_ref()
+                .map(|_| DATABASE_PASSWORD),
         ),
+        (
+            "database.ca_file",
+            args.database_ca_file.as_ref().map(|_| DATABASE_CA),
+        ),
+    ];
+    keys.extend(
+        database
+            .into_iter()
+            .filter_map(|(key, text)| Some((key, text?.into()))),
+    );
+    site.configuration("verifier", &keys)
+}
+
+/// The keys of `verifier.toml` that are about this machine.
+pub(super) fn own_keys(site: &Site) -> [(&'static str, Value); 5] {
+    let users = Vec::from_iter(site.is_system.then_some("dta-portal"));
+    [
+        ("portal_socket", socket(site, "verifier.sock")),
+        ("portal_users", users.into()),
+        ("operator_socket", socket(site, "operator.sock")),
+        ("state_dir", path(&site.place("var/lib/dta-login"))),
+        monitor(site, 0),
     ]
+}
+
+/// This machine's portal, before anything is written.
+pub(super) struct Portal {
+    pub(super) texts: [(PathBuf, String); 2],
+    /// The host for which setup makes a certificate.
+    uncertified: Option<String>,
+}
+
+impl Portal {
+    pub(super) fn of(site: &Site, args: &SetupArgs, issuer: &Origin) -> Result<Self> {
+        let has_tls = issuer.is_https() && !args.behind_proxy;
+        let given = if has_tls { args.certificate()? } else { None };
+        let url = issuer.url();
+        let listen = args.listen(&format!(
+            "{}:{}",
+            url.host_str().unwrap_or_default(),
+            url.port_or_known_default().unwrap_or_default()
+        ))?;
+        if !has_tls && !listen.ip().is_loopback() {
+            return Err(Error::new(
+                Exit::Usage,
+                "without TLS, --listen must be a loopback address",
+            ));
+        }
+        let mut keys = vec![
+            ("listen", listen.to_string().into()),
+            ("verifier_socket", socket(site, "verifier.sock")),
+            monitor(site, 1),
+        ];
+        let uncertified = (has_tls && given.is_none()).then(|| issuer.host());
+        if has_tls {
+            let (chain, key) = given.unwrap_or_else(|| (site.etc("tls.pem"), site.etc("tls.key")));
+            keys.extend([("tls_cert", path(&chain)), ("tls_key", path(&key))]);
+        }
+        let mut proxies = Vec::from_iter(args.balancers.iter().map(ToString::to_string));
+        if args.behind_proxy {
+            proxies.extend(["127.0.0.1", "::1"].map(str::to_owned));
+        }
+        if !proxies.is_empty() {
+            keys.extend([
+                ("behind.proxies", proxies.into()),
+                ("behind.header", "X-Forwarded-For".into()),
+            ]);
+        }
+        let socket = format!("[Socket]\nListenStream=\nListenStream={listen}\n");
+        Ok(Self {
+            texts: [
+                site.configuration("portal", &keys),
+                site.drop_in("portal", "socket", socket),
+            ],
+            uncertified,
+        })
+    }
+
+    pub(super) fn certify(&self, site: &Site) -> Result {
+        match &self.uncertified {
+            Some(host) if !site.etc("tls.pem").exists() => site.certificate(host, "dta-portal"),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn socket(site: &Site, name: &str) -> Value {
+    path(&site.place("run/dta-login").join(name))
+}
+
+fn monitor(site: &Site, offset: u16) -> (&'static str, Value) {
+    let port = site.monitor_port() + offset;
+    ("monitor_listen", format!("127.0.0.1:{port}").into())
+}
+
+fn path(path: &Path) -> Value {
+    path.display().to_string().into()
 }

@@ -1,5 +1,6 @@
 //! `dta setup`: writes the files that a D-TA's units expect. After an interruption, the same command finishes the work.
 
+mod join;
 mod login;
 
 use std::fs::{self, Permissions};
@@ -29,9 +30,10 @@ pub(crate) fn setup(args: SetupArgs) -> Result {
     let site = Site::of(&args)?;
     // The services must be able to reach their files, regardless of root's umask.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    match args.issuer.as_ref().zip(args.customer.as_ref()) {
-        Some((issuer, customer)) => login::set_up(&site, &args, issuer, customer)?,
-        None => set_up_dta(&site, &args)?,
+    match (&args.join, args.issuer.as_ref().zip(args.customer.as_ref())) {
+        (Some(first), _) => join::join(&site, &args, first)?,
+        (None, Some((issuer, customer))) => login::set_up(&site, &args, issuer, customer)?,
+        (None, None) => set_up_dta(&site, &args)?,
     }
     if site.is_system && Path::new("/run/systemd/system").exists() {
         Command::new("systemctl")
@@ -115,7 +117,7 @@ impl Site {
             anchor,
             is_system,
         };
-        let users: &[&str] = if args.issuer.is_some() {
+        let users: &[&str] = if args.issuer.is_some() || args.join.is_some() {
             &["dta-verifier", "dta-portal"]
         } else {
             &["dta-hsm", "dta-authority", "dta-proxy"]

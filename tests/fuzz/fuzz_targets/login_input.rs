@@ -1,4 +1,4 @@
-//! User lists, forms and device requests never cause a panic. An accepted list contains only valid users.
+//! User lists, forms, database URLs and device requests never cause a panic. An accepted list contains only valid users.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -23,5 +23,6 @@ fuzz_target!(|text: &str| {
     if let Ok(maker) = text.parse::<login::ids::Maker>() {
         assert_eq!(maker.to_string(), text);
     }
+    let _ = text.parse::<sql::Address>();
     let _ = page::answer(text.as_bytes());
 });

@@ -1,13 +1,15 @@
-//! A login service as `dta setup` creates it, in front of two D-TAs.
+//! A login service as `dta setup` creates it, in front of two D-TAs. With `DTA_TEST_DATABASE=postgres`, it is on PostgreSQL.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
+use sql::harness::{self, Cluster};
 
 use super::Dta;
 use super::clock::Clock;
@@ -23,8 +25,13 @@ pub struct LoginSite {
     pub portal: Option<Server>,
     pub issuer: String,
     pub port: u16,
-    /// The verifier's clock, if it differs from the machine's.
+    /// The clock of the verifier and its database, if it differs from the machine's.
     pub clock: Option<Clock>,
+    /// Its database is called `login`.
+    pub postgres: Option<Cluster>,
+    /// What runs as verifier and portal, and with which further variables.
+    pub program: PathBuf,
+    pub environment: Vec<(String, String)>,
     pub dtas: [Dta; 2],
     pub customer: Customer,
     monitors: [u16; 2],
@@ -45,13 +52,38 @@ impl LoginSite {
             issuer: format!("{scheme}://localhost:{port}"),
             port,
             clock: None,
+            postgres: None,
+            program: dta().to_owned(),
+            environment: Vec::new(),
             dtas,
             customer,
             monitors: [free_port(), free_port()],
         };
         site.write("pin", PIN);
         site.write("wrong-pin", "117409");
-        site
+        site.with_postgres(harness::is_chosen())
+    }
+
+    pub fn with_postgres(mut self, is_wanted: bool) -> Self {
+        let made = || {
+            let cluster = Cluster::made(5432);
+            cluster.configure("fsync = off");
+            cluster
+        };
+        self.postgres = is_wanted.then(|| self.postgres.take().unwrap_or_else(made));
+        self
+    }
+
+    pub fn cluster(&self) -> &Cluster {
+        self.postgres.as_ref().unwrap()
+    }
+
+    /// A restore needs that. It does nothing on SQLite.
+    pub fn empty_postgres(&self) {
+        if let Some(cluster) = &self.postgres {
+            cluster.sql("postgres", "DROP DATABASE IF EXISTS login WITH (FORCE)");
+            cluster.sql("postgres", "CREATE DATABASE login OWNER dta");
+        }
     }
 
     /// An unlocked D-TA that allows the suite of MIRACL's client too.
@@ -70,11 +102,27 @@ impl LoginSite {
     }
 
     pub fn running(mut self) -> Self {
+        let (environment, directory, mut flags) =
+            (self.environment(), self.path("."), String::new());
+        if let Some(cluster) = &mut self.postgres {
+            // The server may run as another user, and reads the clock here.
+            fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();
+            cluster.start(&environment);
+            flags = format!("--database {}", cluster.url("login"));
+        }
+        self.empty_postgres();
+        self.set_up(&flags).ok();
+        self.started()
+    }
+
+    pub fn set_up(&self, flags: &str) -> Ran {
         self.run(&format!(
-            "setup login --root . --self-signed --customer customer.toml --issuer {}",
+            "setup login --root . --self-signed --customer customer.toml --issuer {} {flags}",
             self.issuer
         ))
-        .ok();
+    }
+
+    pub fn started(mut self) -> Self {
         for (role, port) in ["verifier", "portal"].into_iter().zip(self.monitors) {
             self.configure(role, &format!("monitor_listen = '127.0.0.1:{port}'"));
         }
@@ -85,17 +133,20 @@ impl LoginSite {
 
     /// Sets these configuration keys. They take effect at the next start.
     pub fn configure(&self, role: &str, keys: &str) {
-        let file = format!("{ETC}/{role}.toml");
-        let mut table: toml::Table = self.read(&file).parse().unwrap();
+        self.configure_file(&format!("{ETC}/{role}.toml"), keys);
+    }
+
+    pub fn configure_file(&self, file: &str, keys: &str) {
+        let mut table: toml::Table = self.read(file).parse().unwrap();
         table.extend(keys.parse::<toml::Table>().unwrap());
-        self.write(&file, &table.to_string());
+        self.write(file, &table.to_string());
     }
 
     /// Kills any running verifier first.
     pub fn start_verifier(&mut self) {
         self.verifier = None;
         let mut verifier = self.spawn("verifier");
-        verifier.wait_until("answering", || self.run("user list").code == 0);
+        verifier.wait_until("answering", || self.run("user events --last 1").code == 0);
         self.verifier = Some(verifier);
     }
 
@@ -109,11 +160,15 @@ impl LoginSite {
     }
 
     fn spawn(&self, role: &str) -> Server {
-        let mut command = self.command(dta(), &format!("{role} --config {ETC}/{role}.toml"));
-        command
-            .env("DTA_LOG", "debug")
-            .envs(self.clock.iter().flat_map(Clock::environment));
+        let mut command =
+            self.command(&self.program, &format!("{role} --config {ETC}/{role}.toml"));
+        command.env("DTA_LOG", "debug").envs(self.environment());
         Server::start(command, &self.path(&format!("{role}.log")))
+    }
+
+    fn environment(&self) -> Vec<(String, String)> {
+        let clock = self.clock.iter().flat_map(Clock::environment);
+        clock.chain(self.environment.clone()).collect()
     }
 
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>, line: &str) -> Command {

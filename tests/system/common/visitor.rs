@@ -1,7 +1,7 @@
 //! A portal client with TLS and cookies. It plays a browser or an application's server.
 #![allow(clippy::unwrap_used)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
@@ -15,21 +15,29 @@ pub struct Visitor {
     pub cookies: BTreeMap<String, String>,
     pub host: String,
     ca: String,
-    port: u16,
-    connection: Option<Connection>,
+    /// The portals that its requests go to in turn.
+    portals: VecDeque<(u16, Option<Connection>)>,
     devices: std::path::PathBuf,
 }
 
 impl Visitor {
     pub fn of(site: &LoginSite) -> Self {
+        Self::at(site, site.port)
+    }
+
+    /// Reaches the site at another port: a further machine's, or a load balancer's.
+    pub fn at(site: &LoginSite, port: u16) -> Self {
         Self {
             cookies: BTreeMap::new(),
             host: format!("localhost:{}", site.port),
             ca: site.read(&format!("{ETC}/ca.pem")),
-            port: site.port,
-            connection: None,
+            portals: [(port, None)].into(),
             devices: site.path("."),
         }
+    }
+
+    pub fn take_turns(&mut self, ports: &[u16]) {
+        self.portals = ports.iter().map(|port| (*port, None)).collect();
     }
 
     /// `line` is method and target.
@@ -45,21 +53,23 @@ impl Visitor {
             self.host,
             body.len()
         );
+        self.portals.rotate_left(1);
+        let (port, connection) = &mut self.portals[0];
         // The portal closes a connection that was idle.
-        let answer = self
-            .connection
+        let answer = connection
             .as_mut()
             .and_then(|open| open.exchange(&head, body.as_bytes()).ok());
         let answer = answer.unwrap_or_else(|| {
-            self.connection
-                .insert(Connection::open(&self.ca, self.port).unwrap())
+            connection
+                .insert(Connection::open(&self.ca, *port).unwrap())
                 .exchange(&head, body.as_bytes())
                 .unwrap()
         });
-        if let Some((name, value)) = answer
-            .header("set-cookie")
-            .and_then(|field| field.split(';').next()?.split_once('='))
-        {
+        let set = answer
+            .headers
+            .iter()
+            .filter(|(name, _)| name == "set-cookie");
+        for (name, value) in set.filter_map(|(_, field)| field.split(';').next()?.split_once('=')) {
             self.cookies.insert(name.to_owned(), value.to_owned());
         }
         answer

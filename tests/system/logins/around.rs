@@ -214,10 +214,22 @@ fn no_pin_token_share_mpin_id_or_code_is_logged_or_stored() {
         search.find(site.read("alice.device").as_bytes()).is_some(),
         "the search finds"
     );
+    let database = site.postgres.as_ref().map_or(DATABASE, |cluster| {
+        let mut dump = cluster.client("pg_dump");
+        assert!(
+            dump.arg("-f")
+                .arg(site.path("dump"))
+                .arg("login")
+                .status()
+                .unwrap()
+                .success()
+        );
+        "dump"
+    });
     let files = [
         "portal.log",
         "verifier.log",
-        DATABASE,
+        database,
         &format!("{ETC}/verifier.toml"),
     ]
     .map(|name| site.path(name));

@@ -111,8 +111,13 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
     assert!(!alice.is_signed_in());
 
     site.verifier = None;
-    fs::write(site.path(&format!("{DATABASE}-journal")), "").unwrap();
-    fs::copy(site.path("yesterday.db"), site.path(DATABASE)).unwrap();
+    if site.postgres.is_some() {
+        site.empty_postgres();
+        site.run("user restore yesterday.db").ok();
+    } else {
+        // Beside the log that the killed verifier has left.
+        fs::copy(site.path("yesterday.db"), site.path(DATABASE)).unwrap();
+    }
     site.dtas.iter_mut().for_each(|dta| dta.proxy = None);
     site.start_verifier();
     assert!(

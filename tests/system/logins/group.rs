@@ -121,6 +121,7 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(site: &mut LoginSite,
     revoked(site, "ann");
     site.verifier = None;
     three.proxy.as_ref().unwrap().signal(Signal::STOP);
+    site.empty_postgres();
     site.run("user restore night.db").ok();
     site.start_verifier();
     wait_for("two whole lists", || site.run("user status").code == 0);

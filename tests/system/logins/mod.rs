@@ -3,6 +3,7 @@
 mod around;
 mod core;
 mod group;
+mod machines;
 mod oidc;
 mod outside;
 mod process;

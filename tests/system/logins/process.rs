@@ -75,6 +75,9 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
     );
     let is_new = served.insert("dta_login_dtas_spare".to_owned());
     assert!(is_new, "only a group has this gauge");
+    for gauge in ["dta_login_verifiers", "dta_login_verifiers_differ"] {
+        assert_eq!(served.insert(gauge.to_owned()), site.postgres.is_none());
+    }
     assert_eq!(
         &served - &words_in("docs/monitoring.md", "dta_"),
         &documented - &words_in("docs/monitoring.md", "dta_")
@@ -93,10 +96,23 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
                 .all(|reply| reply.contains(wanted))
         })
     };
-    fs::rename(site.path(DATABASE), site.path("rotated")).unwrap();
+    let rename = |site: &LoginSite, [from, to]: [usize; 2]| match &site.postgres {
+        Some(cluster) => {
+            let names = ["meta", "rotated"];
+            cluster.sql(
+                "login",
+                &format!("ALTER TABLE {} RENAME TO {}", names[from], names[to]),
+            );
+        }
+        None => {
+            let paths = [DATABASE, "rotated"].map(|name| site.path(name));
+            fs::rename(&paths[from], &paths[to]).unwrap();
+        }
+    };
+    rename(&site, [0, 1]);
     health_is(&site, "database");
     site.log_in("alice", "pin").failed(1);
-    fs::rename(site.path("rotated"), site.path(DATABASE)).unwrap();
+    rename(&site, [1, 0]);
     fs::remove_file(site.path("run/dta-login/login/verifier.sock")).unwrap();
     health_is(&site, "200 OK");
 

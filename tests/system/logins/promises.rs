@@ -50,11 +50,12 @@ fn a_lost_state_directory_is_refused_until_a_restore_or_a_new_beginning() {
     for (command, users) in [("user restore night.db", 2), ("user new-database", 0)] {
         site.verifier = None;
         fs::remove_dir_all(site.path(DATABASE).with_file_name("")).unwrap();
+        site.empty_postgres();
         let said = site
             .run(&format!("verifier --config {ETC}/verifier.toml"))
             .failed(1);
         assert!(
-            said.contains("is missing or empty") && said.contains("dta user restore"),
+            said.contains("empty") && said.contains("dta user restore"),
             "{said}"
         );
         assert!(
@@ -128,6 +129,7 @@ fn a_revocation_that_only_a_restored_d_ta_knows_and_cannot_name_still_blocks() {
     .ok();
     one.start_authority();
     one.unlock(&[1]);
+    site.empty_postgres();
     site.run("user restore night.db").ok();
     site.start_verifier();
     wait_for("both whole lists", || site.run("user status").code == 0);

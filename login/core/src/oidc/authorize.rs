@@ -92,7 +92,7 @@ impl Login<'_> {
     /// Proof that the PIN was typed for `request`. The page may need to show news before it continues.
     pub(crate) fn pack_onward(&self, request: &str, session: SessionId) -> String {
         let expires = self.now + READING_TIME;
-        self.store.fleeting.pack(
+        self.fleeting().pack(
             "onward",
             &(random::<32>(), expires, request, session),
             expires,
@@ -103,19 +103,19 @@ impl Login<'_> {
     /// in.
     pub fn onward(&self, packed: &str, browser: &Browser) -> Result<Secret> {
         let (id, expires, request, sid): (_, _, String, SessionId) = self
-            .store
-            .fleeting
+            .fleeting()
             .unpack("onward", packed, self.now)
             .ok_or(Refusal::StaleRequest)?;
         let request = self.held_request(&request, browser)?;
-        self.atomically(|| {
-            let (_, session) = self
-                .session(browser)?
-                .filter(|(_, session)| session.sid == sid)
-                .ok_or(Refusal::SignedOut)?;
-            self.store.answer_once(id, expires, self.now)?;
-            self.grant(&request, &session)
-        })
+        let back = self.with_session(
+            browser,
+            |_, session| session.sid == sid,
+            |session| {
+                self.store.answer_once(id, expires)?;
+                self.grant(&request, session)
+            },
+        )?;
+        Ok(back.ok_or(Refusal::SignedOut)?)
     }
 
     /// The application's redirect URL with a new code.
@@ -128,7 +128,10 @@ impl Login<'_> {
             user: session.user,
             device: session.device,
             began: session.began,
-            terms: request.terms.clone(),
+            terms: Terms {
+                era: self.store.is_shared().then(|| self.era()),
+                ..request.terms.clone()
+            },
             expires: self.now + CODE_LIFE,
         };
         self.store.save_grant(&grant, budgets::OPEN_CODES)?;
@@ -204,6 +207,7 @@ impl Login<'_> {
                 scopes,
                 nonce: form.owned("nonce"),
                 challenge: form.owned("code_challenge"),
+                era: None,
             },
             state: form.owned("state"),
             user: Hint::of(form, self.settings)?.map(|hint| hint.sub),
@@ -227,7 +231,7 @@ impl Login<'_> {
             .map(str::parse::<u64>)
             .transpose()
             .map_err(|_| invalid("max_age must be a number of seconds"))?;
-        let will_do = |(user, session): &(User, Session)| {
+        let will_do = |user: &User, session: &Session| {
             !prompt
                 .iter()
                 .any(|word| ["login", "select_account"].contains(word))
@@ -238,12 +242,9 @@ impl Login<'_> {
                     .as_ref()
                     .is_none_or(|hint| user.answers_to(hint))
         };
-        let granted = self.atomically(|| {
-            let Some((_, session)) = self.session(browser)?.filter(will_do) else {
-                return Ok(None);
-            };
-            self.keep_awake(&session)?;
-            self.grant(&request, &session).map(Some)
+        let granted = self.with_session(browser, will_do, |session| {
+            self.keep_awake(session)?;
+            self.grant(&request, session)
         })?;
         if let Some(back) = granted {
             return Ok(back);
@@ -256,7 +257,7 @@ impl Login<'_> {
             .settings
             .key
             .pack(&held_by(mark), &request, self.now + REQUEST_LIFE);
-        Ok(Secret(format!("{}#request={packed}", self.page()?)))
+        Ok(Secret(format!("{}#request={packed}", self.page())))
     }
 }
 

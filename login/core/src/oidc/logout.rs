@@ -25,14 +25,14 @@ impl Login<'_> {
                 with_query(address, &[("state", form.get("state"))])
             }
             Some(_) => return Err(Refusal::UnknownRedirect.into()),
-            None => Secret(format!("{}#signed-out", self.page()?)),
+            None => Secret(format!("{}#signed-out", self.page())),
         };
         if self
             .session(browser)?
             .is_some_and(|(_, session)| hint.is_none_or(|hint| hint.sid != session.sid))
         {
             let packed = self.settings.key.pack("logout", &next, self.now + HOUR);
-            return Ok(Secret(format!("{}#logout={packed}", self.page()?)));
+            return Ok(Secret(format!("{}#logout={packed}", self.page())));
         }
         self.sign_out(browser)?;
         Ok(next)

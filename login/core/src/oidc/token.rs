@@ -78,12 +78,24 @@ impl Login<'_> {
             .settings
             .key
             .tag(&["code", form.get("code").ok_or(invalid("code is missing"))?]);
-        let answer = self.atomically(|| self.redeem(app, form, &hash));
-        // Someone else has this code. Revoke it, along with the token from its first use.
-        if matches!(answer, Err(Error::OAuth(..))) {
-            self.store.end_grant(&hash)?;
-        }
-        answer
+        let find = || self.store.grant_of_code(&hash);
+        let redeemed = self.with_locked(
+            find,
+            |grant| grant.user,
+            |grant| {
+                match self.redeem(app, form, grant) {
+                    // Someone else has this code. Revoke it, along with the token from its first use.
+                    Err(error @ Error::OAuth(..)) => {
+                        self.store.end_grant(&hash).map(|()| Err(error))
+                    }
+                    redeemed => redeemed.map(Ok),
+                }
+            },
+        )?;
+        // Signing takes long, so it comes after the transaction.
+        let (mut answer, id) = redeemed.unwrap_or(Err(DEAD_CODE))?;
+        answer["id_token"] = json!(self.settings.id_tokens.sign(app.algorithm, &id)?);
+        Ok(answer)
     }
 
     pub fn userinfo(&self, authorization: Option<&str>, body: &Form) -> Result<Value> {
@@ -102,10 +114,12 @@ impl Login<'_> {
         ))
     }
 
-    fn redeem(&self, app: &App, form: &Form, hash: &str) -> Result<Value> {
+    /// The answer, and the claims of its ID token.
+    fn redeem(&self, app: &App, form: &Form, grant: Grant) -> Result<(Value, Value)> {
         let (mut grant, user) = self
-            .still_good(self.store.grant_of_code(hash)?)?
+            .still_good(Some(grant))?
             .filter(|(grant, _)| grant.token_hash.is_none() && grant.terms.client == app.id)
+            .filter(|(grant, _)| grant.terms.era.is_none_or(|era| era == self.era()))
             .ok_or(DEAD_CODE)?;
         let terms = &grant.terms;
         if form.get("redirect_uri") != Some(&terms.redirect) {
@@ -144,13 +158,13 @@ impl Login<'_> {
         if let Some(nonce) = nonce {
             id["nonce"] = json!(nonce);
         }
-        Ok(json!({
+        let answer = json!({
             "token_type": "Bearer",
             "access_token": token,
             "expires_in": TOKEN_LIFE,
             "scope": grant.terms.scopes.join(" "),
-            "id_token": self.settings.id_tokens.sign(app.algorithm, &id)?,
-        }))
+        });
+        Ok((answer, id))
     }
 
     /// The grant and its user, unless it has expired or its device may no longer log in.

@@ -1,10 +1,10 @@
-//! How values become columns: integers, text and bytes, and nothing that only SQLite has.
+//! How values become columns: integers, text and bytes, and nothing that only one database has.
 
 use base::{Hash, Hex};
-use rusqlite::types::{Value, ValueRef};
+use sql::Value;
 
 use crate::ids::{DeviceId, Epoch, LetterId, Maker, MasterId, SessionId, UserId};
-use crate::records::{State, Terms, Use};
+use crate::records::{State, Step, Terms, Use};
 use crate::{Error, Result};
 
 pub(super) trait ToColumn {
@@ -12,67 +12,78 @@ pub(super) trait ToColumn {
 }
 
 pub(super) trait FromColumn: Sized {
-    fn from_column(value: ValueRef<'_>) -> Option<Self>;
+    fn from_column(value: &Value) -> Option<Self>;
 }
 
 /// The parameters of a statement.
 pub(super) type Values<'a> = &'a [&'a dyn ToColumn];
 
-pub(super) fn column<T: FromColumn>(row: &rusqlite::Row<'_>, at: usize) -> Result<T> {
-    T::from_column(row.get_ref(at)?).ok_or_else(|| {
-        let name = row.as_ref().column_name(at).unwrap_or_default();
-        Error::Forged(format!("a value in the column `{name}`"))
-    })
+pub(super) fn to_columns(values: Values<'_>) -> Vec<Value> {
+    values.iter().map(|value| value.to_column()).collect()
+}
+
+pub(super) fn column<T: FromColumn>(row: &[Value], at: usize) -> Result<T> {
+    let value = row.get(at).and_then(T::from_column);
+    value.ok_or_else(|| Error::Forged("a value in one of its tables".to_owned()))
 }
 
 macro_rules! columns {
-    ($($kind:ty),+ : |$own:ident| $to:expr, |$value:ident| $from:expr) => {$(
+    ($($kind:ty),+ as $stored:ident: |$own:ident| $to:expr, |$value:ident| $from:expr) => {$(
         impl ToColumn for $kind {
             fn to_column(&self) -> Value {
                 let $own = self;
-                $to.into()
+                Value::$stored($to)
             }
         }
 
         impl FromColumn for $kind {
-            fn from_column($value: ValueRef<'_>) -> Option<Self> {
-                $from
+            fn from_column(value: &Value) -> Option<Self> {
+                match value {
+                    Value::$stored($value) => $from,
+                    _ => None,
+                }
             }
         }
     )+};
 }
 
-columns!(i64: |own| *own, |value| value.as_i64().ok());
-columns!(u32: |own| *own, |value| value.as_i64().ok()?.try_into().ok());
-columns!(bool: |own| *own, |value| Some(value.as_i64().ok()? != 0));
-columns!(Vec<u8>: |own| own.clone(), |value| Some(value.as_blob().ok()?.to_vec()));
+columns!(i64 as Integer: |own| *own, |number| Some(*number));
+columns!(u32 as Integer: |own| (*own).into(), |number| (*number).try_into().ok());
+columns!(bool as Integer: |own| (*own).into(), |number| Some(*number != 0));
+columns!(Vec<u8> as Bytes: |own| own.clone(), |bytes| Some(bytes.clone()));
 // A permit.
-columns!(Hex<48>: |own| own.0.to_vec(), |value| value.as_blob().ok()?.try_into().ok().map(Hex));
+columns!(Hex<48> as Bytes: |own| own.0.to_vec(), |bytes| bytes[..].try_into().ok().map(Hex));
 columns!(
-    String, Hash, UserId, DeviceId, SessionId, MasterId, LetterId, Epoch, Maker:
+    String, Hash, UserId, DeviceId, SessionId, MasterId, LetterId, Epoch, Maker as Text:
     |own| own.to_string(),
-    |value| value.as_str().ok()?.parse().ok()
+    |text| text.parse().ok()
 );
 columns!(
-    State, Use:
-    |own| serde_json::json!(own).as_str().map(str::to_owned),
-    |value| serde_json::from_value(value.as_str().ok()?.into()).ok()
+    State, Use as Text:
+    |own| serde_json::json!(own).as_str().unwrap_or_default().to_owned(),
+    |text| serde_json::from_value(text.as_str().into()).ok()
 );
 columns!(
-    Vec<String>, Terms:
+    Vec<String>, Vec<Step>, Terms as Text:
     |own| serde_json::json!(own).to_string(),
-    |value| serde_json::from_str(value.as_str().ok()?).ok()
+    |text| serde_json::from_str(text).ok()
 );
 
 impl ToColumn for &str {
     fn to_column(&self) -> Value {
-        (*self).to_owned().into()
+        Value::Text((*self).to_owned())
     }
 }
 
 impl ToColumn for Value {
     fn to_column(&self) -> Value {
         self.clone()
+    }
+}
+
+impl FromColumn for Value {
+    fn from_column(value: &Value) -> Option<Self> {
+        Some(value.clone())
     }
 }
 
@@ -83,9 +94,9 @@ impl<T: ToColumn> ToColumn for Option<T> {
 }
 
 impl<T: FromColumn> FromColumn for Option<T> {
-    fn from_column(value: ValueRef<'_>) -> Option<Self> {
+    fn from_column(value: &Value) -> Option<Self> {
         match value {
-            ValueRef::Null => Some(None),
+            Value::Null => Some(None),
             _ => T::from_column(value).map(Some),
         }
     }

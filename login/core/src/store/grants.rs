@@ -3,7 +3,7 @@
 use super::Store;
 use super::columns::Values;
 use crate::ids::{DeviceId, Maker, SessionId, UserId};
-use crate::records::{Grant, Pass, Session};
+use crate::records::{Grant, Handout, Pass, Session};
 use crate::{Result, Seconds};
 
 /// Which single-use codes to end.
@@ -27,7 +27,7 @@ pub(crate) enum Sessions {
     BegunUntil(Seconds),
 }
 
-impl Store {
+impl Store<'_> {
     pub(crate) fn pass(&self, hash: &str) -> Result<Option<Pass>> {
         self.one_with("hash", &hash)
     }
@@ -37,6 +37,7 @@ impl Store {
     }
 
     pub(crate) fn save_pass(&self, pass: &Pass) -> Result<()> {
+        self.expect_lock(pass.user);
         self.put(pass)
     }
 
@@ -61,24 +62,39 @@ impl Store {
         }
     }
 
+    /// Ends an operator's invitations of that moment that nobody has claimed. It can spare those that went by mail.
+    pub(crate) fn withdraw_invitations(&self, handout: &Handout) -> Result<()> {
+        let condition = "made_by = 'operator' AND made_at = ?1 AND expires = ?2 AND attempts = 0
+            AND (?3 = 0 OR EXISTS (SELECT 1 FROM user WHERE id = invitation.user AND email IS NULL))";
+        let values: Values<'_> = &[&handout.made_at, &handout.expires, &handout.by_mail];
+        self.purge("invitation", "hash", condition, values)
+    }
+
     pub(crate) fn session(&self, hash: &str) -> Result<Option<Session>> {
         self.one_with("hash", &hash)
     }
 
     pub(crate) fn save_session(&self, session: &Session) -> Result<()> {
+        self.expect_lock(session.user);
         self.put(session)
     }
 
-    /// Gives a session a new cookie. What came of it stays.
+    /// Changes a session, even its cookie. What came of it stays.
     pub(crate) fn renew_session(&self, old: &Session, new: &Session) -> Result<()> {
-        self.atomically(|| {
-            self.run("DELETE FROM session WHERE hash = ?1", &[&old.hash])?;
-            self.put(new)
-        })
+        self.expect_lock(old.user);
+        match self.swap(old, new)? {
+            true => Ok(()),
+            // The sweep has just taken it.
+            false => self.put(new),
+        }
     }
 
     /// The user's sessions but for the `kept` that were used last.
     pub(crate) fn surplus_sessions(&self, user: UserId, kept: u32) -> Result<Vec<SessionId>> {
+        // The index alone answers this, and most users have few.
+        if self.value::<u32>("SELECT count(*) FROM session WHERE user = ?1", &[&user])? <= kept {
+            return Ok(Vec::new());
+        }
         let sql =
             "SELECT sid FROM session WHERE user = ?1 ORDER BY idle_until DESC LIMIT ?2 OFFSET ?2";
         self.column(sql, &[&user, &kept])
@@ -115,15 +131,15 @@ impl Store {
 
     /// Keeps at most `most` of the user's grants at this stage, code or token. The oldest makes room.
     pub(crate) fn save_grant(&self, grant: &Grant, most: u32) -> Result<()> {
-        let sql = "DELETE FROM code WHERE hash IN (SELECT hash FROM code WHERE user = ?1 AND (token_hash IS NULL) = ?2
-                   ORDER BY expires DESC LIMIT ?3 OFFSET ?3)";
-        self.atomically(|| {
-            self.run(
-                sql,
-                &[&grant.user, &grant.token_hash.is_none(), &(most - 1)],
-            )?;
-            self.put(grant)
-        })
+        self.expect_lock(grant.user);
+        let stage = grant.token_hash.as_ref().map_or("NULL", |_| "NOT NULL");
+        let sql = format!(
+            "SELECT hash FROM code WHERE user = ?1 AND token_hash IS {stage} ORDER BY expires DESC LIMIT ?2 OFFSET ?2"
+        );
+        for hash in self.column::<String>(&sql, &[&grant.user, &(most - 1)])? {
+            self.end_grant(&hash)?;
+        }
+        self.put(grant)
     }
 
     pub(crate) fn end_grant(&self, hash: &str) -> Result<()> {

@@ -1,17 +1,22 @@
-//! The state directory: its lock, and the files beside `login.db` that remember what the database was.
+//! The state directory: its lock, and the files that remember what the database was.
 
-use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::AtomicI64;
+use std::time::SystemTime;
 
+use base::sync::lock;
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, OpenFlags};
 use tempfile::{NamedTempFile, TempPath};
 
+use super::database::Past;
 use crate::{Error, Result};
 
 pub(super) const DATABASE: &str = "login.db";
-/// The number of the last commit. A database with a lower one was put back.
 pub(super) const ANCHOR: &str = "login.anchor";
 /// The database, and the files that SQLite keeps beside it.
 pub(super) const ENDINGS: [&str; 4] = ["", "-journal", "-wal", "-shm"];
@@ -21,11 +26,27 @@ pub(super) struct Home {
     directory: PathBuf,
     /// The open directory, which is also the lock.
     lock: File,
-    anchor: Option<File>,
-    /// The open database, as this process left it.
-    pub(super) inode: u64,
-    pub(super) generation: Cell<i64>,
-    pub(super) schema: Cell<i64>,
+    /// With its file, once that has been written anew.
+    anchor: Mutex<(Anchor, Option<File>)>,
+    watched: Option<Mutex<Watched>>,
+    /// SQLite's count of changes to the schema, when it was last examined.
+    pub(super) schema: AtomicI64,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Anchor {
+    /// A database with a lower one was put back.
+    pub(super) generation: i64,
+    /// The generation that `login.db` has without its log. A log must never be replayed over a lower one.
+    checkpointed: i64,
+}
+
+/// The open `login.db`.
+struct Watched {
+    inode: u64,
+    bare: Connection,
+    /// Its time of change when it was last found in order.
+    modified: Option<SystemTime>,
 }
 
 impl Home {
@@ -48,10 +69,9 @@ impl Home {
         Ok(Self {
             directory: directory.to_owned(),
             lock,
-            anchor: None,
-            inode: 0,
-            generation: Cell::default(),
-            schema: Cell::default(),
+            anchor: Mutex::default(),
+            watched: None,
+            schema: AtomicI64::new(-1),
         })
     }
 
@@ -80,15 +100,7 @@ impl Home {
         if self.is_empty() {
             return Ok(None);
         }
-        let is_free = |name: &String| {
-            ENDINGS
-                .iter()
-                .all(|ending| !self.path(&format!("{name}{ending}")).exists())
-        };
-        let name = (1..)
-            .map(|number| format!("login.replaced-{number}.db"))
-            .find(is_free)
-            .unwrap_or_default();
+        let name = self.free_name();
         for ending in ENDINGS {
             let [from, to] = [DATABASE, &name].map(|name| self.path(&format!("{name}{ending}")));
             ignore_missing(fs::hard_link(&from, to)).map_err(at(&from))?;
@@ -99,11 +111,23 @@ impl Home {
 
     /// Puts a new database in place. The old one goes first, so a kill never leaves it there without its journal.
     pub(super) fn install(&self, scratch: TempPath) -> Result<()> {
+        self.remove_the_file()?;
+        self.keep(scratch, DATABASE)
+    }
+
+    pub(super) fn remove_the_file(&self) -> Result<()> {
         for ending in ENDINGS {
             let stale = self.path(&format!("{DATABASE}{ending}"));
             ignore_missing(fs::remove_file(&stale)).map_err(at(&stale))?;
         }
-        self.keep(scratch, DATABASE)
+        Ok(())
+    }
+
+    /// Whether nothing here tells of an earlier login.
+    pub(super) fn is_new(&self, past: Past) -> bool {
+        past == Past::None
+            && self.anchored().is_none()
+            && self.path(DATABASE).symlink_metadata().is_err()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -113,60 +137,159 @@ impl Home {
         }
     }
 
-    /// Whether a write-ahead log lies beside a database that has none, as after a copy by hand.
-    pub(super) fn has_foreign_log(&self) -> bool {
+    /// A killed verifier leaves its write-ahead log. If somebody has since copied a backup or an older file over the
+    /// database, SQLite would mix the two.
+    pub(super) fn set_foreign_log_aside(&self) -> Result<()> {
+        let (database, log) = (self.path(DATABASE), self.path(&format!("{DATABASE}-wal")));
+        if !fs::metadata(&log).is_ok_and(|log| log.len() > 0) {
+            return Ok(());
+        }
         let mut header = [0; 19];
-        let read =
-            File::open(self.path(DATABASE)).and_then(|mut file| file.read_exact(&mut header));
-        let log = fs::metadata(self.path(&format!("{DATABASE}-wal")));
-        read.is_ok() && header[18] == 1 && log.is_ok_and(|log| log.len() > 0)
+        let read = File::open(&database).and_then(|mut file| file.read_exact(&mut header));
+        let keeps_no_log = read.is_ok() && header[18] == 1;
+        let checkpointed = anchored_in(&self.directory).map_or(0, |anchor| anchor.checkpointed);
+        let bare = bare(&database).and_then(|file| generation_of(&file));
+        if keeps_no_log || bare.is_ok_and(|generation| generation < checkpointed) {
+            let aside = self.path(&format!("{}-wal", self.free_name()));
+            fs::rename(&log, aside).map_err(at(&log))?;
+        }
+        Ok(())
     }
 
     pub(super) fn anchored(&self) -> Option<i64> {
-        anchored_in(&self.directory)
+        anchored_in(&self.directory).map(|anchor| anchor.generation)
+    }
+
+    /// The generation that a new or restored database must pass.
+    pub(super) fn floor(&self) -> i64 {
+        let readable = self.anchored().filter(|anchored| *anchored < i64::MAX);
+        readable.unwrap_or(0)
     }
 
     /// Writes the anchor anew, and keeps it open for [`Self::anchor`].
-    pub(super) fn drop_anchor(&mut self, generation: i64) -> Result<()> {
+    pub(super) fn drop_anchor(&self, generation: i64) -> Result<()> {
         let (scratch, path) = (self.scratch()?, self.path(ANCHOR));
-        self.anchor = Some(
-            File::options()
-                .write(true)
-                .mode(0o600)
-                .open(&scratch)
-                .map_err(at(&path))?,
-        );
+        let file = File::options().write(true).mode(0o600).open(&scratch);
+        *lock(&self.anchor) = (Anchor::default(), Some(file.map_err(at(&path))?));
         self.anchor(generation)?;
         self.keep(scratch, ANCHOR)
     }
 
-    /// After each commit, and without a sync: an anchor that lags after a power cut raises no false alarm.
     pub(super) fn anchor(&self, generation: i64) -> Result<()> {
-        self.generation.set(generation);
-        let Some(file) = &self.anchor else {
-            return Ok(());
-        };
-        file.write_all_at(format!("{generation:020}\n").as_bytes(), 0)
-            .map_err(at(&self.path(ANCHOR)))
+        sql::Witness::committed(self, generation).map_err(at(&self.path(ANCHOR)))
     }
 
-    /// `None` if the database is missing or empty.
-    pub(super) fn find_inode(&self) -> Option<u64> {
-        let file = fs::metadata(self.path(DATABASE)).ok()?;
-        (file.len() > 0).then(|| file.ino())
+    /// The highest that this process has anchored.
+    pub(super) fn generation(&self) -> i64 {
+        lock(&self.anchor).0.generation
+    }
+
+    pub(super) fn watch_the_file(&mut self) -> Result<()> {
+        let path = self.path(DATABASE);
+        self.watched = Some(Mutex::new(Watched {
+            inode: fs::metadata(&path).map_err(at(&path))?.ino(),
+            bare: bare(&path).map_err(sql::Error::from)?,
+            modified: None,
+        }));
+        Ok(())
+    }
+
+    /// Whether `login.db` has been neither moved, nor replaced, nor overwritten with something older.
+    pub(super) fn holds_the_file(&self) -> bool {
+        let checkpointed = lock(&self.anchor).0.checkpointed;
+        let (Some(watched), Ok(file)) = (&self.watched, fs::metadata(self.path(DATABASE))) else {
+            return false;
+        };
+        let (mut watched, modified) = (lock(watched), file.modified().ok());
+        if file.ino() != watched.inode || file.len() == 0 {
+            return false;
+        }
+        if modified != watched.modified {
+            // A checkpoint has written it, or somebody else.
+            if !generation_of(&watched.bare).is_ok_and(|found| found >= checkpointed) {
+                return false;
+            }
+            watched.modified = modified;
+        }
+        true
+    }
+
+    pub(super) fn replaced(&self) -> Error {
+        Error::Broken(format!(
+            "{} was moved, replaced or emptied; put it back, or restart the verifier",
+            self.path(DATABASE).display()
+        ))
+    }
+
+    /// Without a sync: an anchor that lags after a power cut raises no false alarm.
+    fn write_anchor(&self, change: impl FnOnce(&mut Anchor)) -> io::Result<()> {
+        let (anchor, file) = &mut *lock(&self.anchor);
+        change(anchor);
+        let text = format!("{:020}\n{:020}\n", anchor.generation, anchor.checkpointed);
+        file.iter()
+            .try_for_each(|file| file.write_all_at(text.as_bytes(), 0))
+    }
+
+    fn free_name(&self) -> String {
+        let is_free = |name: &String| {
+            ENDINGS
+                .iter()
+                .all(|ending| !self.path(&format!("{name}{ending}")).exists())
+        };
+        (1..)
+            .map(|number| format!("login.replaced-{number}.db"))
+            .find(is_free)
+            .unwrap_or_default()
     }
 }
 
-/// The anchor's number. One that cannot be read counts as ahead of every database.
-pub(super) fn anchored_in(directory: &Path) -> Option<i64> {
-    match fs::read_to_string(directory.join(ANCHOR)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        text => Some(
-            text.ok()
-                .and_then(|text| text.trim().parse().ok())
-                .unwrap_or(i64::MAX),
-        ),
+impl sql::Witness for Home {
+    fn count(&self) -> &'static str {
+        "UPDATE meta SET generation = generation + 1 RETURNING generation"
     }
+
+    fn committed(&self, generation: i64) -> io::Result<()> {
+        self.write_anchor(|anchor| anchor.generation = anchor.generation.max(generation))
+    }
+
+    fn checkpointed(&self) -> io::Result<()> {
+        self.write_anchor(|anchor| anchor.checkpointed = anchor.generation)
+    }
+
+    fn is_in_place(&self) -> bool {
+        self.holds_the_file()
+    }
+}
+
+/// One that cannot be read counts as ahead of every database.
+pub(super) fn anchored_in(directory: &Path) -> Option<Anchor> {
+    let text = match fs::read_to_string(directory.join(ANCHOR)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+        text => text.unwrap_or_default(),
+    };
+    let mut numbers = text.split_whitespace().map_while(|line| line.parse().ok());
+    Some(Anchor {
+        generation: numbers.next().unwrap_or(i64::MAX),
+        checkpointed: numbers.next().unwrap_or(0),
+    })
+}
+
+/// Opens the main file alone: no log, no locks, and no code of its own.
+fn bare(path: &Path) -> rusqlite::Result<Connection> {
+    let absolute = std::path::absolute(path).unwrap_or_default();
+    let url =
+        url::Url::from_file_path(&absolute).map_err(|()| rusqlite::Error::InvalidPath(absolute))?;
+    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
+    let file = Connection::open_with_flags(format!("{url}?immutable=1"), flags)?;
+    file.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;
+    // A checkpoint that is under way has written the new size into the header, but not yet the pages.
+    file.set_db_config(DbConfig::SQLITE_DBCONFIG_WRITABLE_SCHEMA, true)?;
+    Ok(file)
+}
+
+fn generation_of(bare: &Connection) -> rusqlite::Result<i64> {
+    bare.execute_batch("PRAGMA shrink_memory")?;
+    bare.query_one("SELECT generation FROM meta", [], |row| row.get(0))
 }
 
 pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> Error {

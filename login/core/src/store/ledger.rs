@@ -1,16 +1,13 @@
-//! The queries about the service's own books: events, budgets, the outbox, and its one row of `meta`.
-
-use std::time::Duration;
+//! The queries about the service's own books: events, budgets, the outbox, an import, and its one row of `meta`.
 
 use base::Hash;
 
-use super::Store;
-use super::columns::column;
-use super::schema::WAIT_FOR_LOCK;
+use super::columns::{Values, column};
+use super::{AT_ONCE, Store};
 use crate::ids::{DeviceId, Epoch, LetterId, UserId};
 use crate::names::visible;
-use crate::records::{Event, Letter};
-use crate::{DAY, Result, Seconds, random};
+use crate::records::{Batch, Event, Letter};
+use crate::{Result, Seconds, random};
 
 /// An event to record.
 pub(crate) struct Note<'a> {
@@ -28,9 +25,9 @@ pub(crate) struct Budget {
     pub(crate) within: Seconds,
 }
 
-impl Store {
+impl Store<'_> {
     pub(crate) fn record(&self, note: &Note<'_>, at: Seconds, address: &str) -> Result<()> {
-        let sql = "INSERT INTO event VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+        let sql = "INSERT INTO event (at, what, user, device, client, address) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
         self.run(
             sql,
             &[
@@ -46,9 +43,15 @@ impl Store {
 
     /// The last `most` events, for all users or for this one, oldest first.
     pub(crate) fn events(&self, user: Option<UserId>, most: u32) -> Result<Vec<Event>> {
-        let sql = "SELECT at, what, name, device, client, address FROM event JOIN user ON id = user
-                   WHERE ?1 IS NULL OR id = ?1 ORDER BY event.rowid DESC LIMIT ?2";
-        let mut events = self.rows(sql, &[&user, &most], |row| {
+        let (filter, values): (_, Values<'_>) = match &user {
+            Some(user) => ("WHERE user = ?2", &[&most, user]),
+            None => ("", &[&most]),
+        };
+        let sql = format!(
+            "SELECT at, what, (SELECT name FROM user WHERE id = event.user), device, client, address FROM event {filter}
+             ORDER BY at DESC, rowid DESC LIMIT ?1"
+        );
+        let mut events = self.rows(&sql, values, |row| {
             // Events have no MAC, and they go to an operator's terminal.
             let text =
                 |at| column::<Option<String>>(row, at).map(|text| text.as_deref().map(visible));
@@ -106,7 +109,7 @@ impl Store {
 
     /// Only what has a `receipt` can be refunded.
     pub(crate) fn spend(&self, budget: &Budget, now: Seconds, receipt: Option<Hash>) -> Result<()> {
-        let sql = "INSERT INTO spent VALUES (?1, ?2, ?3, ?4, ?5)";
+        let sql = "INSERT INTO spent (what, who, at, expires, receipt) VALUES (?1, ?2, ?3, ?4, ?5)";
         self.run(
             sql,
             &[
@@ -133,12 +136,19 @@ impl Store {
 
     /// The announcement, or else the invitation, that has been due longest.
     pub(crate) fn due_letter(&self, is_invitation: bool, now: Seconds) -> Result<Option<Letter>> {
-        let filter = "WHERE (device IS NULL) = ?1 AND due <= ?2 ORDER BY due LIMIT 1";
-        Ok(self.select(filter, &[&is_invitation, &now])?.pop())
+        let filter =
+            format!("WHERE (device IS NULL) = {is_invitation} AND due <= ?1 ORDER BY due LIMIT 1");
+        Ok(self.select(&filter, &[&now])?.pop())
     }
 
-    pub(crate) fn letters(&self) -> Result<Vec<Letter>> {
-        self.select("", &[])
+    /// Some of the letters that an operator's command took before `made_until`, and of those that are due after `due_after`.
+    pub(crate) fn held_letters(
+        &self,
+        made_until: Seconds,
+        due_after: Seconds,
+    ) -> Result<Vec<Letter>> {
+        let filter = format!("WHERE (due IS NULL AND made_at <= ?1) OR due > ?2 LIMIT {AT_ONCE}");
+        self.select(&filter, &[&made_until, &due_after])
     }
 
     pub(crate) fn count_letters(&self) -> Result<u32> {
@@ -153,13 +163,31 @@ impl Store {
         self.run("DELETE FROM outbox WHERE id = ?1", &[&id])
     }
 
+    pub(crate) fn save_batch(&self, batch: &Batch) -> Result<()> {
+        self.put(batch)
+    }
+
+    pub(crate) fn batch(&self, number: i64) -> Result<Option<Batch>> {
+        self.one_with("number", &number)
+    }
+
+    /// The one with the highest number.
+    pub(crate) fn last_batch(&self) -> Result<Option<Batch>> {
+        Ok(self.select("ORDER BY number DESC LIMIT 1", &[])?.pop())
+    }
+
+    pub(crate) fn drop_batch(&self, number: i64) -> Result<()> {
+        self.run("DELETE FROM import WHERE number = ?1", &[&number])
+    }
+
     /// `None` until the first clean-up or restore.
-    pub(crate) fn epoch(&self) -> Result<Option<Epoch>> {
-        self.value("SELECT epoch FROM meta", &[])
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
+        self.epoch.get()
     }
 
     pub(crate) fn draw_epoch(&self) -> Result<()> {
-        self.run("UPDATE meta SET epoch = ?1", &[&Epoch(random())])
+        self.epoch.set(Some(Epoch(random())));
+        self.run("UPDATE meta SET epoch = ?1", &[&self.epoch()])
     }
 
     pub(crate) fn restored_at(&self) -> Result<Option<Seconds>> {
@@ -176,26 +204,5 @@ impl Store {
             "UPDATE meta SET awaited = ?1 WHERE awaited != ?1",
             &[&lists],
         )
-    }
-
-    /// Deletes what has expired, and the events from before `oldest_event`.
-    pub(crate) fn sweep(&self, now: Seconds, oldest_event: Seconds) -> Result<()> {
-        self.atomically(|| {
-            for table in ["invitation", "session", "code", "spent"] {
-                self.run(&format!("DELETE FROM {table} WHERE expires <= ?1"), &[&now])?;
-            }
-            self.run("DELETE FROM session WHERE idle_until <= ?1", &[&now])?;
-            self.run("DELETE FROM permit WHERE day < ?1", &[&(now / DAY)])?;
-            self.run("DELETE FROM event WHERE at < ?1", &[&oldest_event])?;
-            let abandoned = "DELETE FROM device WHERE last_login IS NULL AND owed = 0
-                             AND NOT EXISTS (SELECT 1 FROM invitation WHERE device = identity)";
-            self.run(abandoned, &[])
-        })?;
-        // In write-ahead mode the log still has the old pages. A replicator that is reading it gets its way, and
-        // empties the log itself.
-        self.db.busy_timeout(Duration::ZERO)?;
-        let emptied = self.column::<bool>("PRAGMA wal_checkpoint(TRUNCATE)", &[]);
-        self.db.busy_timeout(WAIT_FOR_LOCK)?;
-        emptied.map(drop)
     }
 }

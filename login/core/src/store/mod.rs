@@ -1,117 +1,162 @@
-//! `login.db`. All SQL stands in this folder, behind methods that are named for what they do.
+//! The login's database: `login.db`, or PostgreSQL. All SQL stands in this folder, behind methods that are named for what
+//! they do. Only the schema and the era differ between the two.
 //!
-//! The store believes only what the verifier wrote. The schema must be exactly ours, and each row that grants something
-//! has a MAC. Whoever writes the file can still delete rows, or put back older genuine ones.
+//! The store believes only what the verifier wrote. The schema must be ours, and each row that grants something has a MAC.
+//! Whoever writes the database can still delete rows, or put back older genuine ones.
 //!
 //! | file | its job |
 //! |---|---|
-//! | this one | transactions |
-//! | `people`, `grants`, `ledger` | the queries |
-//! | `memory` | logins in progress |
+//! | this one | one decision's transactions and locks |
+//! | `people`, `grants`, `ledger`, `pending`, `crew`, `sweep` | the queries |
 //! | `sealed`, `columns`, `row_key` | rows and their MACs |
-//! | `file`, `home`, `schema`, `upgrade` | opening, backup and restore |
+//! | `database`, `home` | what a verifier keeps while it runs |
+//! | `file`, `schema`, `upgrade` | opening `login.db` |
+//! | `cluster` | opening PostgreSQL |
+//! | `backup` | backup and restore |
 
+mod backup;
+mod cluster;
 mod columns;
+mod crew;
+mod database;
 mod file;
 mod grants;
 mod home;
 mod ledger;
-mod memory;
+mod pending;
 mod people;
 mod row_key;
 mod schema;
 mod sealed;
+mod sweep;
 mod upgrade;
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
-use rusqlite::types::Value;
-use rusqlite::{Connection, Row, Transaction, TransactionBehavior, params_from_iter};
+use sql::{Access, End, Session, Value};
 
-use self::columns::{FromColumn, Values, column};
-pub use self::file::{Backup, Found, Past, Restored, Trust};
+pub use self::backup::{Restored, Trust};
+pub use self::cluster::Durability;
+use self::columns::{FromColumn, Values, column, to_columns};
+pub use self::crew::{Lease, Member};
+pub use self::database::{Database, Found, Past, Place};
 pub(crate) use self::grants::{Codes, Sessions};
-use self::home::Home;
 pub(crate) use self::ledger::{Budget, Note};
-use self::memory::Memory;
-pub(crate) use self::memory::StockLogin;
 use self::row_key::RowKey;
-use crate::Result;
-use crate::secrets::Key;
+use crate::ids::{Epoch, Era, UserId};
+use crate::{Error, Result, Seconds};
 
-pub struct Store {
-    db: Connection,
-    key: RowKey,
-    /// `None` for a copy that is being made or examined.
-    home: Option<Home>,
-    /// A row was forged, so the next check reads them all.
-    doubted: Cell<bool>,
-    /// Authenticates logins in progress. A restart invalidates them, because it also empties `memory`.
-    pub(crate) fleeting: Key,
-    memory: RefCell<Memory>,
+/// How many keys one statement names.
+const AT_ONCE: usize = 200;
+
+/// The database as one decision uses it.
+pub(crate) struct Store<'d> {
+    database: &'d Database,
+    sql: Session<'d>,
+    key: Arc<RowKey>,
+    /// `None` while the database is being opened.
+    head: Option<Head>,
+    epoch: Cell<Option<Epoch>>,
+    /// The users whom the open transaction has locked.
+    locked: RefCell<Vec<UserId>>,
 }
 
-impl Store {
-    /// When this returns, either all of `work` is on disk or none of it. A nested call joins the outer transaction.
+/// What a decision reads first.
+#[derive(Clone, Copy)]
+pub(crate) struct Head {
+    pub(crate) now: Seconds,
+    pub(crate) era: Era,
+    generation: i64,
+    epoch: Option<Epoch>,
+}
+
+impl Store<'_> {
+    /// When this returns `Ok`, all of `work` is on disk. A nested call joins the outer transaction.
     ///
-    /// A decision reads what it checks inside the transaction that writes, never before it.
+    /// Other transactions may run beside it. So a decision first takes a lock, and only then reads what it checks.
     pub(crate) fn atomically<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        if !self.db.is_autocommit() {
-            return work();
-        }
-        let (transaction, changes) = (self.begin()?, self.db.total_changes());
-        let done = work()?;
-        if self.db.total_changes() == changes {
-            transaction.commit()?;
-            return Ok(done);
-        }
-        let sql = "UPDATE meta SET generation = generation + 1 RETURNING generation";
-        let generation = self.value(sql, &[])?;
-        transaction.commit()?;
-        if let Some(home) = &self.home {
-            home.anchor(generation)?;
-        }
-        Ok(done)
+        self.transaction(Access::Shared, End::Commit, work)
     }
 
-    /// Returns the result of `work`, and rolls back its changes.
-    pub(crate) fn on_trial<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        let _rolled_back = self.begin()?;
-        work()
+    /// The same while nothing else writes, so it needs no locks. It cannot be nested in a weaker one.
+    pub(crate) fn exclusively<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.transaction(Access::Exclusive, End::Commit, work)
     }
 
-    /// Takes the write lock at once. SQLite waits for a replicator's lock only then, not halfway through.
-    fn begin(&self) -> Result<Transaction<'_>> {
-        Ok(Transaction::new_unchecked(
-            &self.db,
-            TransactionBehavior::Immediate,
-        )?)
+    pub(crate) fn transaction<T>(
+        &self,
+        access: Access,
+        end: End,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        if self.sql.access().is_some() {
+            return self.sql.transaction(access, end, work);
+        }
+        self.locked.take();
+        self.sql.transaction(access, end, || {
+            // A restore or a migration may have had the exclusive lock since the decision began.
+            if let Some(head) = self.head.filter(|_| self.is_shared())
+                && self.cluster_head()?.era != head.era
+            {
+                return Err(crate::Refusal::Unavailable.into());
+            }
+            work()
+        })
+    }
+
+    /// Guards everything that belongs to this user: devices, tries, invitations, sessions and codes.
+    pub(crate) fn lock_user(&self, user: UserId) -> Result<()> {
+        if !self.locked.borrow().contains(&user) {
+            self.locked.borrow_mut().push(user);
+            self.lock(&user.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Guards what belongs to no user. Take it before any user's lock.
+    pub(crate) fn lock(&self, name: &str) -> Result<()> {
+        debug_assert!(self.sql.access().is_some());
+        Ok(self.sql.lock(name)?)
+    }
+
+    /// Whether other verifiers may use this database too.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.database.is_shared()
+    }
+
+    /// Lets every test find a missing lock, on either database.
+    fn expect_lock(&self, user: UserId) {
+        debug_assert!(match self.sql.access() {
+            Some(Access::Shared) => self.locked.borrow().contains(&user),
+            access => access == Some(Access::Exclusive),
+        });
     }
 
     fn run(&self, sql: &str, values: Values<'_>) -> Result<()> {
-        self.write(sql, values.iter().map(|value| value.to_column()).collect())
-            .map(drop)
+        self.write(sql, to_columns(values))
     }
 
-    /// Returns how many rows changed.
-    fn write(&self, sql: &str, values: Vec<Value>) -> Result<usize> {
-        self.atomically(|| {
-            Ok(self
-                .db
-                .prepare_cached(sql)?
-                .execute(params_from_iter(values))?)
-        })
+    fn write(&self, sql: &str, values: Vec<Value>) -> Result<()> {
+        self.atomically(|| Ok(self.sql.run(sql, values)?))
+    }
+
+    /// Whether the statement has changed a row.
+    fn changes(&self, sql: &str, values: Values<'_>) -> Result<bool> {
+        self.atomically(|| Ok(self.sql.count(sql, &to_columns(values))? > 0))
     }
 
     fn rows<T>(
         &self,
         sql: &str,
         values: Values<'_>,
-        read: impl Fn(&Row<'_>) -> Result<T>,
+        read: impl Fn(&[Value]) -> Result<T>,
     ) -> Result<Vec<T>> {
-        let mut statement = self.db.prepare_cached(sql)?;
-        let values = params_from_iter(values.iter().map(|value| value.to_column()));
-        statement.query_and_then(values, read)?.collect()
+        let mut all = Vec::new();
+        self.sql.each(sql, &to_columns(values), |row| {
+            read(&row).map(|one| all.push(one))
+        })?;
+        Ok(all)
     }
 
     fn column<T: FromColumn>(&self, sql: &str, values: Values<'_>) -> Result<Vec<T>> {
@@ -120,7 +165,15 @@ impl Store {
 
     /// The answer to a query that always has one.
     fn value<T: FromColumn>(&self, sql: &str, values: Values<'_>) -> Result<T> {
-        let found = self.column(sql, values)?.pop();
-        Ok(found.ok_or(rusqlite::Error::QueryReturnedNoRows)?)
+        self.column(sql, values)?.pop().ok_or_else(no_meta)
     }
+}
+
+fn no_meta() -> Error {
+    Error::Forged("the table `meta`".to_owned())
+}
+
+/// `?FIRST, ...`: the places for `count` parameters.
+fn places(first: usize, count: usize) -> String {
+    Vec::from_iter((first..first + count).map(|number| format!("?{number}"))).join(", ")
 }

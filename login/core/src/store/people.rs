@@ -2,19 +2,20 @@
 
 use base::Hex;
 
-use super::Store;
+use super::{AT_ONCE, Store};
 use crate::ids::{DeviceId, MasterId, UserId};
 use crate::records::{Device, State, User};
 use crate::{Error, Result, Seconds};
 
 /// The devices that may log in, apart from their tries.
-const IN_USE: &str =
-    "FROM device JOIN user ON id = user WHERE master = ?1 AND state = 'active' AND listed_by = '[]'
-    AND disabled_at IS NULL AND last_login IS NOT NULL";
+const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
+    AND EXISTS (SELECT 1 FROM user WHERE id = device.user AND disabled_at IS NULL)";
 
-impl Store {
-    pub(crate) fn users(&self) -> Result<Vec<User>> {
-        self.select("ORDER BY folded", &[])
+impl Store<'_> {
+    /// The next few users by name. The first page comes after the empty name.
+    pub(crate) fn users_after(&self, folded: &str) -> Result<Vec<User>> {
+        let filter = format!("WHERE folded > ?1 ORDER BY folded LIMIT {AT_ONCE}");
+        self.select(&filter, &[&folded])
     }
 
     pub(crate) fn find_user(&self, id: UserId) -> Result<Option<User>> {
@@ -33,7 +34,10 @@ impl Store {
 
     /// `None` unless exactly one user has this address, ASCII case aside.
     pub(crate) fn user_at(&self, address: &str) -> Result<Option<User>> {
-        let mut found: Vec<User> = self.select("WHERE email = ?1 LIMIT 2", &[&address])?;
+        let mut found: Vec<User> = self.select(
+            "WHERE lower(email) = ?1 LIMIT 2",
+            &[&address.to_ascii_lowercase()],
+        )?;
         let has_it = |user: &User| {
             user.email
                 .as_ref()
@@ -42,15 +46,16 @@ impl Store {
         Ok(found.pop().filter(|user| found.is_empty() && has_it(user)))
     }
 
-    /// The enabled users who have never had a device and have no invitation.
-    pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<User>> {
-        let filter = "WHERE disabled_at IS NULL
-            AND NOT EXISTS (SELECT 1 FROM device WHERE user = id AND last_login IS NOT NULL)
-            AND NOT EXISTS (SELECT 1 FROM invitation WHERE user = id AND expires > ?1) ORDER BY folded";
-        self.select(filter, &[&now])
+    /// The enabled users who have never had a device and have no invitation, by name.
+    pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<UserId>> {
+        let sql = "SELECT id FROM user WHERE disabled_at IS NULL
+            AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND last_login IS NOT NULL)
+            AND NOT EXISTS (SELECT 1 FROM invitation WHERE invitation.user = id AND expires > ?1) ORDER BY folded";
+        self.column(sql, &[&now])
     }
 
     pub(crate) fn save_user(&self, user: &User) -> Result<()> {
+        self.expect_lock(user.id);
         self.put(user)
     }
 
@@ -62,9 +67,13 @@ impl Store {
         self.one_with("identity", &identity)
     }
 
+    pub(crate) fn devices_among(&self, identities: &[DeviceId]) -> Result<Vec<Device>> {
+        self.all_among("identity", identities)
+    }
+
     /// Oldest first, with those that have not finished enrolling.
-    pub(crate) fn devices_of(&self, user: UserId) -> Result<Vec<Device>> {
-        let mut devices: Vec<Device> = self.all_with("user", &user)?;
+    pub(crate) fn devices_of(&self, users: &[UserId]) -> Result<Vec<Device>> {
+        let mut devices: Vec<Device> = self.all_among("user", users)?;
         devices.sort_by_key(|device| device.number);
         Ok(devices)
     }
@@ -100,11 +109,13 @@ impl Store {
     }
 
     pub(crate) fn save_device(&self, device: &Device) -> Result<()> {
+        self.expect_lock(device.user);
         self.put(device)
     }
 
     /// One conditional write: of several tries that read the same row, one is granted.
-    pub(crate) fn spend_try(&self, before: &Device, after: &Device) -> Result<bool> {
+    pub(crate) fn change_device(&self, before: &Device, after: &Device) -> Result<bool> {
+        self.expect_lock(before.user);
         self.swap(before, after)
     }
 
@@ -126,12 +137,11 @@ impl Store {
 
     /// The devices that were enrolled since this one last asked.
     pub(crate) fn take_news(&self, device: DeviceId) -> Result<Vec<DeviceId>> {
-        self.atomically(|| {
-            self.column(
-                "DELETE FROM news WHERE device = ?1 RETURNING about",
-                &[&device],
-            )
-        })
+        let news = self.column("SELECT about FROM news WHERE device = ?1", &[&device])?;
+        if !news.is_empty() {
+            self.run("DELETE FROM news WHERE device = ?1", &[&device])?;
+        }
+        Ok(news)
     }
 
     pub(crate) fn permit(&self, device: DeviceId, day: u32) -> Result<Option<Hex<48>>> {
@@ -140,20 +150,41 @@ impl Store {
     }
 
     pub(crate) fn lacking_permits(&self, master: MasterId, day: u32) -> Result<Vec<DeviceId>> {
-        let sql = format!(
-            "SELECT identity {IN_USE} AND NOT EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = ?2)"
-        );
+        let sql = format!("SELECT identity {IN_USE} AND permits_until <= ?2");
         self.column(&sql, &[&master, &day])
     }
 
-    /// Skips a device that ended while its permit was on the way.
-    pub(crate) fn keep_permit(&self, device: DeviceId, day: u32, permit: Hex<48>) -> Result<()> {
-        let sql = "INSERT INTO permit SELECT identity, ?2, ?3 FROM device
-                   WHERE identity = ?1 AND state = 'active' AND listed_by = '[]' ON CONFLICT DO NOTHING";
-        self.run(sql, &[&device, &day, &permit])
+    /// The first day for which some device has no permit. It may be past. `None` if no device is in use.
+    pub(crate) fn permits_until(&self, master: MasterId) -> Result<Option<i64>> {
+        let sql = format!("SELECT permits_until {IN_USE} ORDER BY permits_until LIMIT 1");
+        Ok(self.column(&sql, &[&master])?.pop())
+    }
+
+    /// Skips a device that ended while its permit was on the way. If a login has the device's row just now, the permit is
+    /// kept but not counted, and so is fetched once more.
+    pub(crate) fn keep_permit(
+        &self,
+        device: DeviceId,
+        (day, today): (u32, u32),
+        permit: Hex<48>,
+    ) -> Result<()> {
+        let valid = "FROM device WHERE identity = ?1 AND state = 'active' AND listed_by = '[]'";
+        let sql =
+            format!("INSERT INTO permit SELECT identity, ?2, ?3 {valid} ON CONFLICT DO NOTHING");
+        self.run(&sql, &[&device, &day, &permit])?;
+        let sql = format!(
+            "UPDATE device SET permits_until = ?2 + 1 WHERE identity IN (SELECT identity {valid} {})
+             AND (permits_until = ?2 OR (permits_until < ?2 AND ?2 <= ?3))",
+            self.sql.unless_busy()
+        );
+        self.run(&sql, &[&device, &day, &today])
     }
 
     pub(crate) fn drop_permits(&self, device: DeviceId) -> Result<()> {
-        self.run("DELETE FROM permit WHERE device = ?1", &[&device])
+        self.run("DELETE FROM permit WHERE device = ?1", &[&device])?;
+        self.run(
+            "UPDATE device SET permits_until = 0 WHERE identity = ?1",
+            &[&device],
+        )
     }
 }

@@ -1,12 +1,13 @@
 //! Rows with a MAC. The store reads and writes them whole, so no decision rests on a column that it has not checked.
 
-use rusqlite::Row;
-use rusqlite::types::{Value, ValueRef};
+use std::sync::atomic::Ordering;
 
-use super::Store;
+use sql::Value;
+
 use super::columns::{ToColumn, Values, column};
 use super::row_key::RowKey;
-use crate::records::{Device, Grant, Letter, Pass, Session, User};
+use super::{AT_ONCE, Store, places};
+use crate::records::{Batch, Device, Grant, Letter, Pass, Session, User};
 use crate::{Error, Result};
 
 pub(super) struct Table {
@@ -14,13 +15,14 @@ pub(super) struct Table {
     /// The first is the primary key. `mac` follows the last.
     columns: &'static [&'static str],
     select: &'static str,
-    upsert: &'static str,
+    /// Each column but the first, set to the value that an `INSERT` brought.
+    replace: &'static str,
 }
 
 pub(super) trait Sealed: Sized {
     const TABLE: Table;
     fn values(&self) -> Vec<Value>;
-    fn read(row: &Row<'_>) -> Result<Self>;
+    fn read(row: &[Value]) -> Result<Self>;
 }
 
 macro_rules! sealed {
@@ -32,18 +34,14 @@ macro_rules! sealed {
                 name: $table,
                 columns: &[stringify!($key), $(stringify!($field)),+],
                 select: concat!("SELECT ", stringify!($key, $($field,)+), " mac FROM ", $table),
-                upsert: concat!(
-                    "INSERT INTO ", $table, " (", stringify!($key, $($field,)+), " mac) VALUES (:",
-                    stringify!($key), $(", :", stringify!($field),)+ ", :mac) ON CONFLICT (", stringify!($key),
-                    ") DO UPDATE SET ", $(stringify!($field), " = :", stringify!($field), ", ",)+ "mac = :mac"
-                ),
+                replace: concat!($(stringify!($field), " = excluded.", stringify!($field), ", ",)+ "mac = excluded.mac"),
             };
 
             fn values(&self) -> Vec<Value> {
                 vec![self.$key.to_column(), $(self.$field.to_column()),+]
             }
 
-            fn read(row: &Row<'_>) -> Result<Self> {
+            fn read(row: &[Value]) -> Result<Self> {
                 let mut at = 0;
                 Ok(Self { $key: column(row, at)?, $($field: { at += 1; column(row, at)? }),+ })
             }
@@ -59,36 +57,29 @@ sealed! {
     Session in "session": hash sid user device began idle_until expires;
     Grant in "code": hash token_hash sid user device began terms expires;
     Letter in "outbox": id user device language made_at due tries;
+    Batch in "import": number steps;
 }
 
 impl Table {
     /// Covers the table's name, and the type and content of each column.
-    fn mac<'v>(&self, key: &RowKey, values: impl Iterator<Item = ValueRef<'v>>) -> String {
+    fn mac(&self, key: &RowKey, values: &[Value]) -> String {
         let mut tagger = key.macs.tagger();
         tagger.part(self.name.as_bytes());
-        for value in values {
+        for value in &values[..self.columns.len()] {
             let (kind, content) = match value {
-                ValueRef::Null => (b"n", &[][..]),
-                ValueRef::Integer(number) => (b"i", &number.to_be_bytes()[..]),
-                ValueRef::Real(number) => (b"r", &number.to_be_bytes()[..]),
-                ValueRef::Text(text) => (b"t", text),
-                ValueRef::Blob(bytes) => (b"b", bytes),
+                Value::Null => (b"n", &[][..]),
+                Value::Integer(number) => (b"i", &number.to_be_bytes()[..]),
+                Value::Text(text) => (b"t", text.as_bytes()),
+                Value::Bytes(bytes) => (b"b", &bytes[..]),
             };
             tagger.part(kind);
             tagger.part(content);
         }
         tagger.tag()
     }
-
-    fn mac_of(&self, key: &RowKey, row: &Row<'_>) -> String {
-        self.mac(
-            key,
-            (0..self.columns.len()).map(|at| row.get_ref_unwrap(at)),
-        )
-    }
 }
 
-impl Store {
+impl Store<'_> {
     /// The rows that `filter` selects. It begins with `WHERE` or `ORDER BY`.
     pub(super) fn select<R: Sealed>(&self, filter: &str, values: Values<'_>) -> Result<Vec<R>> {
         self.rows(&format!("{} {filter}", R::TABLE.select), values, |row| {
@@ -97,18 +88,33 @@ impl Store {
         })
     }
 
-    /// The rows that have this value. Each is compared again, because a forged index can lead to any genuine row.
     pub(super) fn all_with<R: Sealed>(&self, name: &str, value: &dyn ToColumn) -> Result<Vec<R>> {
-        let at = R::TABLE.columns.iter().position(|one| *one == name);
-        let at = at.expect("the store names its own columns");
-        let found = self.select::<R>(&format!("WHERE {name} = ?1"), &[value])?;
-        match found
-            .iter()
-            .all(|record| record.values()[at] == value.to_column())
-        {
-            true => Ok(found),
-            false => Err(self.doubt(format!("an index of the table `{}`", R::TABLE.name))),
+        self.all_among(name, &[value.to_column()])
+    }
+
+    /// The rows that have one of these values. Each is compared again, because a forged index can lead to any genuine
+    /// row.
+    pub(super) fn all_among<R: Sealed>(
+        &self,
+        name: &str,
+        wanted: &[impl ToColumn],
+    ) -> Result<Vec<R>> {
+        let table = &R::TABLE;
+        let at = table.columns.iter().position(|one| *one == name);
+        let (at, mut found) = (at.expect("the store names its own columns"), Vec::new());
+        for wanted in wanted.chunks(AT_ONCE) {
+            let wanted = Vec::from_iter(wanted.iter().map(ToColumn::to_column));
+            let among = places(1, wanted.len());
+            let sql = format!("{} WHERE {name} IN ({among})", table.select);
+            self.sql.each(&sql, &wanted, |row| {
+                self.believe(table, &row)?;
+                if !wanted.contains(&row[at]) {
+                    return Err(self.doubt(format!("an index of the table `{}`", table.name)));
+                }
+                R::read(&row).map(|record| found.push(record))
+            })?;
         }
+        Ok(found)
     }
 
     pub(super) fn one_with<R: Sealed>(
@@ -121,23 +127,43 @@ impl Store {
 
     /// Adds the row, or replaces the one with its key.
     pub(super) fn put<R: Sealed>(&self, record: &R) -> Result<()> {
-        self.write(R::TABLE.upsert, self.with_mac(record)).map(drop)
+        let (table, mut values) = (&R::TABLE, record.values());
+        values.push(Value::Text(table.mac(&self.key, &values)));
+        let sql = format!(
+            "INSERT INTO {} ({}, mac) VALUES ({}) ON CONFLICT ({}) DO UPDATE SET {}",
+            table.name,
+            table.columns.join(", "),
+            places(1, values.len()),
+            table.columns[0],
+            table.replace
+        );
+        self.write(&sql, values)
     }
 
-    /// Replaces a row only if it is still `old`, and returns whether it did.
+    /// Replaces a row only if it is still `old`, and returns whether it did. It writes only the columns that differ,
+    /// which spares their indexes.
     pub(super) fn swap<R: Sealed>(&self, old: &R, new: &R) -> Result<bool> {
-        let mut values = self.with_mac(new);
-        values.extend(self.with_mac(old).pop());
-        let sql = format!("{} WHERE {}.mac = :old", R::TABLE.upsert, R::TABLE.name);
-        Ok(self.write(&sql, values)? == 1)
+        let (table, old, new) = (&R::TABLE, old.values(), new.values());
+        let macs = [&old, &new].map(|values| table.mac(&self.key, values));
+        let mut values: Vec<&dyn ToColumn> = vec![&old[0], &macs[0], &macs[1]];
+        let mut sql = format!("UPDATE {} SET mac = ?3", table.name);
+        for (at, name) in table.columns.iter().enumerate() {
+            if old[at] != new[at] {
+                values.push(&new[at]);
+                sql += &format!(", {name} = ?{}", values.len());
+            }
+        }
+        sql += &format!(" WHERE {} = ?1 AND mac = ?2", table.columns[0]);
+        self.changes(&sql, &values)
     }
 
     /// Checks every MAC, one row at a time.
     pub(super) fn check_rows(&self) -> Result<()> {
         for table in TABLES {
-            self.rows(table.select, &[], |row| self.believe(table, row))?;
+            self.sql
+                .each(table.select, &[], |row| self.believe(table, &row))?;
         }
-        self.doubted.set(false);
+        self.database.doubted.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -148,8 +174,7 @@ impl Store {
                 "UPDATE {} SET mac = ?2 WHERE {} = ?1",
                 table.name, table.columns[0]
             );
-            let with_mac =
-                |row: &Row<'_>| Ok((column::<String>(row, 0)?, table.mac_of(&self.key, row)));
+            let with_mac = |row: &[Value]| Ok((row[0].clone(), table.mac(&self.key, row)));
             for (key, mac) in self.rows(table.select, &[], with_mac)? {
                 self.run(&sql, &[&key, &mac])?;
             }
@@ -157,24 +182,20 @@ impl Store {
         Ok(())
     }
 
-    fn with_mac<R: Sealed>(&self, record: &R) -> Vec<Value> {
-        let mut values = record.values();
-        let mac = R::TABLE.mac(&self.key, values.iter().map(ValueRef::from));
-        values.push(mac.into());
-        values
+    fn doubt(&self, what: String) -> Error {
+        self.database.doubted.store(true, Ordering::Relaxed);
+        Error::Forged(what)
     }
 
-    fn believe(&self, table: &Table, row: &Row<'_>) -> Result<()> {
-        let mac: String = column(row, table.columns.len())?;
-        if crate::secrets::same(&mac, &table.mac_of(&self.key, row)) {
+    fn believe(&self, table: &Table, row: &[Value]) -> Result<()> {
+        let mac: Option<String> = column(row, table.columns.len()).ok();
+        if mac.is_some_and(|mac| crate::secrets::same(&mac, &table.mac(&self.key, row))) {
             return Ok(());
         }
-        let key = crate::names::shortened(&column::<String>(row, 0)?);
+        let key = match &row[0] {
+            Value::Integer(number) => number.to_string(),
+            _ => crate::names::shortened(&column::<String>(row, 0)?),
+        };
         Err(self.doubt(format!("the row {key:?} of the table `{}`", table.name)))
-    }
-
-    fn doubt(&self, what: String) -> Error {
-        self.doubted.set(true);
-        Error::Forged(what)
     }
 }

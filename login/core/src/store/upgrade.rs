@@ -1,6 +1,6 @@
-//! Takes a database of version 1, which has no MACs, to today's.
+//! Takes `login.db` to today's version.
 //!
-//! Sealing its rows blesses whatever they say. That is right once, at the upgrade. Afterwards, whoever writes the file
+//! Version 1 has no MACs. Sealing its rows blesses whatever they say. That is right once, at the upgrade. Afterwards, whoever writes the file
 //! could forge rows and call them version 1. So the upgrade leaves a fingerprint of each user and device beside the
 //! database, and a later version 1 may hold only those.
 
@@ -16,7 +16,7 @@ use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Grant, Session, Terms};
 use crate::secrets::Key;
 use crate::settings::Settings;
-use crate::{Result, Seconds};
+use crate::{DAY, Result, Seconds};
 
 pub(super) const FINGERPRINTS: &str = "login.upgraded";
 
@@ -29,7 +29,7 @@ struct Packed {
     auth_time: Seconds,
 }
 
-impl Store {
+impl Store<'_> {
     pub(super) fn leave_fingerprints(&self, home: &Home, key: &Key) -> Result<()> {
         let scratch = home.scratch()?;
         fs::write(&scratch, self.fingerprints(key)?.join("\n")).map_err(at(&scratch))?;
@@ -58,13 +58,25 @@ impl Store {
         })
     }
 
-    /// Part of the caller's transaction, which also wraps the key and seals the rows.
-    pub(super) fn upgrade(&self, settings: &Settings, now: Seconds) -> Result<()> {
-        self.db.execute_batch(include_str!("upgrade_aside.sql"))?;
-        schema::create(&self.db)?;
-        self.carry_over_sessions(&settings.key, now)?;
-        self.drop_forged_invitations(&settings.key)?;
-        Ok(self.db.execute_batch(include_str!("upgrade_copy.sql"))?)
+    /// Part of the caller's transaction. After version 1, the caller also wraps the key and seals the rows.
+    pub(super) fn upgrade(&self, version: i64, settings: &Settings, now: Seconds) -> Result<()> {
+        if version == 1 {
+            self.sql.script(include_str!("upgrade_aside.sql"))?;
+            self.sql.script(schema::VERSION_2)?;
+            self.begin_meta()?;
+            self.carry_over_sessions(&settings.key, now)?;
+            self.drop_forged_invitations(&settings.key)?;
+            self.sql.script(include_str!("upgrade_copy.sql"))?;
+        }
+        if version <= 2 {
+            self.sql.script(schema::FROM_2_TO_3)?;
+            let sql = "UPDATE device SET permits_until = (SELECT min(day) + 1 FROM permit one WHERE device = identity AND day >= ?1
+                           AND NOT EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = one.day + 1))
+                       WHERE EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = ?1)";
+            self.run(sql, &[&(now / DAY)])?;
+            self.stamp()?;
+        }
+        Ok(())
     }
 
     fn carry_over_sessions(&self, key: &Key, now: Seconds) -> Result<()> {
@@ -121,7 +133,8 @@ impl Store {
     fn drop_forged_invitations(&self, key: &Key) -> Result<()> {
         let sql = "SELECT hash, bond, user, cast(expires AS TEXT) FROM old_invitation";
         let all = self.rows(sql, &[], |row| {
-            Ok(<(String, String, String, String)>::try_from(row)?)
+            let text = |at| column::<String>(row, at);
+            Ok((text(0)?, text(1)?, text(2)?, text(3)?))
         })?;
         for (hash, bond, user, expires) in all {
             if !key.vouches(&bond, &["bond", &hash, &user, &expires]) {

@@ -1,4 +1,4 @@
--- Copies version 1's rows into today's tables. The MACs follow in the same transaction.
+-- Copies version 1's rows into those of version 2. The MACs follow in the same transaction.
 INSERT INTO user SELECT *, '' FROM old_user;
 INSERT INTO event SELECT * FROM old_event ORDER BY rowid;
 

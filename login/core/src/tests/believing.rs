@@ -1,9 +1,9 @@
-//! Somebody else writes `login.db`.
+//! Somebody else writes the database.
 
 use std::fs;
 
-use rusqlite::types::Value;
 use serde_json::json;
+use sql::Value;
 
 use super::world::{RIGHT, SIGN_IN, World, id_token_keys, refused, says};
 use crate::users::Person;
@@ -19,7 +19,7 @@ fn a_foreign_trigger_view_or_index_is_refused_at_once_and_at_a_start() {
         ("CREATE VIEW planted AS SELECT 1", "DROP VIEW planted"),
         ("CREATE INDEX planted ON user (name)", "DROP INDEX planted"),
     ] {
-        let mut world = World::new();
+        let mut world = World::on_sqlite();
         world.file().execute_batch(change).unwrap();
         says(world.try_login(), "`planted`");
         says(world.restart(), "`planted`");
@@ -29,19 +29,39 @@ fn a_foreign_trigger_view_or_index_is_refused_at_once_and_at_a_start() {
 }
 
 #[test]
+fn in_postgres_a_trigger_rule_or_policy_is_refused_within_a_minute_and_at_a_start() {
+    for change in [
+        "CREATE TRIGGER planted BEFORE UPDATE ON spent FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()",
+        "CREATE RULE planted AS ON INSERT TO spent DO INSTEAD NOTHING",
+        "ALTER TABLE spent ENABLE ROW LEVEL SECURITY",
+        "ALTER TABLE spent SET UNLOGGED",
+        "ALTER TABLE spent RENAME TO hidden; CREATE VIEW spent AS SELECT * FROM hidden",
+    ] {
+        let mut world = World::on_postgres();
+        world.change(change);
+        says(
+            world.database().check(&world.settings),
+            "of the table `spent`",
+        );
+        says(world.try_login(), "of the table `spent`");
+        says(world.restart(), "of the table `spent`");
+    }
+}
+
+#[test]
 fn swapped_names_are_refused_at_once_in_a_backup_and_at_a_start() {
     let mut world = World::new();
     let _ = ["victim", "mallory"].map(|name| world.user(name));
     let swap =
-        "UPDATE user SET folded = '-' || folded, name = iif(name = 'victim', 'mallory', 'victim');
+        "UPDATE user SET folded = '-' || folded, name = CASE name WHEN 'victim' THEN 'mallory' ELSE 'victim' END;
                 UPDATE user SET folded = name";
-    world.file().execute_batch(swap).unwrap();
+    world.change(swap);
     says(world.login().named("mallory"), "of the table `user`");
-    says(world.login().check_again(), "of the table `user`");
     says(
-        world.login().backup().unwrap().finish(&world.settings),
+        world.database().check(&world.settings),
         "of the table `user`",
     );
+    says(world.login().backup(), "of the table `user`");
     says(world.restart(), "of the table `user`");
 }
 
@@ -80,43 +100,67 @@ impl Dice {
 }
 
 /// Changes a row or two of some table, mostly to values that stand elsewhere in it.
-fn mutate(db: &rusqlite::Connection, dice: &mut Dice) {
-    let all = |sql: String| -> Vec<Value> {
-        db.prepare(&sql)
-            .unwrap()
-            .query_map([], |row| row.get(0))
-            .unwrap()
-            .map(Result::unwrap)
-            .collect()
-    };
+fn mutate(world: &World, dice: &mut Dice) {
+    let all = |sql: &str| world.sql(sql, &[]).unwrap();
     let text = |value: &Value| match value {
         Value::Text(text) => text.clone(),
         _ => unreachable!(),
     };
-    let table = text(dice.pick(&all(
-        "SELECT name FROM pragma_table_list WHERE strict AND NOT wr".to_owned(),
-    )));
-    let column = text(dice.pick(&all(format!(
-        "SELECT name FROM pragma_table_info('{table}')"
-    ))));
+    let tables = [
+        "meta",
+        "row_key",
+        "user",
+        "device",
+        "spent",
+        "news",
+        "invitation",
+        "session",
+        "code",
+        "outbox",
+        "event",
+    ];
+    let table = dice.pick(&tables);
+    let (columns, row, update) = match world.postgres {
+        Some(_) => (
+            "column_name::text FROM information_schema.columns WHERE table_name =",
+            "ctid::text",
+            "UPDATE",
+        ),
+        None => (
+            "name FROM pragma_table_info WHERE arg =",
+            "rowid",
+            "UPDATE OR REPLACE",
+        ),
+    };
+    let column = text(dice.pick(&all(&format!("SELECT {columns} '{table}' ORDER BY 1"))));
     let (rows, mut values) = (
-        all(format!("SELECT rowid FROM {table}")),
-        all(format!("SELECT {column} FROM {table}")),
+        all(&format!("SELECT {row} FROM {table}")),
+        all(&format!("SELECT {column} FROM {table}")),
     );
     if rows.is_empty() {
         return;
     }
-    values.extend([Value::Null, 0.into(), i64::from(u32::MAX).into()]);
+    values.extend([
+        Value::Null,
+        Value::Integer(0),
+        Value::Integer(u32::MAX.into()),
+    ]);
     let statements = [
-        format!("UPDATE OR REPLACE {table} SET {column} = ?2 WHERE rowid = ?1"),
-        format!("UPDATE OR REPLACE {table} SET {column} = ?2 WHERE rowid != ?1"),
-        format!("DELETE FROM {table} WHERE rowid = ?1 AND {column} IS NOT ?2"),
+        format!("{update} {table} SET {column} = ?2 WHERE {row} = ?1"),
+        format!("{update} {table} SET {column} = ?2 WHERE {row} != ?1"),
+        format!("DELETE FROM {table} WHERE {row} = ?1 AND {column} IS DISTINCT FROM ?2"),
     ];
-    // SQLite itself refuses a value of the wrong type.
-    let _ = db.execute(
-        dice.pick(&statements).as_str(),
-        [dice.pick(&rows), dice.pick(&values)],
-    );
+    let values = [dice.pick(&rows).clone(), dice.pick(&values).clone()];
+    // The database itself refuses a value of the wrong type.
+    let statement = dice.pick(&statements);
+    if world.postgres.is_some() {
+        let _ = world.sql(statement, &values);
+    } else {
+        let file = world.file();
+        file.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA synchronous = OFF")
+            .unwrap();
+        let _ = file.execute(statement, values);
+    }
 }
 
 #[test]
@@ -150,25 +194,22 @@ fn whatever_is_changed_in_the_tables_nobody_gains_an_account_a_group_or_a_device
         )
     });
     world.login().disable(people[2].4.name.user()).unwrap();
-    world.store = None;
-    let genuine = ["login.db", "login.anchor"]
-        .map(|name| (world.path(name), fs::read(world.path(name)).unwrap()));
+    let (genuine, anchor) = (world.dump(), fs::read(world.path("login.anchor")).unwrap());
     let seeds = if std::env::var_os("DTA_TEST_LONG").is_some() {
         2_000
+    } else if world.postgres.is_some() {
+        20
     } else {
         100
     };
     let mut started = 0;
     for seed in 0..seeds {
         world.store = None;
-        genuine
-            .iter()
-            .for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
-        let (db, mut dice) = (world.file(), Dice(seed));
-        db.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA synchronous = OFF")
-            .unwrap();
-        (0..=seed % 3).for_each(|_| mutate(&db, &mut dice));
-        drop(db);
+        let _ = fs::remove_file(world.path("login.db-wal"));
+        world.put_back(&genuine);
+        fs::write(world.path("login.anchor"), &anchor).unwrap();
+        let mut dice = Dice(seed);
+        (0..=seed % 3).for_each(|_| mutate(&world, &mut dice));
         if world.restart().is_err() {
             continue;
         }

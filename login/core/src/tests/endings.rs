@@ -44,20 +44,20 @@ fn a_list_blocks_while_it_names_and_is_never_passed_on() {
             .heed_list(master, "one", named, listing)
             .unwrap()
     };
-    list(&[phone.name.id()], Listing::Whole);
+    list(&[phone.name.id()], Listing::Whole(crate::Seconds::MAX));
     list(&[], Listing::Part);
     refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
     assert_eq!(world.login().owed(master).unwrap(), []);
-    list(&[], Listing::Whole);
+    list(&[], Listing::Whole(crate::Seconds::MAX));
     world.sign_in(&phone);
     says(world.userinfo(&token), "invalid_token");
 
-    list(&[phone.name.id()], Listing::Whole);
+    list(&[phone.name.id()], Listing::Whole(crate::Seconds::MAX));
     world
         .login()
         .revoke(&world.user("alice"), &[], Ending::Lost)
         .unwrap();
-    list(&[], Listing::Whole);
+    list(&[], Listing::Whole(crate::Seconds::MAX));
     refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
     assert_eq!(world.login().owed(master).unwrap(), [phone.name.id()]);
 }
@@ -95,8 +95,8 @@ fn cleaning_revokes_a_late_enrolment_by_an_early_invitation_and_moves_the_page()
     world.wait(2);
     let (thief, later) = (world.enrol(&seen), world.enrol(&world.invite("bob")));
     let pages = [(); 2].map(|()| {
-        world.login().clean(from, from + 1).unwrap();
-        world.login().page().unwrap()
+        world.login().clean(from, from + 1, false).unwrap();
+        world.login().page()
     });
     refused(world.type_pin(&thief, RIGHT, SIGN_IN), Refusal::Revoked);
     world.sign_in(&later);
@@ -104,7 +104,7 @@ fn cleaning_revokes_a_late_enrolment_by_an_early_invitation_and_moves_the_page()
     assert!(
         world
             .login()
-            .invite(world.user("ann"), HOUR, false)
+            .invite(world.user("ann").id, HOUR, false)
             .unwrap()
             .url
             .0
@@ -127,7 +127,7 @@ fn a_stock_enrolment_only_moves_forward_and_ends_with_its_invitation() {
         match end {
             "invite" => drop(world.invite("ann")),
             "revoke" => login.revoke(&world.user("ann"), &[], Ending::Lost).unwrap(),
-            "clean" => drop(login.clean(from, from + 1).unwrap()),
+            "clean" => drop(login.clean(from, from + 1, false).unwrap()),
             _ => {}
         }
         let again = login

@@ -162,7 +162,12 @@ fn only_what_was_revoked_here_is_owed_again() {
         .revoke(&world.user("eve"), &[], Ending::Replaced)
         .unwrap();
     login
-        .heed_list(master, "one", &[listed], Listing::Whole)
+        .heed_list(
+            master,
+            "one",
+            &[listed],
+            Listing::Whole(crate::Seconds::MAX),
+        )
         .unwrap();
     assert_eq!(login.settled(master).unwrap(), []);
     login.settle(&[lost]).unwrap();

@@ -121,7 +121,11 @@ fn cleaning_revokes_what_the_portal_saw_and_what_that_added() {
             .unwrap(),
     );
     assert_eq!(
-        world.login().clean(break_in, break_in + 1).unwrap().len(),
+        world
+            .login()
+            .clean(break_in, break_in + 1, false)
+            .unwrap()
+            .len(),
         2
     );
     for phone in [seen, added] {

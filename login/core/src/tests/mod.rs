@@ -1,12 +1,16 @@
-//! Tests the decisions with a real `login.db`, real pairings, and a clock that the test sets.
+//! Tests the decisions with a real database, real pairings, and a clock that the test sets.
+//!
+//! With `DTA_TEST_DATABASE=postgres` they run on PostgreSQL, except those about the file `login.db` itself.
 
 mod believing;
 mod endings;
 mod groups;
+mod importing;
 mod inviting;
 mod lists;
 mod proofs;
 mod restoring;
+mod sharing;
 mod spending;
 mod tries;
 mod world;

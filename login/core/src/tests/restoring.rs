@@ -3,19 +3,14 @@
 use std::fs;
 use std::io::Read;
 
-use super::world::{RIGHT, SIGN_IN, World, id_token_keys, refused, says};
+use super::world::{RIGHT, SIGN_IN, World, empty_database, id_token_keys, refused, says};
 use crate::{
-    Browser, DAY, Found, Key, Listing, Past, Refusal, Restored, Result, Secret, Store, Trust,
+    Browser, DAY, Database, Found, Key, Listing, Past, Refusal, Restored, Result, Secret, Trust,
 };
 
 fn backup(world: &World) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let (mut file, _) = world
-        .login()
-        .backup()
-        .unwrap()
-        .finish(&world.settings)
-        .unwrap();
+    let (mut file, _) = world.login().backup().unwrap();
     file.read_to_end(&mut bytes).unwrap();
     bytes
 }
@@ -23,61 +18,79 @@ fn backup(world: &World) -> Vec<u8> {
 fn restore(world: &mut World, bytes: &[u8], trust: Trust) -> Result<Restored> {
     world.store = None;
     fs::write(world.path("night.db"), bytes).unwrap();
-    Store::restore(
-        world.directory.path(),
+    let before = world.postgres.take();
+    world.postgres = before.as_ref().map(|_| empty_database());
+    let restored = Database::restore(
+        world.place(),
         &world.path("night.db"),
         trust,
         &world.settings,
         world.now.get(),
-    )
+    );
+    if restored.is_err() {
+        world.postgres = before;
+    }
+    restored
 }
 
 #[test]
 fn an_empty_or_missing_database_is_new_only_on_purpose() {
     let mut world = World::new();
     world.store = None;
-    says(
-        Store::begin_anew(world.directory.path(), &world.settings),
-        "exists",
-    );
-    fs::write(world.path("login.db"), "").unwrap();
-    says(world.restart(), "is missing or empty");
-    fs::remove_file(world.path("login.db")).unwrap();
-    says(
-        Store::open(world.directory.path(), &world.settings, 0, Past::None),
-        "is missing or empty",
-    );
-    Store::begin_anew(world.directory.path(), &world.settings).unwrap();
+    let refusal = Database::begin_anew(world.place(), &world.settings);
+    if world.postgres.is_some() {
+        says(refusal, "is not empty");
+        world.postgres = Some(empty_database());
+    } else {
+        says(refusal, "exists");
+        fs::write(world.path("login.db"), "").unwrap();
+        says(world.restart(), "is missing or empty");
+        fs::remove_file(world.path("login.db")).unwrap();
+    }
+    says(world.open(Past::None), "empty");
+    Database::begin_anew(world.place(), &world.settings).unwrap();
     assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
 }
 
 #[test]
 fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
     for way in ["command", "backup by hand", "copy by hand"] {
-        let mut world = World::new();
+        let mut world = if way == "backup by hand" {
+            World::on_sqlite()
+        } else {
+            World::new()
+        };
         let (phone, code) = (world.enrol(&world.invite("alice")), world.invite("bob"));
         let browser = world.sign_in(&phone);
         let token = world.token(&browser).unwrap();
         let old = if way == "copy by hand" {
-            fs::read(world.path("login.db")).unwrap()
+            world.dump()
         } else {
             backup(&world)
         };
         world.enrol(&code);
+        // What happens once a minute. Afterwards, the log of a killed verifier is not empty.
+        world.database().check(&world.settings).unwrap();
+        world.login().sweep().unwrap();
+        world.user("carol");
         if way == "command" {
             assert_eq!(restore(&mut world, &old, Trust::Macs).unwrap().users, 2);
             world.restart().unwrap();
         } else {
-            fs::write(world.path("login.db"), old).unwrap();
-            says(world.try_login(), "replaced");
+            world.put_back(&old);
+            refused(world.try_login(), Refusal::Unavailable);
             assert_eq!(world.restart().unwrap(), Found::OlderCopy, "{way}");
         }
+        says(world.login().named("carol"), "there is no user");
         refused(world.claim(&code), Refusal::UnknownCode);
         assert!(
             world.login().account(&browser).unwrap().is_none() && world.userinfo(&token).is_err()
         );
         assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
-        for (listing, awaited) in [(Listing::Part, &["one"][..]), (Listing::Whole, &[])] {
+        for (listing, awaited) in [
+            (Listing::Part, &["one"][..]),
+            (Listing::Whole(crate::Seconds::MAX), &[]),
+        ] {
             world
                 .login()
                 .heed_list(&world.settings.master, "one", &[], listing)
@@ -90,7 +103,7 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
 
 #[test]
 fn a_restore_keeps_every_database_that_it_replaces_and_knows_them_as_older() {
-    let mut world = World::new();
+    let mut world = World::on_sqlite();
     let night = backup(&world);
     (0..9).for_each(|number| drop(world.user(&format!("u{number}"))));
     let [first, second] = [(); 2].map(|()| {
@@ -101,7 +114,7 @@ fn a_restore_keeps_every_database_that_it_replaces_and_knows_them_as_older() {
     });
     fs::rename(first, world.path("login.db")).unwrap();
     assert_eq!(world.restart().unwrap(), Found::OlderCopy);
-    assert!(world.login().users().unwrap().len() == 9 && second.exists());
+    assert!(world.login().owners(None).unwrap().len() == 9 && second.exists());
 }
 
 #[test]
@@ -118,12 +131,12 @@ fn a_bad_backup_changes_nothing_and_an_operator_can_vouch_for_one_without_keys()
         restore(&mut world, &good, Trust::Macs),
         "neither the signing key nor",
     );
-    assert!(
-        restore(&mut world, &good, Trust::Operator)
-            .unwrap()
-            .replaced
-            .unwrap()
-            .exists()
+    let replaced = restore(&mut world, &good, Trust::Operator)
+        .unwrap()
+        .replaced;
+    assert_eq!(
+        replaced.is_some_and(|file| file.exists()),
+        world.postgres.is_none()
     );
     world.restart().unwrap();
     world.sign_in(&phone);
@@ -131,7 +144,7 @@ fn a_bad_backup_changes_nothing_and_an_operator_can_vouch_for_one_without_keys()
 
 #[test]
 fn beside_a_replicator_a_backup_is_whole_and_nothing_is_lost() {
-    let mut world = World::new();
+    let mut world = World::on_sqlite();
     world.user("ada");
     let replicator = world.file();
     let begin = "PRAGMA journal_mode = WAL;
@@ -142,43 +155,112 @@ fn beside_a_replicator_a_backup_is_whole_and_nothing_is_lost() {
     let night = backup(&world);
     world.user("cy");
     assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
-    assert_eq!(world.login().users().unwrap().len(), 3);
+    assert_eq!(world.login().owners(None).unwrap().len(), 3);
     world.store = None;
     let log = fs::read(world.path("login.db-wal")).unwrap();
     drop(replicator);
     fs::write(world.path("login.db"), &night).unwrap();
     fs::write(world.path("login.db-wal"), log).unwrap();
-    says(world.restart(), "write-ahead log of another database");
-    assert_eq!(restore(&mut world, &night, Trust::Macs).unwrap().users, 2);
-    world.restart().unwrap();
-    assert_eq!(world.login().users().unwrap().len(), 2);
+    assert_eq!(world.restart().unwrap(), Found::OlderCopy);
+    assert!(world.path("login.replaced-1.db-wal").exists());
+    assert_eq!(world.login().owners(None).unwrap().len(), 2);
 }
 
 #[test]
 fn an_expired_address_is_in_no_file_and_no_backup() {
-    for mode in ["truncate", "wal"] {
-        let world = World::new();
-        world
-            .file()
-            .pragma_update(None, "journal_mode", mode)
-            .unwrap();
-        (0..200).for_each(|number| drop(world.user(&format!("u{number}"))));
-        let has_it = |bytes: Vec<u8>| bytes.windows(10).any(|part| part == b"192.0.2.77");
-        assert!(has_it(backup(&world)));
-        world.wait(91 * DAY);
-        assert!(!has_it(backup(&world)), "{mode}");
-        for file in fs::read_dir(world.directory.path())
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-        {
-            assert!(!has_it(fs::read(&file).unwrap()), "{file:?}");
-        }
+    let world = World::new();
+    (0..250).for_each(|number| drop(world.user(&format!("u{number}"))));
+    let has_it = |bytes: Vec<u8>| bytes.windows(10).any(|part| part == b"192.0.2.77");
+    assert!(has_it(backup(&world)));
+    world.wait(91 * DAY);
+    assert!(!has_it(backup(&world)));
+    for file in fs::read_dir(world.directory.path()).unwrap() {
+        let file = file.unwrap().path();
+        assert!(!has_it(fs::read(&file).unwrap()), "{file:?}");
     }
 }
 
 #[test]
+fn a_login_moves_to_postgres_and_back_with_every_row() {
+    let mut world = World::on_sqlite();
+    let phone = world.enrol(&world.invite("Björn"));
+    world.add(&phone);
+    (0..250).for_each(|number| drop(world.user(&format!("u{number}"))));
+    let (today, device) = (world.login().today(), phone.name.id());
+    world
+        .login()
+        .keep_permits(today, &[(device, crate::random())])
+        .unwrap();
+    refused(
+        world.type_pin(&phone, 1, SIGN_IN),
+        Refusal::WrongPin { left: 2 },
+    );
+    let all = |world: &World| {
+        let login = world.login();
+        let rows = ["user", "spent", "news", "outbox"].map(|table| world.count(table));
+        let permits = (
+            login.permit(&phone.name, today).unwrap(),
+            login.lacking_permits(today).unwrap(),
+        );
+        format!(
+            "{:?}",
+            (login.owners(None), login.events(None, 1_000), rows, permits)
+        )
+    };
+    let before = all(&world);
+    for postgres in [Some(empty_database()), None] {
+        let night = backup(&world);
+        world.postgres = postgres;
+        restore(&mut world, &night, Trust::Macs).unwrap();
+        assert_eq!(world.path("login.db").exists(), world.postgres.is_none());
+        assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
+        assert_eq!(all(&world), before);
+    }
+    assert_eq!(
+        world
+            .type_pin(&phone, RIGHT, SIGN_IN)
+            .unwrap()
+            .accepted
+            .wrong,
+        1
+    );
+}
+
+#[test]
+fn version_2_is_upgraded_with_its_sessions_and_permits() {
+    let mut world = World::on_sqlite();
+    let phone = world.enrol(&world.invite("alice"));
+    let (browser, today) = (world.sign_in(&phone), world.login().today());
+    for day in [today, today + 1, today + 3] {
+        world
+            .login()
+            .keep_permits(day, &[(phone.name.id(), crate::random())])
+            .unwrap();
+    }
+    world.store = None;
+    let tables = ["meta", "row_key", "user", "permit", "session"];
+    let copies = String::from_iter(
+        tables.map(|table| format!("INSERT INTO {table} SELECT * FROM new.{table};")),
+    );
+    let old = rusqlite::Connection::open(world.path("old.db")).unwrap();
+    old.execute_batch(&format!(
+        "PRAGMA foreign_keys = OFF; {} PRAGMA application_id = 0x4454414c; PRAGMA user_version = 2; ATTACH {:?} AS new; {copies}
+         CREATE TEMP TABLE wide AS SELECT * FROM new.device; ALTER TABLE wide DROP permits_until; INSERT INTO device SELECT * FROM wide",
+        include_str!("../store/schema_2.sql"),
+        world.path("login.db")
+    ))
+    .unwrap();
+    drop(old);
+    fs::rename(world.path("old.db"), world.path("login.db")).unwrap();
+    assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
+    assert!(world.login().account(&browser).unwrap().is_some());
+    let covered = world.login().counts().unwrap().covered_until;
+    assert_eq!(covered, Some(i64::from(today + 2) * DAY));
+}
+
+#[test]
 fn version_1_is_upgraded_whole_and_only_once_on_trust() {
-    let mut world = World::new();
+    let mut world = World::on_sqlite();
     let (phone, code) = (world.enrol(&world.invite("alice")), Secret("0".repeat(43)));
     let (user, device, master) = (phone.name.user(), phone.name.id(), world.settings.master.id);
     let (key, now, end) = (&world.settings.key, world.now.get(), world.now.get() + DAY);
@@ -200,6 +282,7 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
     let version_1 = |world: &mut World, groups: &str| {
         world.store = None;
         fs::remove_file(world.path("login.db")).unwrap();
+        let _ = fs::remove_file(world.path("login.db-wal"));
         let rows = format!(
             "{} PRAGMA application_id = 0x4454414c; PRAGMA user_version = 1;
              INSERT INTO user VALUES ('{user}', 'alice', 'alice', NULL, '{groups}', NULL, NULL);
@@ -216,10 +299,7 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
     version_1(&mut world, "[]");
     says(world.restart(), "is back at version 1");
     fs::remove_file(world.path("login.anchor")).unwrap();
-    says(
-        Store::open(world.directory.path(), &world.settings, now, Past::SetUp),
-        "is back at version 1",
-    );
+    says(world.open(Past::SetUp), "is back at version 1");
 
     assert_eq!(world.restart().unwrap(), Found::Version1);
     let browser = Browser {

@@ -60,16 +60,12 @@ fn a_users_sessions_codes_tokens_and_events_are_bounded_and_hide_nothing_from_a_
     let world = World::new();
     let [ann, bob] = ["ann", "bob"].map(|name| world.enrol(&world.invite(name)));
     let others = world.token(&world.sign_in(&bob)).unwrap();
-    let flood = || {
-        let browser = (0..=budgets::SESSIONS)
-            .map(|_| world.sign_in(&ann))
-            .last()
-            .unwrap();
-        (0..=budgets::TOKENS).for_each(|_| drop(world.token(&browser).unwrap()));
-        (0..=budgets::OPEN_CODES).for_each(|_| drop(world.authorize(&browser).unwrap()));
-        Ok(())
-    };
-    world.login().atomically(flood).unwrap();
+    let browser = (0..=budgets::SESSIONS)
+        .map(|_| world.sign_in(&ann))
+        .last()
+        .unwrap();
+    (0..=budgets::TOKENS).for_each(|_| drop(world.token(&browser).unwrap()));
+    (0..=budgets::OPEN_CODES).for_each(|_| drop(world.authorize(&browser).unwrap()));
     let own = |table| world.count(&format!("{table} WHERE user = '{}'", ann.name.user()));
     assert_eq!(
         ["session", "code", "event"].map(own),
@@ -86,7 +82,11 @@ fn a_users_sessions_codes_tokens_and_events_are_bounded_and_hide_nothing_from_a_
         world.now.get()
     });
     assert_eq!(
-        world.login().clean(unrecorded, unrecorded).unwrap().len(),
+        world
+            .login()
+            .clean(unrecorded, unrecorded, false)
+            .unwrap()
+            .len(),
         1
     );
 }
@@ -117,14 +117,12 @@ fn strangers_mail_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
     world.wait(MINUTE);
     assert_eq!(next(&world, Duty::Announcements).unwrap().0, letter);
     world.restart().unwrap();
-    world.login().reopen_outbox().unwrap();
+    world.login().tidy_up("one", true).unwrap();
     assert_eq!(next(&world, Duty::All).unwrap().0, letter);
     world.login().mailed(&[letter]).unwrap();
 
     let code = code_in(&next(&world, Duty::All).unwrap().1);
-    assert!(
-        !String::from_utf8_lossy(&std::fs::read(world.path("login.db")).unwrap()).contains(&code.0)
-    );
+    assert!(!String::from_utf8_lossy(&world.dump()).contains(&code.0));
     world.enrol(&code);
     world.wait(8 * DAY);
     assert!(next(&world, Duty::All).is_none());
@@ -134,9 +132,12 @@ fn strangers_mail_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
 #[test]
 fn an_invitation_that_a_killed_command_did_not_mail_goes_out_after_the_restart() {
     let world = World::new();
-    let invitation = world.login().invite(world.user("ann"), HOUR, true).unwrap();
+    let invitation = world
+        .login()
+        .invite(world.user("ann").id, HOUR, true)
+        .unwrap();
     assert!(world.login().next_mail(Duty::All).unwrap().is_none());
-    world.login().reopen_outbox().unwrap();
+    world.login().tidy_up("one", true).unwrap();
     let (_, mail) = world.login().next_mail(Duty::All).unwrap().unwrap();
     assert!(mail.message("").0.contains(&invitation.url.0));
 }

@@ -5,7 +5,7 @@ use super::world::{Phone, RIGHT, SIGN_IN, World, new_key, refused, says};
 use crate::api::DeviceName;
 use crate::pin::{Proof, Try};
 use crate::records::Device;
-use crate::{Browser, DAY, Ending, HOUR, Key, MINUTE, Past, Refusal, Store, random};
+use crate::{Browser, DAY, Ending, HOUR, Key, MINUTE, Past, Refusal, random};
 
 fn alice() -> (World, Phone) {
     let world = World::new();
@@ -19,7 +19,9 @@ fn attempt<'w>(world: &'w World, phone: &Phone) -> Try<'w> {
         device: phone.name.id(),
         user: phone.name.user(),
         receipt: random(),
+        expires: world.now.get() + MINUTE,
         proof: Proof::Checked,
+        displaces: None,
     }
 }
 
@@ -42,29 +44,24 @@ fn a_device_that_is_revoked_during_the_pairing_stays_revoked() {
 #[test]
 fn of_two_tries_that_read_the_same_row_one_is_granted() {
     let (world, phone) = alice();
-    let store = world.store.as_ref().unwrap();
-    let before = store.device(phone.name.id()).unwrap().unwrap();
+    let login = world.login();
+    let before = login.store.device(phone.name.id()).unwrap().unwrap();
     let after = Device {
         wrong_in_a_row: 1,
         ..before.clone()
     };
     assert_eq!(
-        [(); 2].map(|()| store.spend_try(&before, &after).unwrap()),
+        [(); 2].map(|()| login
+            .as_user(before.user, || login.store.change_device(&before, &after))
+            .unwrap()),
         [true, false]
     );
 }
 
 #[test]
-fn the_try_is_in_the_file_while_the_pairing_is_computed() {
+fn the_try_is_in_the_database_while_the_pairing_is_computed() {
     let (world, phone) = alice();
-    let tries = || {
-        world
-            .file()
-            .query_row("SELECT wrong_in_a_row FROM device", [], |row| {
-                row.get::<_, u32>(0)
-            })
-            .unwrap()
-    };
+    let tries = || world.count("device WHERE wrong_in_a_row = 1");
     let pairing = || {
         assert_eq!(tries(), 1);
         Verdict::Accepted
@@ -153,13 +150,10 @@ fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
         },
         ..stolen
     };
-    world
-        .file()
-        .execute(
-            "UPDATE device SET identity = ? WHERE user = ?",
-            (planted.name.identity().to_string(), victim.to_string()),
-        )
-        .unwrap();
+    world.change(&format!(
+        "UPDATE device SET identity = '{}' WHERE user = '{victim}'",
+        planted.name.identity()
+    ));
     says(
         world.type_pin(&planted, RIGHT, SIGN_IN),
         "of the table `device`",
@@ -170,12 +164,9 @@ fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
         world.invite("thief"),
         world.type_pin(&thief, RIGHT, SIGN_IN).unwrap().session,
     );
-    world
-        .file()
-        .execute_batch(&format!(
-            "UPDATE invitation SET user = '{victim}'; UPDATE device SET user = '{victim}'"
-        ))
-        .unwrap();
+    world.change(&format!(
+        "UPDATE invitation SET user = '{victim}'; UPDATE device SET user = '{victim}'"
+    ));
     says(world.claim(&code), "of the table `invitation`");
     let browser = Browser {
         session,
@@ -216,12 +207,18 @@ fn a_session_ends_when_it_is_idle_and_when_it_is_old() {
 }
 
 #[test]
-fn a_file_that_is_in_use_or_of_a_later_version_is_not_opened() {
+fn a_database_that_is_in_use_here_or_of_a_later_version_is_not_opened() {
     let mut world = World::new();
-    says(
-        Store::open(world.directory.path(), &world.settings, 0, Past::Used),
-        "another verifier",
-    );
-    world.file().pragma_update(None, "user_version", 3).unwrap();
-    says(world.restart(), "version 3");
+    says(world.open(Past::Used), "another verifier");
+    if world.postgres.is_some() {
+        // A later release may add to it.
+        world.change("UPDATE meta SET version = 4; ALTER TABLE device ADD COLUMN colour TEXT");
+        world.restart().unwrap();
+        world.enrol(&world.invite("alice"));
+        world.change("UPDATE meta SET needs = 4");
+        refused(world.try_login(), Refusal::Unavailable);
+    } else {
+        world.change("PRAGMA user_version = 4");
+    }
+    says(world.restart(), "version 4");
 }

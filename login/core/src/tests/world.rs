@@ -1,12 +1,14 @@
 //! A service with one D-TA, and devices for it.
 
-use std::cell::Cell;
+use std::fs;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use base::Hex;
 use mpin::server::PermitPolicy;
 use mpin::{Challenge, Day, IdentityPoint, MasterSecret, PermitPoint, Pin, Suite, Token};
+use sql::harness::{self, Cluster};
 
 use crate::api::{Begin, DeviceName, Finish, Purpose, signed_text};
 use crate::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
@@ -14,8 +16,8 @@ use crate::oidc::Form;
 use crate::settings::{App, Master, Settings};
 use crate::users::Person;
 use crate::{
-    Browser, DAY, Finished, Found, HOUR, Key, Login, Past, Refusal, Result, Seconds, Secret, Store,
-    User,
+    Browser, DAY, Database, Finished, Found, HOUR, Key, Login, Past, Place, Refusal, Result,
+    Seconds, Secret, User,
 };
 
 pub(super) const RIGHT: u32 = 471_108;
@@ -24,11 +26,21 @@ pub(super) const SIGN_IN: Purpose = Purpose::SignIn { request: None };
 
 pub(super) struct World {
     /// `None` while the verifier is stopped.
-    pub(super) store: Option<Store>,
+    pub(super) store: Option<Database>,
+    /// Its database in the shared cluster.
+    pub(super) postgres: Option<(String, sql::Server)>,
     pub(super) settings: Settings,
-    pub(super) now: Cell<Seconds>,
+    pub(super) now: Clock,
     pub(super) secret: MasterSecret,
     pub(super) directory: tempfile::TempDir,
+}
+
+pub(super) struct Clock(AtomicI64);
+
+impl Clock {
+    pub(super) fn get(&self) -> Seconds {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 pub(super) struct Phone {
@@ -39,6 +51,18 @@ pub(super) struct Phone {
 
 impl World {
     pub(super) fn new() -> Self {
+        Self::with(harness::is_chosen())
+    }
+
+    pub(super) fn on_sqlite() -> Self {
+        Self::with(false)
+    }
+
+    pub(super) fn on_postgres() -> Self {
+        Self::with(true)
+    }
+
+    fn with(is_shared: bool) -> Self {
         let (directory, secret) = (
             tempfile::tempdir().unwrap(),
             MasterSecret::random().unwrap(),
@@ -75,17 +99,31 @@ impl World {
             mails_per_hour: 8,
             require_proof: false,
         };
-        Self {
-            store: Some(
-                Store::open(directory.path(), &settings, 0, Past::None)
-                    .unwrap()
-                    .0,
-            ),
+        let mut world = Self {
+            store: None,
+            postgres: is_shared.then(empty_database),
             settings,
-            now: Cell::new(20_000 * DAY),
+            now: Clock(AtomicI64::new(20_000 * DAY)),
             secret,
             directory,
+        };
+        world.store = Some(world.open(Past::None).unwrap().0);
+        world
+    }
+
+    pub(super) fn place(&self) -> Place<'_> {
+        Place {
+            directory: self.directory.path(),
+            server: self.postgres.as_ref().map(|(_, server)| server),
         }
+    }
+
+    pub(super) fn open(&self, past: Past) -> Result<(Database, Found)> {
+        Database::open(self.place(), &self.settings, self.now.get(), past)
+    }
+
+    pub(super) fn database(&self) -> &Database {
+        self.store.as_ref().unwrap()
     }
 
     pub(super) fn login(&self) -> Login<'_> {
@@ -93,22 +131,14 @@ impl World {
     }
 
     pub(super) fn try_login(&self) -> Result<Login<'_>> {
-        Login::new(
-            self.store.as_ref().unwrap(),
-            &self.settings,
-            self.now.get(),
-            "192.0.2.77",
-        )
+        let mut login = Login::new(self.database(), &self.settings, "192.0.2.77")?;
+        login.now = self.now.get();
+        Ok(login)
     }
 
     pub(super) fn restart(&mut self) -> Result<Found> {
         self.store = None;
-        let (store, found) = Store::open(
-            self.directory.path(),
-            &self.settings,
-            self.now.get(),
-            Past::Used,
-        )?;
+        let (store, found) = self.open(Past::Used)?;
         self.store = Some(store);
         Ok(found)
     }
@@ -118,11 +148,64 @@ impl World {
     }
 
     pub(super) fn count(&self, rows: &str) -> u32 {
-        self.file()
-            .query_row(&format!("SELECT count(*) FROM {rows}"), [], |row| {
-                row.get(0)
-            })
-            .unwrap()
+        match self
+            .sql(&format!("SELECT count(*) FROM {rows}"), &[])
+            .unwrap()[..]
+        {
+            [sql::Value::Integer(count)] => count.try_into().unwrap(),
+            ref other => panic!("{other:?}"),
+        }
+    }
+
+    /// One statement of an outsider with write access. Returns its first column.
+    pub(super) fn sql(&self, text: &str, values: &[sql::Value]) -> sql::Result<Vec<sql::Value>> {
+        let database = match &self.postgres {
+            Some((_, server)) => sql::Database::Postgres(sql::Postgres::new(server.clone())),
+            None => sql::Database::Sqlite(sql::Sqlite::open(&self.path("login.db"))?),
+        };
+        let mut column = Vec::new();
+        database.session()?.each(text, values, |row| {
+            column.extend(row.into_iter().next());
+            Ok::<_, sql::Error>(())
+        })?;
+        Ok(column)
+    }
+
+    #[track_caller]
+    pub(super) fn change(&self, statements: &str) {
+        for text in statements.split(';') {
+            self.sql(text, &[]).unwrap();
+        }
+    }
+
+    /// A copy made with the database's own means.
+    pub(super) fn dump(&self) -> Vec<u8> {
+        let Some((name, _)) = &self.postgres else {
+            self.database().empty_log().unwrap();
+            return fs::read(self.path("login.db")).unwrap();
+        };
+        let mut dump = Cluster::shared().client("pg_dump");
+        dump.args(["--data-only", name]).output().unwrap().stdout
+    }
+
+    pub(super) fn put_back(&self, dump: &[u8]) {
+        let Some((name, _)) = &self.postgres else {
+            return fs::write(self.path("login.db"), dump).unwrap();
+        };
+        let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease";
+        let empty = String::from_iter(
+            tables
+                .split(' ')
+                .map(|table| format!("DELETE FROM {table};\n")),
+        );
+        fs::write(self.path("dump"), [empty.as_bytes(), dump].concat()).unwrap();
+        let mut psql = Cluster::shared().client("psql");
+        let ran = psql
+            .args(["-X1", "-v", "ON_ERROR_STOP=1", name, "-f"])
+            .arg(self.path("dump"))
+            .output()
+            .unwrap();
+        assert!(ran.status.success(), "{ran:?}");
     }
 
     pub(super) fn events(&self, what: &str) -> u32 {
@@ -157,16 +240,20 @@ impl World {
             .authorize(&Form::parse(query.as_bytes()), browser)
     }
 
-    /// An access token for the browser's session.
-    pub(super) fn token(&self, browser: &Browser) -> Result<String> {
+    /// A new code for the browser's session, in the form that redeems it.
+    pub(super) fn code(&self, browser: &Browser) -> Result<Form> {
         let back = self.authorize(browser)?;
         let form = format!(
             "grant_type=authorization_code&redirect_uri={BACK}&{}",
             &back.0[BACK.len() + 1..]
         );
-        let reply = self
-            .login()
-            .token(&self.settings.apps[0], &Form::parse(form.as_bytes()))?;
+        Ok(Form::parse(form.as_bytes()))
+    }
+
+    /// An access token for the browser's session.
+    pub(super) fn token(&self, browser: &Browser) -> Result<String> {
+        let form = self.code(browser)?;
+        let reply = self.login().token(&self.settings.apps[0], &form)?;
         Ok(reply["access_token"].as_str().unwrap().to_owned())
     }
 
@@ -176,7 +263,7 @@ impl World {
     }
 
     pub(super) fn wait(&self, seconds: Seconds) {
-        self.now.update(|now| now + seconds);
+        self.now.0.fetch_add(seconds, Ordering::Relaxed);
     }
 
     pub(super) fn user(&self, name: &str) -> User {
@@ -193,7 +280,7 @@ impl World {
         code_in(
             &self
                 .login()
-                .invite(self.user(name), HOUR, false)
+                .invite(self.user(name).id, HOUR, false)
                 .unwrap()
                 .url,
         )
@@ -282,6 +369,12 @@ impl World {
     pub(super) fn file(&self) -> rusqlite::Connection {
         rusqlite::Connection::open(self.directory.path().join("login.db")).unwrap()
     }
+}
+
+pub(super) fn empty_database() -> (String, sql::Server) {
+    let name = Cluster::shared().database();
+    let server = Cluster::shared().server(&name);
+    (name, server)
 }
 
 pub(super) fn id_token_keys() -> IdTokenKeys {

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use super::files::{self, CURE, FILES, File, HTML, POLICY, SCRIPT};
 use super::state::Portal;
 use crate::link::{
-    Audience, LONGEST_BODY, PEER, Part, REFUSAL, ask, clearing_cache, fetches_shares, refusal_reply,
+    Audience, LONGEST_BODY, PEER, Part, REFUSAL, clearing_cache, fetches_shares, refusal_reply,
 };
 
 const BODY_WITHIN: Duration = Duration::from_secs(15);
@@ -83,6 +83,13 @@ impl Portal {
         body: Incoming,
         visitor: &Visitor,
     ) -> Result<Reply, Refusal> {
+        // A load balancer names the machine, not the site.
+        if head.uri.path() == "/health" {
+            return Ok(match self.is_ready().await {
+                true => reply(200, "text/plain", b"ready\n".into(), None),
+                false => reply(503, "text/plain", b"not ready\n".into(), None),
+            });
+        }
         let settings = self.settings();
         let (config, part) = (&settings.config, Part::of(head.uri.path()));
         let audience = if part == Some(Part::Applications) {
@@ -153,12 +160,12 @@ impl Portal {
         let request = forwarded(head, body, caller).ok_or(Refusal::Malformed)?;
         let asking = async {
             let _turn = place.turn().await;
-            ask(&config.verifier_socket, request).await
+            self.upstream.ask(&config.verifier_socket, request).await
         };
         let mut answer = timeout(REPLY_WITHIN, asking)
             .await
             .ok()
-            .and_then(Result::ok)
+            .flatten()
             .ok_or(Refusal::Unavailable)?;
         answer.headers_mut().remove(CONNECTION);
         Ok(answer.map(Full::new))

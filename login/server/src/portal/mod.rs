@@ -8,6 +8,7 @@ pub mod files;
 mod handler;
 mod rates;
 mod state;
+mod upstream;
 
 use std::path::PathBuf;
 use std::sync::Arc;

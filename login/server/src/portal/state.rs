@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::Result;
 use base::error::causes;
@@ -22,7 +22,8 @@ use service::tls::PublicServer;
 
 use super::config::Config;
 use super::rates::Rates;
-use crate::link::{SITE_PATH, Site, ask};
+use super::upstream::Upstream;
+use crate::link::{SITE_PATH, Site};
 
 /// Limits on requests with bodies in memory, and on how many of them are at the verifier. Addresses take turns.
 const IN_WORK: Limits = Limits {
@@ -37,15 +38,18 @@ const ENROLLING: Limits = Limits {
     turns: 12,
 };
 const SITE_WITHIN: Duration = Duration::from_secs(2);
+const READY_FOR: Duration = Duration::from_millis(500);
 
 pub(super) struct Portal {
     path: PathBuf,
     settings: Mutex<Arc<Settings>>,
     site: Mutex<Option<Arc<Site>>>,
+    ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
     reload_failed: AtomicBool,
     connections: Arc<Fair<Party>>,
     pub(super) in_work: Arc<Fair<Party>>,
     pub(super) enrolling: Arc<Fair<Party>>,
+    pub(super) upstream: Upstream,
     pub(super) rates: Mutex<Rates>,
     pub(super) replies: IntCounterVec,
 }
@@ -80,9 +84,11 @@ impl Portal {
             connections: listener::places(config.max_connections.get(), each.get()),
             settings: Mutex::new(Settings::new(config, None)?),
             site: Mutex::default(),
+            ready: tokio::sync::Mutex::default(),
             reload_failed: AtomicBool::default(),
             in_work: Fair::new(IN_WORK),
             enrolling: Fair::new(ENROLLING),
+            upstream: Upstream::default(),
             rates: Mutex::default(),
             replies: counter(
                 "dta_portal_replies_total",
@@ -135,16 +141,32 @@ impl Portal {
         }
     }
 
+    pub(super) async fn ask_for_health(&self) -> Health {
+        self.ask_for_site().await.map_or_else(
+            || Health::unless(Some("verifier-unavailable")),
+            |site| site.health.clone(),
+        )
+    }
+
+    /// For a load balancer. Anybody may ask, so the verifier is asked at most twice a second.
+    pub(super) async fn is_ready(&self) -> bool {
+        let mut last = self.ready.lock().await;
+        match *last {
+            Some((asked, is_ready)) if asked.elapsed() < READY_FOR => is_ready,
+            _ => {
+                let is_ready = self.ask_for_health().await.issuing;
+                last.insert((Instant::now(), is_ready)).1
+            }
+        }
+    }
+
     pub(super) async fn ask_for_site(&self) -> Option<Arc<Site>> {
         let (settings, request) = (
             self.settings(),
             Request::get(SITE_PATH).body(Bytes::new()).ok()?,
         );
-        let reply =
-            tokio::time::timeout(SITE_WITHIN, ask(&settings.config.verifier_socket, request))
-                .await
-                .ok()?
-                .ok()?;
+        let asking = self.upstream.ask(&settings.config.verifier_socket, request);
+        let reply = tokio::time::timeout(SITE_WITHIN, asking).await.ok()??;
         let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
         let before = lock(&self.site).replace(Arc::clone(&site));
         // Only now do we know which name the certificate must have.
@@ -159,10 +181,7 @@ impl Monitored for Portal {
     const ROLE: &str = "portal";
 
     async fn health(self: &Arc<Self>) -> Health {
-        self.ask_for_site().await.map_or_else(
-            || Health::unless(Some("verifier-unavailable")),
-            |site| site.health.clone(),
-        )
+        self.ask_for_health().await
     }
 
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {

@@ -15,7 +15,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::call::Call;
 
-pub(super) async fn answer(call: &Call) -> Reply {
+pub(super) fn answer(call: &Call) -> Reply {
     let (method, path) = call.route();
     let methods = match path {
         "/token" | "/verification" | "/otp/radius" => "POST",
@@ -31,7 +31,7 @@ pub(super) async fn answer(call: &Call) -> Reply {
         )
     } else if methods.split(", ").any(|allowed| allowed == method) {
         with(
-            route(call).await.unwrap_or_else(|error| failure(&error)),
+            route(call).unwrap_or_else(|error| failure(&error)),
             PRAGMA,
             "no-cache",
         )
@@ -45,7 +45,7 @@ pub(super) async fn answer(call: &Call) -> Reply {
     }
 }
 
-async fn route(call: &Call) -> Result<Reply> {
+fn route(call: &Call) -> Result<Reply> {
     let (settings, authorization, form) = (
         call.settings(),
         call.header("authorization"),
@@ -55,21 +55,19 @@ async fn route(call: &Call) -> Result<Reply> {
         "/jwks" => json!(settings.id_tokens.published()),
         "/token" => {
             let app = oidc::caller(settings, authorization, &form)?;
-            call.context.decide(|login| login.token(app, &form)).await?
+            call.context.decide(|login| login.token(app, &form))?
         }
-        "/userinfo" => {
-            call.context
-                .decide(|login| login.userinfo(authorization, &form))
-                .await?
-        }
-        "/verification" => verification(call).await?,
-        "/otp/radius" => return radius(call, &form).await,
+        "/userinfo" => call
+            .context
+            .decide(|login| login.userinfo(authorization, &form))?,
+        "/verification" => verification(call)?,
+        "/otp/radius" => return radius(call, &form),
         _ => oidc::discovery(settings),
     };
     Ok(json_reply(200, &answer))
 }
 
-async fn verification(call: &Call) -> Result<Value> {
+fn verification(call: &Call) -> Result<Value> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Order {
@@ -107,13 +105,12 @@ async fn verification(call: &Call) -> Result<Value> {
     };
     let invitation = call
         .context
-        .decide(|login| login.invite_verified(app, &verified))
-        .await?;
+        .decide(|login| login.invite_verified(app, &verified))?;
     Ok(json!({ "verificationURL": invitation.url, "sub": invitation.user.id }))
 }
 
 /// Accepts the form or the JSON from FreeRADIUS's `rest` module, which treats 204 as yes and 401 as no.
-async fn radius(call: &Call, form: &Form) -> Result<Reply> {
+fn radius(call: &Call, form: &Form) -> Result<Reply> {
     let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
     let json: Value = call.json().unwrap_or_default();
     let [name, password] = ["User-Name", "User-Password"].map(|name| {
@@ -129,7 +126,6 @@ async fn radius(call: &Call, form: &Form) -> Result<Reply> {
     match call
         .context
         .decide(|login| login.redeem_password(app, name, &Secret(password.to_owned())))
-        .await
     {
         Err(Error::Refused(Refusal::UnknownCode)) => Ok(nothing(401)),
         redeemed => redeemed.map(|()| nothing(204)),

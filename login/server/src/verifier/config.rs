@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::error::failed;
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Result, files};
 use client::{Client, Group, Suite};
 use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
 use login::settings::{App, Master, Origin, Settings, is_safe};
@@ -29,6 +29,7 @@ pub struct Config {
     pub portal_users: Vec<base::User>,
     pub operator_socket: PathBuf,
     pub state_dir: PathBuf,
+    pub database: Option<Database>,
     customer: PathBuf,
     server_share: PathBuf,
     id_token_keys: Vec<PathBuf>,
@@ -61,6 +62,52 @@ pub struct Config {
     pub app: Vec<App>,
 }
 
+/// PostgreSQL, in place of `login.db`.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Database {
+    /// Parsed later, since an error of the TOML reader would quote a password in it.
+    url: String,
+    password_file: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
+    #[serde(default = "UpTo::usual::<16>")]
+    connections: UpTo<1_000>,
+}
+
+impl Database {
+    pub fn new(url: &str, password_file: Option<PathBuf>, ca_file: Option<PathBuf>) -> Self {
+        Self {
+            url: url.to_owned(),
+            password_file,
+            ca_file,
+            connections: UpTo::usual::<1>(),
+        }
+    }
+
+    pub(super) fn server(&self) -> Result<sql::Server> {
+        let address = self
+            .url
+            .parse()
+            .map_err(|why| Error::new(Exit::Usage, format!("the database's URL: {why}")))?;
+        let read = |path| files::read_text(path, base::text::LONGEST_FILE);
+        let read_password = |path| files::read_secret(path, 1_024).and_then(|_| read(path));
+        let password = self
+            .password_file
+            .as_deref()
+            .map(read_password)
+            .transpose()?;
+        // Its first line as it is, since a password may have any character.
+        let password = password
+            .as_ref()
+            .map(|text| text.lines().next().unwrap_or_default());
+        let ca = self.ca_file.as_deref().map(read).transpose()?;
+        let ca = ca.as_ref().map(|text| base::text::trimmed(text));
+        let ca = ca.as_deref().map(String::as_str);
+        sql::Server::new(&address, password, ca, self.connections.get() as usize)
+            .map_err(|why| failed(format!("`ca_file` in `[database]`: {why}")))
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Permits {
@@ -85,6 +132,12 @@ impl Config {
             .chain(&mut config.id_token_keys)
             .chain(&mut config.stock_customer)
             .chain(&mut config.stock_server_share)
+            .chain(config.database.iter_mut().flat_map(|database| {
+                database
+                    .password_file
+                    .iter_mut()
+                    .chain(&mut database.ca_file)
+            }))
         {
             *file = path.with_file_name("").join(&*file);
         }
@@ -106,6 +159,11 @@ impl Config {
             .chain(&self.id_token_keys)
             .chain(&self.stock_customer)
             .chain(&self.stock_server_share)
+            .chain(
+                self.database
+                    .iter()
+                    .flat_map(|database| database.password_file.iter().chain(&database.ca_file)),
+            )
     }
 
     /// OpenID Connect itself requires RS256. Another algorithm is required only if an application uses it.
@@ -138,6 +196,13 @@ impl Config {
     }
 
     fn check(&self) -> Result<(), String> {
+        if let Some(Err(why)) = self
+            .database
+            .as_ref()
+            .map(|one| one.url.parse::<sql::Address>())
+        {
+            return Err(format!("`url` in `[database]`: {why}"));
+        }
         let mistakes = [
             (self.pin_digits.get() < 4, "`pin_digits` must be 4 to 8"),
             (
@@ -235,6 +300,7 @@ impl Config {
 pub struct Loaded {
     pub config: Config,
     pub(crate) settings: Settings,
+    pub(super) server: Option<sql::Server>,
     pub(super) client: Client,
     pub(super) stock_client: Option<Client>,
 }
@@ -271,6 +337,7 @@ impl Loaded {
             require_proof: config.require_proof,
         };
         Ok(Self {
+            server: config.database.as_ref().map(Database::server).transpose()?,
             config,
             settings,
             client,

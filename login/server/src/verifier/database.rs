@@ -1,4 +1,4 @@
-//! Finds `login.db` for a configuration: opens it at a start, makes the first one, and restores a backup.
+//! Finds the database for a configuration: opens it at a start, makes the first one, and restores a backup.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::ffi::OsStrExt;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::files::{self, Privacy};
 use base::{Exit, Result};
-use login::{Error, Found, Login, Past, Restored, Store, Trust};
+use login::{Database, Durability, Error, Found, Past, Place, Restored, Trust};
 use service::owner::GiveBack;
 
 use super::config::Loaded;
@@ -16,15 +16,15 @@ use super::state::now;
 
 /// The client's folder in `state_dir`. Every release makes it, so it shows that a verifier has run there.
 pub(super) const SEEN: &str = "seen";
-/// Beside `verifier.toml`: names the directory that has had a database of version 2. It tells a lost `state_dir` from a new one.
+/// Beside `verifier.toml`: names the directory that has had a database with MACs. It tells a lost `state_dir` from a new one.
 const SET_UP: &str = "database-made";
 
 /// `path` is that of `verifier.toml`.
-pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Store> {
+pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
     let directory = &loaded.config.state_dir;
     service::owner::refuse_root_in(directory)?;
-    let (store, found) = Store::open(
-        made(directory)?,
+    let (database, found) = Database::open(
+        place(loaded)?,
         &loaded.settings,
         now(),
         past(directory, path),
@@ -35,34 +35,54 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Store> {
     match found {
         Found::AsItWasLeft => {}
         Found::Nothing => tracing::warn!(
-            "made a new login.db without users; if this login had some, see `dta user restore`"
+            "made a new database without users; if this login had some, see `dta user restore`"
         ),
         Found::Version1 => tracing::warn!(
-            "took login.db from version 1 to 2, trusting its rows; this should happen once, at the upgrade"
+            "upgraded login.db from version 1, trusting its rows; this should happen once, at the upgrade"
         ),
-        Found::OlderCopy => tracing::warn!(
-            "login.db is a backup or an older copy: ended its invitations and sessions, and waiting for every D-TA's revocations"
-        ),
+        Found::OlderCopy => warn_of_older_copy(),
     }
-    Login::new(&store, &loaded.settings, now(), "")
-        .and_then(|login| login.reopen_outbox())
-        .map_err(explained)?;
-    Ok(store)
+    Ok(database)
 }
 
-/// For `dta setup`: makes the first database, unless this login has one or has had one.
-pub fn set_up(path: &Path) -> Result {
+pub(super) fn warn_of_older_copy() {
+    tracing::warn!(
+        "the database is a backup or an older copy: ended its invitations and sessions, and waiting for every D-TA's revocations"
+    );
+}
+
+/// For `dta setup`: makes the first database, unless this login has one or has had one. A machine that `joins` others
+/// must find theirs.
+pub fn set_up(path: &Path, joins: bool) -> Result {
     let loaded = Loaded::read(path)?;
     let directory = &loaded.config.state_dir;
     if past(directory, path) == Past::None
-        && !Store::files().any(|name| directory.join(name).exists())
+        && !Database::files().any(|name| directory.join(name).exists())
     {
-        begin_anew(&loaded)?;
+        let (place, _owner) = (place(&loaded)?, give_back(directory));
+        let past = if joins { Past::SetUp } else { Past::None };
+        let (database, _) =
+            Database::open(place, &loaded.settings, now(), past).map_err(explained)?;
+        database.empty_log().map_err(explained)?;
     }
-    match Store::is_anchored(directory) {
+    match Database::is_anchored(directory) {
         true => remember(directory, path),
         false => Ok(()),
     }
+}
+
+pub fn has_a_login(database: &super::Database) -> Result<bool> {
+    Database::exists(&database.server()?).map_err(explained)
+}
+
+/// Asks PostgreSQL what a crash can lose. `None` for `login.db`.
+pub fn durability(loaded: &Loaded) -> Result<Option<Durability>> {
+    loaded
+        .server
+        .as_ref()
+        .map(Database::durability)
+        .transpose()
+        .map_err(explained)
 }
 
 fn remember(directory: &Path, path: &Path) -> Result {
@@ -77,18 +97,18 @@ fn remember(directory: &Path, path: &Path) -> Result {
 }
 
 pub fn begin_anew(loaded: &Loaded) -> Result {
-    let directory = made(&loaded.config.state_dir)?;
-    let _owner = give_back(directory);
-    Store::begin_anew(directory, &loaded.settings).map_err(explained)
+    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    Database::begin_anew(place, &loaded.settings).map_err(explained)
 }
 
 pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored> {
-    let directory = made(&loaded.config.state_dir)?;
-    let _owner = give_back(directory);
-    Store::restore(directory, backup, trust, &loaded.settings, now()).map_err(|error| {
-        // The store calls every database login.db.
+    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    Database::restore(place, backup, trust, &loaded.settings, now()).map_err(|error| {
+        // The store calls every file login.db.
         let why = match error {
-            Error::Unusable { .. } => return explained(error),
+            Error::Unusable { .. } | Error::Database(sql::Error::Postgres(_)) => {
+                return explained(error);
+            }
             Error::Database(cause) => cause.to_string(),
             Error::Forged(part) => format!("{part} is not as the verifier left it"),
             other => other.to_string(),
@@ -122,26 +142,34 @@ fn name_of(directory: &Path) -> Vec<u8> {
     .concat()
 }
 
-fn made(directory: &Path) -> Result<&Path> {
+/// Creates the state directory, if it is missing.
+fn place(loaded: &Loaded) -> Result<Place<'_>> {
+    let directory = &loaded.config.state_dir;
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(directory)
         .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
-    Ok(directory)
+    Ok(Place {
+        directory,
+        server: loaded.server.as_ref(),
+    })
 }
 
 fn give_back(directory: &Path) -> Vec<GiveBack> {
-    Store::files()
+    Database::files()
         .map(|name| GiveBack::part(&directory.join(name), directory))
         .collect()
 }
 
-fn explained(error: Error) -> base::Error {
+pub(super) fn explained(error: Error) -> base::Error {
     let remedy = match error {
         Error::Unusable { remedy, .. } => remedy,
+        Error::Database(sql::Error::Postgres(_)) => {
+            "check that the server runs, that URL, password and CA are right, and that the role owns the database"
+        }
         Error::Forged(_) => {
-            "find out who wrote the file, then put a backup in its place with `dta user restore FILE`"
+            "find out who wrote it, then put a backup in its place with `dta user restore FILE`"
         }
         _ => "check `state_dir`, or put a backup in its place with `dta user restore FILE`",
     };

@@ -18,38 +18,53 @@ use wire::api::RecipientHex;
 
 use super::state::Context;
 
+/// Permits. They take a few seconds.
+const BETWEEN_PROLONGINGS: usize = 10_000;
+
 impl Context {
     /// Fetches missing permits for as many days as every D-TA allows, nearest day first.
     pub(super) async fn stock_up_permits(&self) -> Result<()> {
         if !self.needs_permits() {
             return Ok(());
         }
-        for ahead in 0..permit_days(&self.loaded.client, Source::All).await? {
-            let (day, lacking) = self
-                .on_store(|login| {
+        let days = permit_days(&self.loaded.client, Source::All).await?;
+        let lease = self.on_store(|login| match login.are_permits_due(days)? {
+            true => login.lease("permits", &self.verifier.name),
+            false => Ok(None),
+        })?;
+        let Some(lease) = lease else {
+            return Ok(());
+        };
+        let fetching = async {
+            for ahead in 0..days {
+                let (day, lacking) = self.on_store(|login| {
                     let day = login.today() + ahead;
                     Ok((day, login.lacking_permits(day)?))
-                })
-                .await?;
-            self.fetch_permits(&lacking, day).await?;
-        }
-        Ok(())
+                })?;
+                for devices in lacking.chunks(BETWEEN_PROLONGINGS) {
+                    self.fetch_permits(devices, day).await?;
+                    self.on_store(|login| login.prolong(&lease))?;
+                }
+            }
+            Ok(())
+        };
+        // This machine may be the only one that cannot reach the D-TAs.
+        let fetched: Result<()> = fetching.await;
+        fetched.and(self.on_store(|login| login.release(&lease)))
     }
 
     /// Today's permit for a device that may log in. `None` if permits are off.
     pub(super) async fn permit(&self, device: &DeviceName) -> Result<Option<Permit>> {
-        let (day, mut permit) = self
-            .decide(|login| Ok((login.today(), login.permit(device, login.today())?)))
-            .await?;
+        let (day, mut permit) =
+            self.decide(|login| Ok((login.today(), login.permit(device, login.today())?)))?;
         if !self.needs_permits() {
             return Ok(None);
         }
         if permit.is_none() {
             let _place = self.place_at_dtas(device.user())?;
-            self.decide(|login| login.ask_for_permit(device.user()))
-                .await?;
+            self.decide(|login| login.ask_for_permit(device.user()))?;
             self.fetch_permits(&[device.id()], day).await?;
-            permit = self.decide(|login| login.permit(device, day)).await?;
+            permit = self.decide(|login| login.permit(device, day))?;
         }
         Ok(Some(Permit {
             day,
@@ -61,9 +76,9 @@ impl Context {
     pub(super) async fn enrol(&self, order: &Enrol) -> Result<Shares> {
         let claim = |login: &Login<'_>| login.enrol(&order.code, &order.device, &order.label);
         // The real claim comes afterwards, so an unreachable D-TA does not use up the invitation's attempts.
-        let trial = self.decide(|login| login.on_trial(|| claim(login))).await?;
+        let trial = self.decide(|login| login.on_trial(|| claim(login)))?;
         let _only_one = Enrolling::begin(&self.verifier.enrolling, trial.invitation)?;
-        let _place = self.place_for_shares(order.device.user()).await?;
+        let _place = self.place_for_shares(order.device.user())?;
         let (client, identity) = (&self.loaded.client, at_dta(order.device.id()));
         let recipient = RecipientHex::from_bytes(order.recipient.0);
         // Otherwise a member that is quick with a wrong share could use up all attempts.
@@ -76,7 +91,7 @@ impl Context {
             false => client.sealed_client_shares(&identity, recipient).await,
         };
         let shares = shares.map_err(away)?;
-        self.decide(claim).await?;
+        self.decide(claim)?;
         // Enrolments queue at the portal, and first logins do not. If this fails, the login asks again.
         let _ = self.permit(&order.device).await;
         let for_the_page = |share: client::SealedShare| SealedShare {
@@ -102,9 +117,9 @@ impl Context {
         })
     }
 
-    pub(super) async fn place_for_shares(&self, user: UserId) -> Result<Place<UserId>> {
+    pub(super) fn place_for_shares(&self, user: UserId) -> Result<Place<UserId>> {
         let place = self.place_at_dtas(user)?;
-        self.decide(|login| login.ask_for_shares(user)).await?;
+        self.decide(|login| login.ask_for_shares(user))?;
         Ok(place)
     }
 
@@ -149,12 +164,12 @@ pub(super) struct Permits {
 }
 
 impl Permits {
-    pub(super) async fn fetch<F: Future<Output = Result<()>>>(
+    pub(super) async fn fetch(
         client: &Client,
         devices: &[DeviceId],
         day: u32,
         source: Source<'_>,
-        take: &mut impl FnMut(Self) -> F,
+        take: &mut impl FnMut(Self) -> Result<()>,
     ) -> Result<()> {
         let identities: Vec<_> = devices.iter().copied().map(at_dta).collect();
         let range = DayRange {
@@ -175,8 +190,7 @@ impl Permits {
                     return take(Self {
                         given: Vec::new(),
                         refused,
-                    })
-                    .await;
+                    });
                 }
                 Err(error) => return Err(away(error)),
             };
@@ -191,8 +205,7 @@ impl Permits {
                     .into_iter()
                     .map(|one| (one.dta, here(&one.identity)))
                     .collect(),
-            })
-            .await?;
+            })?;
         }
     }
 }

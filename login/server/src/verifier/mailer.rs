@@ -29,12 +29,12 @@ pub(super) async fn work(verifier: Arc<Verifier>, duty: Duty) {
     loop {
         let context = verifier.context("mailer");
         // The store logs its own failures, and the letter comes again.
-        let Ok(Some((letter, mail))) = context.on_store(|login| login.next_mail(duty)).await else {
+        let Ok(Some((letter, mail))) = context.on_store(|login| login.next_mail(duty)) else {
             let _ = tokio::time::timeout(LOOK_EVERY, post.changed()).await;
             continue;
         };
         if context.send(&mail).await {
-            let _ = context.on_store(|login| login.mailed(&[letter])).await;
+            let _ = context.on_store(|login| login.mailed(&[letter]));
         }
     }
 }

@@ -66,33 +66,28 @@ async fn route(call: &Call) -> Result<Value> {
     Ok(match call.route().1 {
         "/verification/confirmation" => {
             let token = context
-                .decide(|login| login.stock_confirm(body.text("userId")?, &body.secret("code")?))
-                .await?;
+                .decide(|login| login.stock_confirm(body.text("userId")?, &body.secret("code")?))?;
             json!({ "actToken": token, "projectId": app.id })
         }
-        "/registration" => register(call, app, &body).await?,
+        "/registration" => register(call, app, &body)?,
         "/rps/v2/pass1" => {
             let device = DeviceName {
                 mpin_id: body.id("mpin_id")?,
                 public_key: body.bytes("publicKey")?,
             };
-            let y = context
-                .decide(|login| {
-                    login.stock_pass1(device, &body.bytes("U")?, body.0["scope"][0] == "reg-code")
-                })
-                .await?;
+            let y = context.decide(|login| {
+                login.stock_pass1(device, &body.bytes("U")?, body.0["scope"][0] == "reg-code")
+            })?;
             json!({ "y": hex::encode(y) })
         }
         "/rps/v2/pass2" => {
             let ticket = context
-                .decide(|login| login.stock_pass2(&body.id("mpin_id")?, body.bytes("V")?))
-                .await?;
+                .decide(|login| login.stock_pass2(&body.id("mpin_id")?, body.bytes("V")?))?;
             json!({ "authOTT": ticket })
         }
         "/rps/v2/authenticate" => {
-            let outcome = context
-                .decide(|login| login.stock_authenticate(app, &body.id("authOTT")?))
-                .await;
+            let outcome =
+                context.decide(|login| login.stock_authenticate(app, &body.id("authOTT")?));
             context.count_login(&outcome);
             match outcome? {
                 Authenticated::RegisterAgain(token) => {
@@ -107,32 +102,28 @@ async fn route(call: &Call) -> Result<Value> {
             }
         }
         "/verification/quickcode" => {
-            let (code, life) = context
-                .decide(|login| login.stock_quick_code(&body.secret("jwt")?))
-                .await?;
+            let (code, life) =
+                context.decide(|login| login.stock_quick_code(&body.secret("jwt")?))?;
             json!({ "code": code, "ttlSeconds": life, "expireTime": (now() + life) * 1_000 })
         }
         _ => return Err(Refusal::NotFound.into()),
     })
 }
 
-async fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
+fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
     let (name, token, key) = (
         body.text("userId")?,
         body.secret("activationToken")?,
         body.bytes("publicKey")?,
     );
-    let made = call
-        .context
-        .decide(|login| {
-            login.stock_register(
-                name,
-                &token,
-                key,
-                body.text("deviceName").unwrap_or_default(),
-            )
-        })
-        .await?;
+    let made = call.context.decide(|login| {
+        login.stock_register(
+            name,
+            &token,
+            key,
+            body.text("deviceName").unwrap_or_default(),
+        )
+    })?;
     let (settings, voucher) = (call.settings(), made.voucher.as_deref().unwrap_or_default());
     let urls = ["first", "rest"].map(|part| {
         format!(
@@ -157,11 +148,8 @@ async fn share(call: &Call) -> Result<Value> {
     let Some(voucher) = query.get("voucher") else {
         return Ok(json!({ "dvsClientSecret": NO_SHARE }));
     };
-    let (device, user) = call
-        .context
-        .decide(|login| login.stock_shares(voucher))
-        .await?;
-    let _place = call.context.place_for_shares(user).await?;
+    let (device, user) = call.context.decide(|login| login.stock_shares(voucher))?;
+    let _place = call.context.place_for_shares(user)?;
     let client = call
         .context
         .loaded

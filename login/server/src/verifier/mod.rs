@@ -1,10 +1,11 @@
 //! The process `dta verifier`: the private side of the login service.
 //!
-//! It holds the server share, the keys that sign ID tokens, and `login.db`. Portals and operators reach it over Unix
+//! It holds the server share, the keys that sign ID tokens, and the database. Portals and operators reach it over Unix
 //! sockets. The crate `login` makes the decisions. This module speaks HTTP, calls the D-TAs and sends mail.
 
 mod applications;
 mod call;
+mod chores;
 mod config;
 pub mod database;
 mod dtas;
@@ -18,7 +19,6 @@ mod troubles;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::Result;
@@ -28,7 +28,9 @@ use http::request::Parts;
 use http_body_util::Either;
 use login::{Error, Refusal};
 use service::config::Loopback;
-use service::http::{Reply, ReplyBody, file_reply, json_reply, reply, serve_one};
+use service::http::{
+    Reply, ReplyBody, file_reply, json_reply, parts_reply, reply, serve_one, serve_until,
+};
 use service::listen::Inherited;
 use service::monitor;
 use service::process::{self, Shutdown};
@@ -43,12 +45,9 @@ use self::operator::Answer;
 use self::state::Verifier;
 use crate::link::{LONGEST_BODY, PEER, Part, SITE_PATH, Site, refusal_reply};
 
-pub use self::config::{Config, Loaded};
-pub use self::state::{Status, now};
+pub use self::config::{Config, Database, Loaded};
+pub use self::state::{Cluster, Status, now};
 
-const CHORES_EVERY: Duration = Duration::from_secs(60);
-/// The interval until a D-TA first answers. Also the minimum time between two rounds.
-const CHORES_SOON: Duration = Duration::from_secs(1);
 const DRAIN_WITHIN: Duration = Duration::from_secs(20);
 
 /// Runs the process until it is told to stop.
@@ -82,9 +81,7 @@ async fn serve(
     // Callers wait in the backlog meanwhile.
     first.await_lists().await;
     drop(first);
-    for chore in [Chore::Permits, Chore::Sweep] {
-        tokio::spawn(chore.repeat(Arc::clone(&verifier)));
-    }
+    chores::start(&verifier);
     for duty in mailer::MAILERS {
         tokio::spawn(mailer::work(Arc::clone(&verifier), duty));
     }
@@ -99,7 +96,8 @@ async fn serve(
     tokio::join!(
         accept(portals, &shutdown, |stream| serve_portal(
             Arc::clone(&verifier),
-            stream
+            stream,
+            shutdown.clone()
         )),
         accept(operators, &shutdown, |stream| serve_operator(
             Arc::clone(&verifier),
@@ -107,6 +105,11 @@ async fn serve(
         ))
     );
     process::notify_stopping();
+    // The others find out by themselves if this fails, and the next start replays the log.
+    let _ = verifier.context("").on_store(|login| {
+        login.dismiss(&verifier.name)?;
+        verifier.database.empty_log()
+    });
     Ok(())
 }
 
@@ -130,16 +133,24 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream) {
-    match AllowedUsers::own_and(&verifier.context("").loaded.config.portal_users).admit(&stream) {
-        Ok(_) => {
-            serve_one(stream, LONGEST_BODY, |head, body| {
-                answer(&verifier, head, body)
-            })
-            .await
+async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shutdown) {
+    let allowed = || AllowedUsers::own_and(&verifier.context("").loaded.config.portal_users);
+    let mut wake = verifier.wake.subscribe();
+    let uid = match allowed().admit(&stream) {
+        Ok(uid) => uid,
+        Err(error) => return tracing::warn!(%error, "refused a portal; see `portal_users`"),
+    };
+    let end = async {
+        tokio::select! {
+            () = shutdown.requested() => {}
+            // A reload may have shut this user out.
+            _ = wake.wait_for(|()| !allowed().has(uid)) => {}
         }
-        Err(error) => tracing::warn!(%error, "refused a portal; see `portal_users`"),
-    }
+    };
+    serve_until(stream, LONGEST_BODY, Some(end), |head, body| {
+        answer(&verifier, head, body)
+    })
+    .await;
 }
 
 async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
@@ -158,6 +169,7 @@ fn operator_reply(answer: login::Result<Answer>) -> http::Response<ReplyBody> {
         Ok(Answer::Backup(file, length)) => {
             return file_reply("application/vnd.sqlite3", file, length);
         }
+        Ok(Answer::Parts(parts)) => return parts_reply("application/json", parts),
         Ok(value) => json_reply(200, &value),
         Err(error) => {
             let status = if matches!(error, Error::Mistake(_)) {
@@ -185,51 +197,16 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
     let (settings, (_, path)) = (call.settings(), call.route());
     match Part::of(path) {
         Some(part @ (Part::Navigation | Part::Api)) => people::answer(&call, part).await,
-        Some(Part::Applications) => applications::answer(&call).await,
+        Some(Part::Applications) => applications::answer(&call),
         Some(Part::Stock) if settings.stock.is_some() => miracl::answer(&call).await,
         None if path == SITE_PATH => json_reply(
             200,
             &Site {
                 issuer: settings.issuer.clone(),
                 page: settings.page.clone(),
-                health: call.context.health().await,
+                health: call.context.health(),
             },
         ),
         _ => refusal_reply(Refusal::NotFound),
-    }
-}
-
-/// Each chore has its own loop, so a long list of permits delays nothing else.
-#[derive(Clone, Copy)]
-enum Chore {
-    Permits,
-    Sweep,
-}
-
-impl Chore {
-    async fn repeat(self, verifier: Arc<Verifier>) {
-        let mut wake = verifier.wake.subscribe();
-        loop {
-            let context = verifier.context("d-ta");
-            let is_known = || verifier.knows_revocations.load(Ordering::Relaxed);
-            // Each step logs its own failure, and is retried in the next round.
-            let _ = match self {
-                Self::Permits if is_known() => {
-                    context.call_the_roll().await;
-                    context.stock_up_permits().await
-                }
-                Self::Permits => Ok(()),
-                Self::Sweep => context.on_store(|login| login.sweep()).await,
-            };
-            rest(&mut wake, is_known() || matches!(self, Self::Sweep)).await;
-        }
-    }
-}
-
-/// The pause between two rounds of a chore.
-async fn rest(wake: &mut watch::Receiver<()>, may_be_long: bool) {
-    tokio::time::sleep(CHORES_SOON).await;
-    if may_be_long {
-        let _ = timeout(CHORES_EVERY - CHORES_SOON, wake.changed()).await;
     }
 }

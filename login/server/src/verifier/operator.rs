@@ -1,13 +1,16 @@
 //! What an operator can order through the operator socket, and what each order returns.
 
 use std::fs::File;
-use std::sync::atomic::Ordering;
 
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
 use login::api::DeviceView;
+use login::imports::Changes;
+pub use login::imports::Delivery;
 use login::invitations::Invitation;
 use login::mail::Mail;
-use login::users::{Changes, Person};
-use login::{Ending, Error, Event, Login, Result, Seconds, Secret, User};
+use login::users::Person;
+use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, User};
 use serde::{Deserialize, Serialize};
 
 use super::state::{Context, Status};
@@ -25,7 +28,7 @@ pub enum Order {
     /// Stops waiting for the D-TAs' lists after a restore.
     Resume,
     Reload,
-    /// Returns a copy of `login.db`.
+    /// Returns a copy of the database, as an SQLite file.
     Backup,
     /// These return [`Owner`]s: all users, or the affected users with their affected devices.
     List,
@@ -57,12 +60,6 @@ pub enum Order {
         name: Option<String>,
         most: u32,
     },
-}
-
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Delivery {
-    pub life: Seconds,
-    pub by_mail: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -101,6 +98,9 @@ pub(super) enum Answer {
     /// With its length.
     #[serde(skip)]
     Backup(File, u64),
+    /// JSON that is too long to keep in memory.
+    #[serde(skip)]
+    Parts(BoxStream<'static, Vec<u8>>),
 }
 
 pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
@@ -117,33 +117,16 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
             Answer::Nothing
         }
         Order::Backup => {
-            let backup = context.on_store(|login| login.backup()).await?;
-            let (file, length) =
-                tokio::task::block_in_place(|| backup.finish(&context.loaded.settings))?;
+            let (file, length) = context.on_store(|login| login.backup())?;
             Answer::Backup(file, length)
         }
-        Order::List => Answer::Owners(
-            context
-                .on_store(|login| {
-                    login
-                        .users()?
-                        .into_iter()
-                        .map(|user| owner(login, user))
-                        .collect()
-                })
-                .await?,
-        ),
-        Order::Show(name) => change(context, &name, |_, _| Ok(())).await?,
-        Order::Change(person) => {
-            change(context, &person.name, |login, _| {
-                login.save(&person).map(drop)
-            })
-            .await?
-        }
-        Order::Disable(name) => {
-            change(context, &name, |login, user| login.disable(user.id)).await?
-        }
-        Order::Enable(name) => change(context, &name, |login, user| login.enable(user.id)).await?,
+        Order::List => list(context.clone())?,
+        Order::Show(name) => change(context, &name, |_, _| Ok(()))?,
+        Order::Change(person) => change(context, &person.name, |login, _| {
+            login.save(&person).map(drop)
+        })?,
+        Order::Disable(name) => change(context, &name, |login, user| login.disable(user.id))?,
+        Order::Enable(name) => change(context, &name, |login, user| login.enable(user.id))?,
         Order::Revoke {
             name,
             devices,
@@ -152,18 +135,12 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
             let ending = if lost { Ending::Lost } else { Ending::Replaced };
             change(context, &name, |login, user| {
                 login.revoke(user, &devices, ending)
-            })
-            .await?;
+            })?;
             context.pay_revocations().await?;
-            change(context, &name, |_, _| Ok(())).await?
+            change(context, &name, |_, _| Ok(()))?
         }
         Order::Clean { from, to, dry_run } => {
-            let ended = context
-                .on_store(|login| match dry_run {
-                    true => login.on_trial(|| login.clean(from, to)),
-                    false => login.clean(from, to),
-                })
-                .await?;
+            let ended = context.on_store(|login| login.clean(from, to, dry_run))?;
             context.verifier.wake_up();
             let with_one = |(user, device)| Owner {
                 user,
@@ -171,40 +148,27 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
             };
             Answer::Owners(ended.into_iter().map(with_one).collect())
         }
-        Order::Add(person, delivery) => {
-            invite(context, |login| {
-                if let Some(user) = login.find_user(&person.name)? {
-                    return Err(Error::Mistake(format!(
-                        "{} already exists; use `dta user invite` for a new invitation",
-                        user.name
-                    )));
-                }
-                let invitation =
-                    login.invite(login.save(&person)?, delivery.life, delivery.by_mail)?;
-                let changes = Changes {
-                    added: vec![person.name],
-                    ..Changes::default()
-                };
-                Ok((changes, vec![invitation]))
-            })
-            .await?
+        Order::Add(person, Delivery { life, by_mail }) => {
+            let made = context.on_store(|login| {
+                login.atomically(|| login.invite(login.add(&person)?.id, life, by_mail))
+            })?;
+            let changes = Changes {
+                added: vec![person.name],
+                ..Changes::default()
+            };
+            deliver(context, (changes, vec![made]), None).await?
         }
-        Order::Invite(name, delivery) => {
-            invite(context, |login| {
-                let invitation =
-                    login.invite(login.named(&name)?, delivery.life, delivery.by_mail)?;
-                Ok((Changes::default(), vec![invitation]))
-            })
-            .await?
+        Order::Invite(name, Delivery { life, by_mail }) => {
+            let made =
+                context.on_store(|login| login.invite(login.named(&name)?.id, life, by_mail))?;
+            deliver(context, (Changes::default(), vec![made]), None).await?
         }
         Order::Import {
             people,
             dry_run: true,
             ..
         } => Answer::Outcome(Outcome {
-            changes: context
-                .on_store(|login| login.on_trial(|| login.import(&people, true)))
-                .await?,
+            changes: context.on_store(|login| login.changes_by(&people))?,
             invitations: Vec::new(),
         }),
         Order::Import {
@@ -213,27 +177,29 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
             force,
             ..
         } => {
-            invite(context, |login| {
-                Ok((
-                    login.import(&people, force)?,
-                    login.invite_newcomers(delivery.life, delivery.by_mail)?,
-                ))
-            })
-            .await?
+            let lease = context.on_store(|login| login.begin_import(&context.verifier.name))?;
+            let importing = async {
+                let made =
+                    context.on_store(|login| login.import(&lease, &people, force, delivery))?;
+                let answer = deliver(context, made, Some(&lease)).await?;
+                context
+                    .on_store(|login| login.handed_out(&lease))
+                    .map(|()| answer)
+            };
+            let answer = importing.await;
+            // Otherwise it runs out by itself.
+            let _ = context.on_store(|login| login.release(&lease));
+            answer?
         }
-        Order::Events { name, most } => Answer::Events(
-            context
-                .on_store(|login| {
-                    let user = name.map(|name| login.named(&name)).transpose()?;
-                    login.events(user.map(|user| user.id), most)
-                })
-                .await?,
-        ),
+        Order::Events { name, most } => Answer::Events(context.on_store(|login| {
+            let user = name.map(|name| login.named(&name)).transpose()?;
+            login.events(user.map(|user| user.id), most)
+        })?),
     })
 }
 
 async fn resume(context: &Context) -> Result<Status> {
-    let unheard = context.on_store(|login| login.stop_waiting()).await?;
+    let unheard = context.on_store(|login| login.stop_waiting())?;
     if unheard.is_empty() {
         return Err(Error::Mistake(
             "no restore is waiting for a D-TA; see `dta user status`".to_owned(),
@@ -244,11 +210,33 @@ async fn resume(context: &Context) -> Result<Status> {
         by = context.address,
         "logins go on without these D-TAs' revocations"
     );
-    context
-        .verifier
-        .knows_revocations
-        .store(true, Ordering::Relaxed);
+    context.hearing.let_people_in();
     context.status().await
+}
+
+/// All users as one JSON array, read a page at a time. After a failure the array stays open, which the caller notices.
+fn list(context: Context) -> Result<Answer> {
+    let first = context.on_store(|login| login.owners(None))?;
+    let parts = stream::unfold(Some((first, b'[')), move |state| {
+        let part = || {
+            let (page, mut before) = state?;
+            let Some((last, _)) = page.last() else {
+                let end: &[u8] = if before == b'[' { b"[]" } else { b"]" };
+                return Some((end.to_vec(), None));
+            };
+            let (next, mut text) = (
+                context.on_store(|login| login.owners(Some(last))).ok()?,
+                Vec::new(),
+            );
+            for (user, devices) in page {
+                text.push(std::mem::replace(&mut before, b','));
+                serde_json::to_writer(&mut text, &Owner { user, devices }).ok()?;
+            }
+            Some((text, Some((next, before))))
+        };
+        std::future::ready(part())
+    });
+    Ok(Answer::Parts(parts.boxed()))
 }
 
 fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
@@ -259,27 +247,23 @@ fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
 }
 
 /// Runs `work` on an existing user, and returns the user as they are then.
-async fn change(
+fn change(
     context: &Context,
     name: &str,
     work: impl FnOnce(&Login<'_>, &User) -> Result<()>,
 ) -> Result<Answer> {
-    context
-        .on_store(|login| {
-            work(login, &login.named(name)?)?;
-            owner(login, login.named(name)?).map(Answer::Owner)
-        })
-        .await
+    context.on_store(|login| {
+        work(login, &login.named(name)?)?;
+        owner(login, login.named(name)?).map(Answer::Owner)
+    })
 }
 
-/// Runs `work` in one transaction, then mails the invitations that it made. The operator gets those that were not sent.
-async fn invite(
+/// Mails the invitations. The operator gets those that were not sent. An import keeps its lease meanwhile.
+async fn deliver(
     context: &Context,
-    work: impl FnOnce(&Login<'_>) -> Result<(Changes, Vec<Invitation>)>,
+    (changes, made): (Changes, Vec<Invitation>),
+    lease: Option<&Lease>,
 ) -> Result<Answer> {
-    let (changes, made) = context
-        .on_store(|login| login.atomically(|| work(login)))
-        .await?;
     let (mut invitations, mut unsent, mut failures) = (Vec::new(), Vec::new(), 0);
     for Invitation {
         user,
@@ -294,9 +278,12 @@ async fn invite(
             if let Some(mail) = mail.filter(|_| failures < MAIL_PATIENCE) {
                 is_sent = context.send(&mail).await;
                 failures = if is_sent { 0 } else { failures + 1 };
+                if let Some(lease) = lease {
+                    context.on_store(|login| login.prolong(lease))?;
+                }
             }
             match is_sent {
-                true => context.on_store(|login| login.mailed(&[letter])).await?,
+                true => context.on_store(|login| login.mailed(&[letter]))?,
                 false => unsent.push(letter),
             }
         }
@@ -308,7 +295,7 @@ async fn invite(
             mail_failed: letter.is_some() && !is_sent,
         });
     }
-    context.on_store(|login| login.mailed(&unsent)).await?;
+    context.on_store(|login| login.mailed(&unsent))?;
     Ok(Answer::Outcome(Outcome {
         changes,
         invitations,

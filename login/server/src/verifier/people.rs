@@ -1,5 +1,6 @@
 //! The endpoints for browsers: `/authorize`, `/logout`, and the PIN page's `/api`.
 
+use base::sync::lock;
 use login::api::{Code, Finish};
 use login::{Refusal, Result, Secret};
 use qrcode::QrCode;
@@ -24,17 +25,18 @@ struct Said {
 
 pub(super) async fn answer(call: &Call, part: Part) -> Reply {
     let reply = match part {
-        Part::Navigation => navigate(call).await,
+        Part::Navigation => navigate(call),
         _ => api(call).await,
     };
     let reply = reply.unwrap_or_else(|error| refusal_reply(error.refusal()));
-    match call.context.on_store(|login| login.epoch()).await {
-        Ok(Some(epoch)) => call.clear_cache_once(reply, epoch),
-        _ => reply,
+    let epoch = *lock(&call.context.verifier.epoch);
+    match epoch {
+        Some(epoch) => call.clear_cache_once(reply, epoch),
+        None => reply,
     }
 }
 
-async fn navigate(call: &Call) -> Result<Reply> {
+fn navigate(call: &Call) -> Result<Reply> {
     let (form, mut browser) = (call.query(), call.browser());
     // A frame learns nothing about a session, and cannot end one.
     if call
@@ -56,8 +58,7 @@ async fn navigate(call: &Call) -> Result<Reply> {
         ("GET", "/logout") => Ok(see_other(
             &call
                 .context
-                .decide(|login| login.logout(&form, &browser))
-                .await?
+                .decide(|login| login.logout(&form, &browser))?
                 .0,
         )),
         ("GET", _) => {
@@ -66,8 +67,7 @@ async fn navigate(call: &Call) -> Result<Reply> {
             let reply = see_other(
                 &call
                     .context
-                    .decide(|login| login.authorize(&form, &browser))
-                    .await?
+                    .decide(|login| login.authorize(&form, &browser))?
                     .0,
             );
             Ok(match new_mark {
@@ -94,33 +94,29 @@ async fn api(call: &Call) -> Result<Reply> {
     };
     let (context, browser) = (&call.context, call.browser());
     let answer = match path {
-        "/api/context" => page_context(call).await?,
+        "/api/context" => page_context(call)?,
         "/api/invitation" => {
             let Code { code } = call.json()?;
-            json!(context.decide(|login| login.invited(&code)).await?)
+            json!(context.decide(|login| login.invited(&code))?)
         }
         "/api/enrol" => json!(context.enrol(&call.json()?).await?),
         "/api/permit" => json!(context.permit(&call.json()?).await?),
         "/api/begin" => {
             let begin = call.json()?;
-            json!(context.decide(|login| login.begin(begin, &browser)).await?)
+            json!(context.decide(|login| login.begin(begin, &browser))?)
         }
-        "/api/finish" => return finish(call, &call.json()?).await,
+        "/api/finish" => return finish(call, &call.json()?),
         "/api/onward" => {
             let Said { onward, .. } = call.json()?;
-            let next = context
-                .decide(|login| login.onward(&onward, &browser))
-                .await?;
+            let next = context.decide(|login| login.onward(&onward, &browser))?;
             json!({ "redirect": next })
         }
         "/api/sign-out" => {
             let Said { logout, .. } = call.json()?;
-            let next = context
-                .decide(|login| {
-                    login.sign_out(&browser)?;
-                    Ok(logout.and_then(|packed| login.after_logout(&packed)))
-                })
-                .await?;
+            let next = context.decide(|login| {
+                login.sign_out(&browser)?;
+                Ok(logout.and_then(|packed| login.after_logout(&packed)))
+            })?;
             return Ok(call.set_cookie(
                 json_reply(200, &json!({ "redirect": next })),
                 SESSION,
@@ -136,19 +132,16 @@ async fn api(call: &Call) -> Result<Reply> {
     Ok(json_reply(200, &answer))
 }
 
-async fn page_context(call: &Call) -> Result<Value> {
+fn page_context(call: &Call) -> Result<Value> {
     let (Said { request, .. }, browser) = (call.json()?, call.browser());
-    let (asked, account) = call
-        .context
-        .decide(|login| {
-            Ok((
-                request
-                    .map(|request| login.asked(&request, &browser))
-                    .transpose()?,
-                login.account(&browser)?,
-            ))
-        })
-        .await?;
+    let (asked, account) = call.context.decide(|login| {
+        Ok((
+            request
+                .map(|request| login.asked(&request, &browser))
+                .transpose()?,
+            login.account(&browser)?,
+        ))
+    })?;
     let config = &call.context.loaded.config;
     Ok(json!({
         "asked": asked,
@@ -160,11 +153,10 @@ async fn page_context(call: &Call) -> Result<Value> {
     }))
 }
 
-async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
+fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
     let finished = call
         .context
-        .decide(|login| login.finish(finish, &call.browser()))
-        .await;
+        .decide(|login| login.finish(finish, &call.browser()));
     call.context.count_login(&finished);
     let finished = finished?;
     if finished.devices_changed {
@@ -201,7 +193,7 @@ fn mail(call: &Call, Said { name, language, .. }: Said) {
     tokio::spawn(async move {
         let asked = context
             .decide(|login| login.invite_by_mail(&name, language, &network.unwrap_or_default()));
-        if let Ok(true) = asked.await {
+        if let Ok(true) = asked {
             context.verifier.post.send_replace(());
         }
     });

@@ -3,7 +3,7 @@
 //! Each D-TA has its own loop, so one that hangs delays nothing at the others.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,13 +13,14 @@ use client::{Client, ClientError, PermitDate, Revocations, Source};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use login::ids::{DeviceId, MasterId};
+use login::ids::{DeviceId, Era, MasterId};
 use login::settings::Master;
-use login::{Listing, Result};
+use login::{Listing, Result, Seconds};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::chores::rest;
 use super::dtas::{Permits, at_dta, here, permit_days};
-use super::rest;
 use super::state::{Context, Verifier};
 use super::troubles::why_not_serving;
 
@@ -28,7 +29,37 @@ const LISTS_WITHIN: Duration = Duration::from_secs(10);
 /// How long an operator waits for the other members of a group, once a revocation is in force.
 const FOR_THE_REST: Duration = Duration::from_secs(2);
 
-pub(super) type Records = Mutex<HashMap<(MasterId, String), Record>>;
+/// What the D-TAs have said in one era of the database.
+pub(super) struct Hearing {
+    pub(super) era: Era,
+    pub(super) records: Mutex<HashMap<(MasterId, String), Record>>,
+    /// Whether a D-TA has reported its revocations, and after a restore every D-TA, or t parties of a group.
+    is_known: AtomicBool,
+    /// Whether the wait for more lists is over.
+    has_waited: AtomicBool,
+    /// Tells that wait that a D-TA has been asked for its list.
+    asked: watch::Sender<()>,
+}
+
+impl Hearing {
+    pub(super) fn new(era: Era) -> Self {
+        Self {
+            era,
+            records: Mutex::default(),
+            is_known: AtomicBool::default(),
+            has_waited: AtomicBool::default(),
+            asked: watch::Sender::new(()),
+        }
+    }
+
+    pub(super) fn knows_revocations(&self) -> bool {
+        self.is_known.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn let_people_in(&self) {
+        self.is_known.store(true, Ordering::Relaxed);
+    }
+}
 
 /// What this process has learnt from one D-TA about one master key.
 #[derive(Default)]
@@ -61,7 +92,7 @@ struct Contact<'a> {
     dta: &'a str,
 }
 
-/// Runs the loops of all D-TAs, and starts them anew after a reload.
+/// Runs the loops of all D-TAs, and starts them anew after a reload and in a new era.
 pub(super) async fn follow_all(verifier: Arc<Verifier>) {
     let mut wake = verifier.wake.subscribe();
     loop {
@@ -70,7 +101,10 @@ pub(super) async fn follow_all(verifier: Arc<Verifier>) {
         let contacts = masters.flat_map(|(master, client)| context.contacts(master, client));
         let loops = Vec::from_iter(contacts.map(Contact::follow));
         let reloaded = async {
-            while Arc::ptr_eq(&context.loaded, &verifier.context("").loaded) {
+            while let latest = verifier.context("")
+                && Arc::ptr_eq(&context.loaded, &latest.loaded)
+                && Arc::ptr_eq(&context.hearing, &latest.hearing)
+            {
                 let _ = wake.changed().await;
             }
         };
@@ -82,9 +116,9 @@ pub(super) async fn follow_all(verifier: Arc<Verifier>) {
 }
 
 impl Context {
-    /// Waits at a start until each D-TA has been asked for its list, or until t parties of a group have given theirs.
+    /// Waits, at the start of an era, until each D-TA has been asked for its list, or until t parties of a group have given theirs.
     pub(super) async fn await_lists(&self) {
-        let mut asked = self.verifier.asked.subscribe();
+        let mut asked = self.hearing.asked.subscribe();
         let is_done = |(master, client): (&Master, &Client)| match client.group() {
             Some(_) => self.are_enough(master, client, has_listed),
             None => self
@@ -95,9 +129,9 @@ impl Context {
         if timeout(LISTS_WITHIN, all_done).await.is_err() && self.lacks_lists() {
             tracing::warn!("too few members of the group have given their revocations");
         }
-        self.verifier.has_waited.store(true, Ordering::SeqCst);
+        self.hearing.has_waited.store(true, Ordering::SeqCst);
         // A failure is logged, and the next list tries again.
-        let _ = self.let_people_in().await;
+        let _ = self.let_people_in();
     }
 
     /// Whether fewer than t parties of a group have given a list since the start. A revocation may then be in force
@@ -136,17 +170,17 @@ impl Context {
     }
 
     /// One list is enough, since what the others said before is stored. After a restore it is not.
-    async fn let_people_in(&self) -> Result<()> {
+    fn let_people_in(&self) -> Result<()> {
         let has_a_list = |(master, client): (&Master, &Client)| {
             self.contacts(master, client)
                 .any(|one| one.record(|record| has_listed(record)))
         };
-        let is_known = self.verifier.has_waited.load(Ordering::SeqCst)
+        let is_known = self.hearing.has_waited.load(Ordering::SeqCst)
             && self.loaded.masters().into_iter().all(has_a_list)
-            && self.on_store(|login| login.waiting_for()).await?.is_empty();
-        self.verifier
-            .knows_revocations
-            .fetch_or(is_known, Ordering::Relaxed);
+            && self.on_store(|login| login.waiting_for())?.is_empty();
+        if is_known {
+            self.hearing.let_people_in();
+        }
         Ok(())
     }
 
@@ -184,17 +218,17 @@ impl Contact<'_> {
             let list = self.read().await;
             let _ = self.pay().await;
             context.troubles().await;
-            if let Ok(Some(list)) = list {
-                let _ = self.find_unnamed(&list).await;
+            if let Ok(Some((list, asked_at))) = list {
+                let _ = self.find_unnamed(&list, asked_at).await;
             }
             let is_missed = context.lacks_lists() && !self.record(|record| has_listed(record));
-            let is_known = context.verifier.knows_revocations.load(Ordering::Relaxed);
+            let is_known = context.hearing.knows_revocations();
             rest(&mut wake, is_known && !is_missed).await;
         }
     }
 
-    /// Fetches and imports the D-TA's list. `None` if it gives none.
-    async fn read(self) -> Result<Option<Revocations>> {
+    /// Fetches and imports the D-TA's list, and returns it with the time at which it was asked for. `None` if it gives none.
+    async fn read(self) -> Result<Option<(Revocations, Seconds)>> {
         let Self {
             context,
             master,
@@ -203,20 +237,22 @@ impl Contact<'_> {
         } = self;
         // The list need not have what is confirmed while it is on its way.
         let confirmed = self.record(|record| record.confirmed.clone());
-        let settled = match client.group() {
-            Some(_) => context.on_store(|login| login.settled(master)).await,
-            None => Ok(Vec::new()),
-        };
+        let before = context.on_store(|login| match client.group() {
+            Some(_) => Ok((login.now(), login.settled(master)?)),
+            None => Ok((login.now(), Vec::new())),
+        });
         let (list, hindrance) = tokio::join!(self.fetch_list(), why_not_serving(client, dta));
         let list = list.map_err(|error| causes(&error));
-        let imported = match (&list, settled) {
-            (Ok(list), Ok(settled)) => self.import(list, &confirmed, settled).await,
-            (_, settled) => settled.map(drop),
-        };
+        let imported = before.and_then(|(asked_at, settled)| {
+            if let Ok(list) = &list {
+                self.import(list, asked_at, &confirmed, settled)?;
+            }
+            Ok(asked_at)
+        });
         let trouble = list.as_ref().err().cloned().or(hindrance);
         self.record(|record| record.outcome = Some(trouble.map_or(Ok(()), Err)));
-        context.verifier.asked.send_replace(());
-        imported.map(|()| list.ok())
+        context.hearing.asked.send_replace(());
+        imported.map(|asked_at| list.ok().map(|list| (list, asked_at)))
     }
 
     async fn fetch_list(self) -> Result<Revocations, ClientError> {
@@ -225,13 +261,14 @@ impl Contact<'_> {
     }
 
     /// Heeds the list. What it lacks of the `confirmed` revocations is sent again, and of the `settled` is owed again.
-    async fn import(
+    fn import(
         self,
         list: &Revocations,
+        asked_at: Seconds,
         confirmed: &HashSet<DeviceId>,
         mut settled: Vec<DeviceId>,
     ) -> Result<()> {
-        let today = self.context.on_store(|login| Ok(login.today())).await?;
+        let today = self.context.on_store(|login| Ok(login.today()))?;
         let today = PermitDate::from_day_number(today);
         let named = named(list);
         let listed = HashSet::from_iter(named.iter().copied());
@@ -254,39 +291,33 @@ impl Contact<'_> {
         });
         settled.retain(|device| !listed.contains(device));
         if !settled.is_empty() {
-            self.context
-                .on_store(|login| login.owe_again(&settled))
-                .await?;
+            self.context.on_store(|login| login.owe_again(&settled))?;
         }
         let listing = match list.unnamed {
-            0 => Listing::Whole,
+            0 => Listing::Whole(asked_at),
             _ => Listing::Part,
         };
-        self.heed(&named, listing).await
+        self.heed(&named, listing)
     }
 
-    async fn heed(self, named: &[DeviceId], listing: Listing) -> Result<()> {
+    fn heed(self, named: &[DeviceId], listing: Listing) -> Result<()> {
         let Self {
             context,
             master,
             client,
             dta,
         } = self;
-        let is_whole = |record: &Record| record.listing == Some(Listing::Whole);
-        context
-            .on_store(|login| login.heed_list(master, dta, named, listing))
-            .await?;
+        let is_whole = |record: &Record| matches!(record.listing, Some(Listing::Whole(_)));
+        context.on_store(|login| login.heed_list(master, dta, named, listing))?;
         self.record(|record| {
             if !is_whole(record) {
                 record.listing = Some(listing);
             }
         });
         if context.are_enough(master, client, is_whole) {
-            context
-                .on_store(|login| login.has_enough_lists(master))
-                .await?;
+            context.on_store(|login| login.has_enough_lists(master))?;
         }
-        context.let_people_in().await
+        context.let_people_in()
     }
 
     /// Sends the revocations that this D-TA has not confirmed, until it fails. Returns whether it has them all.
@@ -297,7 +328,7 @@ impl Contact<'_> {
             client,
             dta,
         } = self;
-        let mut owed = context.on_store(|login| login.owed(master)).await?;
+        let mut owed = context.on_store(|login| login.owed(master))?;
         let mut left = owed.len();
         for device in &owed {
             if !self.has(device) {
@@ -320,24 +351,24 @@ impl Contact<'_> {
             owed.retain(|device| context.contacts(master, client).all(|one| one.has(device)));
             login.settle(&owed)
         });
-        settle.await.map(|()| left == 0)
+        settle.map(|()| left == 0)
     }
 
     /// Can take long. After a failure the list stays a part.
-    async fn find_unnamed(self, list: &Revocations) -> Result<()> {
+    async fn find_unnamed(self, list: &Revocations, asked_at: Seconds) -> Result<()> {
         if list.unnamed == 0 {
             return Ok(());
         }
         let mut named = named(list);
-        let found = self.probe(&named, list.unnamed).await?;
+        let found = self.probe(&named, list.unnamed, asked_at).await?;
         named.extend(found.refused);
-        self.heed(&named, found.listing).await
+        self.heed(&named, found.listing)
     }
 
     /// A restored D-TA enforces revocations that it cannot name. So ask it, once a day, for every device's furthest
     /// permit, and see which it refuses. Today's revocations may begin only after that permit, so the first day's
     /// answer is whole only if it accounts for all of them.
-    async fn probe(self, named: &[DeviceId], unnamed: u64) -> Result<Probe> {
+    async fn probe(self, named: &[DeviceId], unnamed: u64, asked_at: Seconds) -> Result<Probe> {
         let Self {
             context,
             master,
@@ -346,14 +377,12 @@ impl Contact<'_> {
         } = self;
         let before = self.record(|record| record.probe.clone());
         let before = before.filter(|probe| probe.unnamed == unnamed);
-        let day = context.on_store(|login| Ok(login.today())).await?;
+        let day = context.on_store(|login| Ok(login.today()))?;
         if let Some(probe) = before.as_ref().filter(|probe| probe.day == day) {
             return Ok(probe.clone());
         }
         let (mut devices, named) = (
-            context
-                .on_store(|login| login.active_devices(master))
-                .await?,
+            context.on_store(|login| login.active_devices(master))?,
             HashSet::<_>::from_iter(named),
         );
         devices.retain(|device| !named.contains(device));
@@ -366,7 +395,7 @@ impl Contact<'_> {
             Source::One(dta),
             &mut |chunk: Permits| {
                 refused.extend(chunk.refused.into_iter().map(|(_, device)| device));
-                std::future::ready(Ok(()))
+                Ok(())
             },
         )
         .await?;
@@ -378,7 +407,7 @@ impl Contact<'_> {
         );
         let is_whole = before.is_some() || refused.len() as u64 >= unnamed;
         let listing = if is_whole {
-            Listing::Whole
+            Listing::Whole(asked_at)
         } else {
             Listing::Part
         };
@@ -398,7 +427,7 @@ impl Contact<'_> {
 
     fn record<T>(self, work: impl FnOnce(&mut Record) -> T) -> T {
         let key = (self.master.id, self.dta.to_owned());
-        work(lock(&self.context.verifier.records).entry(key).or_default())
+        work(lock(&self.context.hearing.records).entry(key).or_default())
     }
 }
 

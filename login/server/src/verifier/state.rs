@@ -1,4 +1,4 @@
-//! A running verifier's state and health, and how requests take turns at `login.db`.
+//! A running verifier's state and health, and how a request reaches the database.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
@@ -10,8 +10,8 @@ use base::error::causes;
 use base::sync::lock;
 use base::time::unix_seconds;
 use login::devices::Counts;
-use login::ids::UserId;
-use login::{Login, Refusal, Seconds, Store};
+use login::ids::{Epoch, Era, UserId};
+use login::{Database, Durability, Login, Member, Refusal, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use service::certificates::measure_reload;
@@ -19,10 +19,11 @@ use service::fair::{Fair, Limits};
 use service::link::Health;
 use service::monitor::{Monitored, Scrape, counter};
 use tokio::sync::watch;
+use tokio::task::block_in_place;
 
 use super::config::Loaded;
 use super::database;
-use super::revocations::Records;
+use super::revocations::Hearing;
 use super::troubles::Troubles;
 
 /// The public requests that may wait for a D-TA, in all and for one user. A portal has more turns than this, so a D-TA
@@ -36,21 +37,20 @@ const AT_DTAS: Limits = Limits {
 pub(super) struct Verifier {
     path: PathBuf,
     loaded: Mutex<Arc<Loaded>>,
-    store: tokio::sync::Mutex<Store>,
+    /// What the other verifiers know it by.
+    pub(super) name: String,
+    pub(super) database: Database,
+    reloading: tokio::sync::Mutex<()>,
     reload_failed: AtomicBool,
-    /// `login.db` has failed, and no write has succeeded since.
+    /// The database has failed, and no check has succeeded since.
     store_failed: AtomicBool,
-    /// Whether a D-TA has reported its revocations since startup, and after a restore every D-TA, or t parties of a group.
-    pub(super) knows_revocations: AtomicBool,
-    /// Whether the start has stopped waiting for lists.
-    pub(super) has_waited: AtomicBool,
-    /// Tells the start that a D-TA has been asked for its list.
-    pub(super) asked: watch::Sender<()>,
+    hearing: Mutex<Arc<Hearing>>,
+    /// As the last decision found it.
+    pub(super) epoch: Mutex<Option<Epoch>>,
     /// What the log last said of each D-TA.
     pub(super) in_trouble: Mutex<BTreeMap<String, bool>>,
     /// Triggers the chores immediately.
     pub(super) wake: watch::Sender<()>,
-    pub(super) records: Records,
     pub(super) at_dtas: Arc<Fair<UserId>>,
     /// The invitations whose shares are being fetched.
     pub(super) enrolling: Mutex<HashSet<String>>,
@@ -65,6 +65,7 @@ pub(super) struct Verifier {
 pub(super) struct Context {
     pub(super) verifier: Arc<Verifier>,
     pub(super) loaded: Arc<Loaded>,
+    pub(super) hearing: Arc<Hearing>,
     pub(super) address: String,
 }
 
@@ -81,6 +82,26 @@ pub struct Status {
     /// For a group: whether fewer than t parties have given their revocations since the start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_lists: Option<bool>,
+    /// Only with PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<Cluster>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Cluster {
+    #[serde(flatten)]
+    pub durability: Durability,
+    /// Those that have reported in the last three minutes.
+    pub verifiers: Vec<Member>,
+}
+
+impl Cluster {
+    /// Whether they all have the same release and settings.
+    pub fn agrees(&self) -> bool {
+        self.verifiers.windows(2).all(|pair| {
+            (&pair[0].release, &pair[0].settings) == (&pair[1].release, &pair[1].settings)
+        })
+    }
 }
 
 pub fn now() -> Seconds {
@@ -90,19 +111,27 @@ pub fn now() -> Seconds {
 impl Verifier {
     pub(super) fn open(path: PathBuf) -> Result<Self> {
         let loaded = Loaded::read(&path)?;
-        let store = database::open(&loaded, &path)?;
+        let (database, name) = (database::open(&loaded, &path)?, own_name(&loaded));
+        let take_up = || {
+            let login = Login::new(&database, &loaded.settings, "import")?;
+            login.dismiss(&name)?;
+            login.tidy_up(&name, true)?;
+            login.report(&name, &release())?;
+            Ok((login.era(), login.epoch()))
+        };
+        let (era, epoch) = take_up().map_err(database::explained)?;
         Ok(Self {
             path,
             loaded: Mutex::new(Arc::new(loaded)),
-            store: store.into(),
+            name,
+            database,
+            reloading: tokio::sync::Mutex::default(),
             reload_failed: AtomicBool::default(),
             store_failed: AtomicBool::default(),
-            knows_revocations: AtomicBool::default(),
-            has_waited: AtomicBool::default(),
-            asked: watch::Sender::new(()),
+            hearing: Mutex::new(Arc::new(Hearing::new(era))),
+            epoch: Mutex::new(epoch),
             in_trouble: Mutex::default(),
             wake: watch::Sender::new(()),
-            records: Records::default(),
             at_dtas: Fair::new(AT_DTAS),
             enrolling: Mutex::default(),
             post: watch::Sender::new(()),
@@ -124,20 +153,26 @@ impl Verifier {
         Context {
             verifier: Arc::clone(self),
             loaded: Arc::clone(&lock(&self.loaded)),
+            hearing: Arc::clone(&lock(&self.hearing)),
             address: address.to_owned(),
         }
     }
 
-    /// Reloads everything except the sockets and `state_dir`. On error, keeps the old configuration.
+    /// Reloads everything except the sockets, `state_dir` and `[database]`. On error, keeps the old configuration.
     pub(super) async fn reload(&self) -> Result<(), String> {
-        let read = tokio::task::block_in_place(|| Loaded::read(&self.path))
-            .map_err(|error| causes(&error));
-        let store = self.store.lock().await;
-        let read = read.and_then(|loaded| {
-            tokio::task::block_in_place(|| {
-                Login::new(&store, &loaded.settings, now(), "")?.follow_keys()
-            })
-            .map_err(|error| error.to_string())?;
+        let _one_at_a_time = self.reloading.lock().await;
+        let read = block_in_place(|| {
+            let loaded = Loaded::read(&self.path).map_err(|error| causes(&error))?;
+            if loaded.config.database != lock(&self.loaded).config.database {
+                return Err("`[database]` has changed, which needs a restart".to_owned());
+            }
+            let take_up = |login: Login<'_>| {
+                login.follow_keys()?;
+                login.report(&self.name, &release())
+            };
+            Login::new(&self.database, &loaded.settings, "")
+                .and_then(take_up)
+                .map_err(|error| error.to_string())?;
             Ok(loaded)
         });
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
@@ -155,11 +190,27 @@ impl Verifier {
         self.post.send_replace(());
     }
 
+    /// The database may have lost revocations, so they must be heard again as after a start.
+    fn enter(self: &Arc<Self>, era: Era) {
+        let mut hearing = lock(&self.hearing);
+        if hearing.era == era {
+            return;
+        }
+        *hearing = Arc::new(Hearing::new(era));
+        drop(hearing);
+        tracing::warn!(
+            "the database has restarted, failed over or been restored; asking the D-TAs for their revocations"
+        );
+        self.wake_up();
+        let context = self.context("d-ta");
+        tokio::spawn(async move { context.await_lists().await });
+    }
+
     fn last_health(&self) -> Health {
         let reasons = [
             (self.store_failed.load(Ordering::Relaxed), "database"),
             (
-                !self.knows_revocations.load(Ordering::Relaxed),
+                !lock(&self.hearing).knows_revocations(),
                 "revocations-unknown",
             ),
         ];
@@ -172,66 +223,56 @@ impl Verifier {
 }
 
 impl Context {
-    /// Runs `work` with exclusive access to `login.db`.
-    pub(super) async fn on_store<T>(
+    /// For an operator's order or a chore, which may take long.
+    pub(super) fn on_store<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
-        let store = self.verifier.store.lock().await;
-        let done = tokio::task::block_in_place(|| {
-            work(&Login::new(
-                &store,
-                &self.loaded.settings,
-                now(),
-                &self.address,
-            )?)
-        });
-        if let Err(error) = &done
-            && error.is_failure()
-            && !self.verifier.store_failed.swap(true, Ordering::Relaxed)
-        {
-            tracing::error!(%error, "login.db is failing, and so do the logins that need it");
-        }
-        done
+        block_in_place(|| self.with_login(work))
     }
 
-    /// Like `on_store`, for a public request, which must wait until the revocations are known.
-    pub(super) async fn decide<T>(
+    /// For a public request, which is refused until the revocations are known. It keeps its thread, except while the
+    /// database makes it wait.
+    pub(super) fn decide<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
-        if !self.verifier.knows_revocations.load(Ordering::Relaxed) {
-            return Err(Refusal::Unavailable.into());
-        }
-        self.on_store(work).await
+        self.with_login(|login| {
+            match self.hearing.era == login.era() && self.hearing.knows_revocations() {
+                true => work(login),
+                false => Err(Refusal::Unavailable.into()),
+            }
+        })
     }
 
-    /// Checks that `login.db` is still in place and, after a failure, whether it works again.
-    pub(super) async fn health(&self) -> Health {
-        let had_failed = self.verifier.store_failed.load(Ordering::Relaxed);
-        if self
-            .on_store(|login| {
-                if had_failed {
-                    login.check_again()
-                } else {
-                    Ok(())
-                }
-            })
-            .await
-            .is_ok()
-            && had_failed
-        {
-            self.verifier.store_failed.store(false, Ordering::Relaxed);
-            tracing::info!("login.db works again");
+    /// Once a minute, and after a failure: checks the database, and tells the other verifiers that this one runs.
+    pub(super) fn attend(&self) -> login::Result<()> {
+        let verifier = &self.verifier;
+        let checked = block_in_place(|| verifier.database.check(&self.loaded.settings));
+        if self.noting(checked)? {
+            database::warn_of_older_copy();
         }
+        self.on_store(|login| login.report(&verifier.name, &release()))?;
+        if verifier.store_failed.swap(false, Ordering::Relaxed) {
+            tracing::info!("the database works again");
+        }
+        Ok(())
+    }
+
+    /// Checks that the database is still there and, after a failure, whether it works again.
+    pub(super) fn health(&self) -> Health {
+        // A failure is logged, and stays in `store_failed`.
+        let _ = match self.verifier.store_failed.load(Ordering::Relaxed) {
+            true => self.attend(),
+            false => self.with_login(|_| Ok(())),
+        };
         self.verifier.last_health()
     }
 
     pub(super) async fn status(&self) -> login::Result<Status> {
-        let (health, counts) = (
-            self.health().await,
-            self.on_store(|login| login.counts()).await?,
-        );
+        let health = self.health();
+        let (counts, durability, verifiers) =
+            self.on_store(|login| Ok((login.counts()?, login.durability()?, login.crew()?)))?;
         let Troubles { dtas, spare } = self.troubles().await;
         Ok(Status {
             health,
@@ -239,6 +280,10 @@ impl Context {
             dtas,
             spare,
             lacks_lists: spare.map(|_| self.lacks_lists()),
+            cluster: durability.map(|durability| Cluster {
+                durability,
+                verifiers,
+            }),
         })
     }
 
@@ -248,13 +293,53 @@ impl Context {
             .map_or_else(|error| error.refusal().code(), |_| "accepted".to_owned());
         self.verifier.logins.with_label_values(&[result]).inc();
     }
+
+    fn with_login<T>(&self, work: impl FnOnce(&Login<'_>) -> login::Result<T>) -> login::Result<T> {
+        let verifier = &self.verifier;
+        let login = Login::new(&verifier.database, &self.loaded.settings, &self.address);
+        self.noting(login.and_then(|login| {
+            if login.era() != self.hearing.era {
+                verifier.enter(login.era());
+            }
+            *lock(&verifier.epoch) = login.epoch();
+            work(&login)
+        }))
+    }
+
+    fn noting<T>(&self, done: login::Result<T>) -> login::Result<T> {
+        if let Err(error) = &done
+            && error.is_failure()
+            && !self.verifier.store_failed.swap(true, Ordering::Relaxed)
+        {
+            tracing::error!(%error, "the database is failing, and so do the logins that need it");
+        }
+        done
+    }
+}
+
+/// The host's name, and a hash that tells clones of a machine, and several verifiers on one, apart.
+fn own_name(loaded: &Loaded) -> String {
+    let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let directory = std::path::absolute(&loaded.config.state_dir).unwrap_or_default();
+    let hash = base::sha256(format!("dta verifier {machine} {}", directory.display()).as_bytes());
+    let host = rustix::system::uname();
+    format!(
+        "{:.48}-{}",
+        host.nodename().to_string_lossy(),
+        hex::encode(&hash.0[..3])
+    )
+}
+
+fn release() -> String {
+    let commit = service::monitor::COMMIT.get().copied().unwrap_or_default();
+    format!("{} ({commit})", env!("CARGO_PKG_VERSION"))
 }
 
 impl Monitored for Verifier {
     const ROLE: &str = "verifier";
 
     async fn health(self: &Arc<Self>) -> Health {
-        self.context("").health().await
+        self.context("").health()
     }
 
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
@@ -265,6 +350,7 @@ impl Monitored for Verifier {
             counts,
             dtas,
             spare,
+            cluster,
             ..
         }) = self.context("").status().await
         else {
@@ -305,6 +391,18 @@ impl Monitored for Verifier {
                 "dta_login_dtas_spare",
                 "How many more parties of the group may be away.",
                 spare,
+            );
+        }
+        if let Some(cluster) = cluster {
+            scrape.gauge(
+                "dta_login_verifiers",
+                "Verifiers that have reported to the database in the last three minutes.",
+                cluster.verifiers.len() as f64,
+            );
+            scrape.gauge(
+                "dta_login_verifiers_differ",
+                "Whether they differ in their release or settings.",
+                !cluster.agrees(),
             );
         }
         for (name, trouble) in &dtas {

@@ -25,7 +25,7 @@ impl Context {
         for (master, client) in self.loaded.masters() {
             // A group's calls succeed without a member, so only the client knows that it failed them.
             let in_calls = BTreeMap::from_iter(client.troubles().await);
-            let (records, mut serving) = (lock(&self.verifier.records), Vec::new());
+            let (records, mut serving) = (lock(&self.hearing.records), Vec::new());
             for dta in &master.dtas {
                 let record = records.get(&(master.id, dta.clone()));
                 let trouble = match record.and_then(|record| record.outcome.clone()) {
@@ -68,7 +68,7 @@ impl Context {
             }
             let _ = client.authorities(Source::All).await;
             let gives_its_list = |(dta, _): &(String, String)| {
-                let records = lock(&self.verifier.records);
+                let records = lock(&self.hearing.records);
                 let record = records.get(&(master.id, dta.clone()));
                 record.is_some_and(|record| record.outcome == Some(Ok(())))
             };

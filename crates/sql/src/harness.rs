@@ -1,0 +1,231 @@
+//! PostgreSQL clusters in temporary directories, for tests and benchmarks. Everything here panics when it fails.
+#![allow(clippy::unwrap_used)]
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::Server;
+
+/// Stops the server when its standard input closes, so none outlives its test, however that ends.
+const SUPERVISOR: &str = r#""$1" -D data >>log 2>&1 </dev/null & read -r keep; kill -QUIT $! 2>/dev/null; wait; [ -n "$keep" ] || rm -rf "$PWD""#;
+
+/// Whether this run of the login's tests is the one on PostgreSQL.
+pub fn is_chosen() -> bool {
+    std::env::var("DTA_TEST_DATABASE").is_ok_and(|kind| kind == "postgres")
+}
+
+/// It has the role `dta`, and listens on a Unix socket in its directory.
+pub struct Cluster {
+    directory: tempfile::TempDir,
+    port: u16,
+    supervisor: Option<Child>,
+}
+
+impl Cluster {
+    /// One for all tests of this process that leave the server alone.
+    pub fn shared() -> &'static Self {
+        static SHARED: LazyLock<Cluster> = LazyLock::new(|| Cluster::running("fsync = off"));
+        &SHARED
+    }
+
+    /// `settings` are lines of `postgresql.conf`.
+    pub fn running(settings: &str) -> Self {
+        let mut cluster = Self::made(5432);
+        cluster.configure(settings);
+        cluster.start(&[]);
+        cluster
+    }
+
+    /// Not started yet. Over TCP it will want TLS and a password.
+    pub fn made(port: u16) -> Self {
+        let cluster = Self::empty(port);
+        cluster.tool(
+            "initdb",
+            "-D data -U postgres -E UTF8 --no-locale --no-sync -A trust",
+        );
+        cluster.put(
+            "data/pg_hba.conf",
+            "local all all trust\nlocal replication all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n",
+        );
+        cluster.configure("listen_addresses = ''\nshared_buffers = 32MB");
+        cluster
+    }
+
+    /// A copy that follows this one once it is started. Its name there is `standby`.
+    pub fn standby(&self, port: u16) -> Self {
+        let standby = Self::empty(port);
+        let (host, port) = (self.directory.path().display(), self.port);
+        standby.tool(
+            "pg_basebackup",
+            &format!("-D data -U postgres -h {host} -p {port} -R -c fast --no-sync"),
+        );
+        standby.configure("cluster_name = 'standby'");
+        standby
+    }
+
+    /// Takes effect at the next start.
+    pub fn configure(&self, settings: &str) {
+        let path = self.path("data/postgresql.conf");
+        let (host, port) = (self.directory.path().display(), self.port);
+        let mut file = File::options().append(true).open(path).unwrap();
+        writeln!(
+            file,
+            "unix_socket_directories = '{host}'\nport = {port}\n{settings}"
+        )
+        .unwrap();
+    }
+
+    /// Writes a file that only the server can read.
+    pub fn put(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+        own(&self.path(name), 0o600);
+    }
+
+    /// Stops it first, as a crash would.
+    pub fn start(&mut self, environment: &[(String, String)]) {
+        self.stop();
+        let mut command = self.command("/bin/sh");
+        command
+            .args(["-c", SUPERVISOR, "sh"])
+            .arg(program("postgres"))
+            .envs(environment.iter().cloned())
+            .stdin(Stdio::piped());
+        self.supervisor = Some(command.spawn().unwrap());
+        let began = Instant::now();
+        while self.try_sql("postgres", "SELECT").is_err() {
+            let log = fs::read_to_string(self.path("log")).unwrap_or_default();
+            assert!(began.elapsed() < Duration::from_secs(60), "{log}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        // A standby has it already, and so has a cluster that ran before.
+        let _ = self.try_sql("postgres", "CREATE ROLE dta LOGIN");
+    }
+
+    pub fn stop(&mut self) {
+        if let Some(mut supervisor) = self.supervisor.take() {
+            let _ = writeln!(supervisor.stdin.take().unwrap(), "keep");
+            supervisor.wait().unwrap();
+        }
+    }
+
+    /// The id of the process whose children serve the connections.
+    pub fn postmaster(&self) -> u32 {
+        let file = fs::read_to_string(self.path("data/postmaster.pid")).unwrap();
+        file.lines().next().unwrap().parse().unwrap()
+    }
+
+    /// Returns the name of a new, empty database that belongs to `dta`.
+    pub fn database(&self) -> String {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let name = format!("login{}", NEXT.fetch_add(1, Ordering::Relaxed));
+        self.sql("postgres", &format!("CREATE DATABASE {name} OWNER dta"));
+        name
+    }
+
+    pub fn url(&self, database: &str) -> String {
+        let (host, port) = (self.directory.path().display(), self.port);
+        format!("postgres://dta@/{database}?host={host}&port={port}")
+    }
+
+    pub fn server(&self, database: &str) -> Server {
+        Server::new(&self.url(database).parse().unwrap(), None, None, 16).unwrap()
+    }
+
+    /// Runs statements as the superuser, and returns what they print.
+    #[track_caller]
+    pub fn sql(&self, database: &str, sql: &str) -> String {
+        self.try_sql(database, sql).unwrap()
+    }
+
+    pub fn try_sql(&self, database: &str, sql: &str) -> Result<String, String> {
+        let mut psql = self.client("psql");
+        said(psql.args(["-XqAt", "-d", database, "-c", sql]))
+    }
+
+    /// One of PostgreSQL's programs, as the superuser of this cluster.
+    pub fn client(&self, name: &str) -> Command {
+        let mut command = Command::new(program(name));
+        command
+            .env("PGHOST", self.directory.path())
+            .env("PGPORT", self.port.to_string())
+            .env("PGUSER", "postgres");
+        command
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn empty(port: u16) -> Self {
+        // A socket's path must be short.
+        let directory = tempfile::TempDir::with_prefix_in("dta-postgres-", "/tmp").unwrap();
+        own(directory.path(), 0o755);
+        Self {
+            directory,
+            port,
+            supervisor: None,
+        }
+    }
+
+    fn tool(&self, name: &str, arguments: &str) {
+        said(self.command(program(name)).args(arguments.split(' '))).unwrap();
+    }
+
+    fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(self.directory.path());
+        if let Some((uid, gid)) = stand_in() {
+            command.uid(uid).gid(gid);
+        }
+        command
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// The server refuses to run as root.
+fn stand_in() -> Option<(u32, u32)> {
+    rustix::process::geteuid().is_root().then(|| {
+        let user = base::User::try_from("nobody".to_owned()).unwrap();
+        (user.uid, user.account().unwrap().1)
+    })
+}
+
+fn own(path: &Path, mode: u32) {
+    let (uid, gid) = stand_in().unzip();
+    chown(path, uid, gid).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+/// Debian keeps these programs out of the search path.
+fn program(name: &str) -> PathBuf {
+    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
+    versions
+        .flatten()
+        .map(|version| version.path().join("bin").join(name))
+        .filter(|path| path.exists())
+        .max()
+        .unwrap_or_else(|| name.into())
+}
+
+fn said(command: &mut Command) -> Result<String, String> {
+    let output = command
+        .output()
+        .expect("packaging/scripts/prerequisites.sh tests installs PostgreSQL");
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(text(&output.stderr)),
+    }
+}

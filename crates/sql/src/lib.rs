@@ -1,0 +1,197 @@
+//! One text of SQL, and one kind of transaction, for SQLite and PostgreSQL.
+//!
+//! Statements are written as for SQLite, with `?1` for a parameter. Values are integers, text and bytes. Every call is
+//! synchronous. One that has to wait first frees its thread of a Tokio runtime, if it is on one.
+#![forbid(unsafe_code)]
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+#[cfg(any(test, feature = "harness"))]
+pub mod harness;
+mod postgres;
+mod sqlite;
+#[cfg(test)]
+mod tests;
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use tokio::task::block_in_place;
+
+pub use self::postgres::{Address, Postgres, Server};
+pub use self::sqlite::{Sqlite, Witness};
+
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Error {
+    /// All members of a batch share the error of its commit.
+    #[error("{0}")]
+    Sqlite(Arc<dyn std::error::Error + Send + Sync>),
+    #[error("{0}")]
+    Postgres(String),
+    /// PostgreSQL cannot store it, so neither database is asked.
+    #[error("text cannot contain the character NUL")]
+    Nul,
+}
+
+impl From<rusqlite::Error> for Error {
+    fn from(error: rusqlite::Error) -> Self {
+        Self::Sqlite(Arc::new(error))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    Null,
+    Integer(i64),
+    Text(String),
+    Bytes(Vec<u8>),
+}
+
+pub enum Database {
+    Sqlite(Sqlite),
+    Postgres(Postgres),
+}
+
+/// What a transaction does, and so what it must wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// It only reads, and sees one moment however long it takes. Nobody waits for it.
+    Snapshot,
+    /// It writes beside others, and guards what it checks by [`Session::lock`].
+    Shared,
+    /// It writes while nobody else does.
+    Exclusive,
+}
+
+/// How a transaction ends if its work succeeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    Commit,
+    RollBack,
+}
+
+/// One caller's use of a database. Outside a transaction, each query sees what has been committed by then.
+pub struct Session<'d> {
+    link: Link<'d>,
+    access: Cell<Option<Access>>,
+}
+
+enum Link<'d> {
+    Sqlite(Box<sqlite::Session<'d>>),
+    Postgres(Box<postgres::Session<'d>>),
+}
+
+impl Database {
+    pub fn session(&self) -> Result<Session<'_>> {
+        Ok(Session {
+            link: match self {
+                Self::Sqlite(sqlite) => Link::Sqlite(Box::new(sqlite.session()?)),
+                Self::Postgres(postgres) => Link::Postgres(Box::new(postgres.session()?)),
+            },
+            access: Cell::new(None),
+        })
+    }
+}
+
+impl Session<'_> {
+    /// Returns `Ok` only once the commit is durable, and never repeats one. After an error of `work`, nothing has changed.
+    /// A nested call joins the outer transaction.
+    ///
+    /// # Panics
+    /// If it needs more than the outer transaction gives.
+    pub fn transaction<T, E: From<Error>>(
+        &self,
+        access: Access,
+        end: End,
+        work: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
+        if let Some(outer) = self.access.get() {
+            assert!(end == End::Commit && [access, Access::Exclusive].contains(&outer));
+            return work();
+        }
+        self.access.set(Some(access));
+        let done = match &self.link {
+            // Handing the thread's other tasks on costs as much as the sync, and there are none.
+            Link::Sqlite(session) if session.is_alone() => session.transaction(access, end, work),
+            Link::Sqlite(session) => block_in_place(|| session.transaction(access, end, work)),
+            Link::Postgres(session) => block_in_place(|| session.transaction(access, end, work)),
+        };
+        self.access.set(None);
+        done
+    }
+
+    /// That of the open transaction.
+    pub fn access(&self) -> Option<Access> {
+        self.access.get()
+    }
+
+    /// Until this transaction ends, no other gets past the lock of this name. Later queries see what its last holder
+    /// committed. SQLite has one writer, so there is nothing to do.
+    pub fn lock(&self, name: &str) -> Result<()> {
+        match (&self.link, self.access.get()) {
+            (Link::Postgres(session), Some(Access::Shared)) => session.lock(name),
+            _ => Ok(()),
+        }
+    }
+
+    /// A statement of the open transaction. PostgreSQL gets it with the next query or the commit, and its error comes
+    /// from there.
+    pub fn run(&self, sql: &str, values: Vec<Value>) -> Result<()> {
+        debug_assert!(self.access.get().is_some(), "{sql}");
+        refuse_nul(&values)?;
+        match &self.link {
+            Link::Sqlite(session) => session.count(sql, &values).map(drop),
+            Link::Postgres(session) => session.run(sql, values),
+        }
+    }
+
+    /// The same, but it waits to learn how many rows have changed.
+    pub fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
+        debug_assert!(self.access.get().is_some(), "{sql}");
+        refuse_nul(values)?;
+        match &self.link {
+            Link::Sqlite(session) => session.count(sql, values),
+            Link::Postgres(session) => session.count(sql, values),
+        }
+    }
+
+    /// Statements without parameters, in the words of this session's database.
+    pub fn script(&self, sql: &str) -> Result<()> {
+        match &self.link {
+            Link::Sqlite(session) => session.script(sql),
+            Link::Postgres(session) => session.script(sql),
+        }
+    }
+
+    /// Hands out the rows as they arrive, so they need not fit into memory. On PostgreSQL, `take` must not use this
+    /// session.
+    pub fn each<E: From<Error>>(
+        &self,
+        sql: &str,
+        values: &[Value],
+        take: impl FnMut(Vec<Value>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        refuse_nul(values)?;
+        match &self.link {
+            Link::Sqlite(session) => session.each(sql, values, take),
+            Link::Postgres(session) => block_in_place(|| session.each(sql, values, take)),
+        }
+    }
+
+    /// The end of a `SELECT` that locks its rows, and leaves out those that another transaction has.
+    pub fn unless_busy(&self) -> &'static str {
+        match self.link {
+            Link::Sqlite(_) => "",
+            Link::Postgres(_) => "FOR NO KEY UPDATE SKIP LOCKED",
+        }
+    }
+}
+
+fn refuse_nul(values: &[Value]) -> Result<()> {
+    let has_nul = |value: &Value| matches!(value, Value::Text(text) if text.contains('\0'));
+    match values.iter().any(has_nul) {
+        true => Err(Error::Nul),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,150 @@
+//! Where the servers are, and how to trust them.
+
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use tokio_postgres::Config;
+use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+const PORT: u16 = 5432;
+/// A peer that has vanished is noticed after about twice this.
+const SILENCE: Duration = Duration::from_secs(10);
+
+/// `postgres://USER@HOST[:PORT][,HOST...]/DATABASE`, or `postgres://USER@/DATABASE?host=DIRECTORY` for a Unix socket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Address {
+    user: String,
+    hosts: Vec<(Host, u16)>,
+    database: String,
+}
+
+/// An address, with what it takes to connect.
+#[derive(Clone)]
+pub struct Server {
+    /// Each host's name for messages, and its settings.
+    pub(super) hosts: Vec<(String, Config)>,
+    pub(super) tls: MakeRustlsConnect,
+    pub(super) connections: usize,
+}
+
+impl FromStr for Address {
+    /// It never repeats the text, which may have a password.
+    type Err = &'static str;
+
+    fn from_str(url: &str) -> Result<Self, Self::Err> {
+        const EXPECTED: &str = "expected postgres://USER@HOST[:PORT][,HOST]/DATABASE, or postgres://USER@/DATABASE?host=DIRECTORY";
+        let (place, query) = url.trim().split_once('?').unwrap_or((url.trim(), ""));
+        let mut kept = Vec::new();
+        for parameter in query.split('&').filter(|one| !one.is_empty()) {
+            match parameter.split_once('=').ok_or(EXPECTED)? {
+                ("host" | "port" | "user" | "password", _) => kept.push(parameter),
+                // These ask for no more than is always done.
+                ("sslmode", "require" | "verify-ca" | "verify-full")
+                | ("target_session_attrs", "read-write" | "primary") => {}
+                ("sslmode", _) => {
+                    return Err(
+                        "TLS is always required, except on a Unix socket; leave out sslmode",
+                    );
+                }
+                ("sslrootcert", _) => return Err("name the CA's certificate in `ca_file`"),
+                _ => return Err("the only parameters are host, port and user"),
+            }
+        }
+        if !place.starts_with("postgres://") && !place.starts_with("postgresql://") {
+            return Err(EXPECTED);
+        }
+        let config: Config = format!("{place}?{}", kept.join("&"))
+            .parse()
+            .map_err(|_| EXPECTED)?;
+        if config.get_password().is_some() {
+            return Err("everybody can read this file, so put the password in `password_file`");
+        }
+        let port = |at| match config.get_ports() {
+            [only] => *only,
+            ports => ports.get(at).copied().unwrap_or(PORT),
+        };
+        let hosts = config.get_hosts().iter().enumerate();
+        let hosts = Vec::from_iter(hosts.map(|(at, host)| (host.clone(), port(at))));
+        match (config.get_user(), config.get_dbname()) {
+            (Some(user), Some(database))
+                if !user.is_empty()
+                    && !hosts.is_empty()
+                    && hosts
+                        .iter()
+                        .all(|(host, _)| *host != Host::Tcp(String::new())) =>
+            {
+                Ok(Self {
+                    user: user.to_owned(),
+                    hosts,
+                    database: database.to_owned(),
+                })
+            }
+            _ => Err(EXPECTED),
+        }
+    }
+}
+
+impl Server {
+    /// Without `ca`, which is PEM, the servers' certificates must come from a public CA.
+    pub fn new(
+        address: &Address,
+        password: Option<&str>,
+        ca: Option<&str>,
+        connections: usize,
+    ) -> Result<Self, String> {
+        let settings = |(host, port): &(Host, u16)| {
+            let mut config = Config::new();
+            config
+                .user(&address.user)
+                .dbname(&address.database)
+                .port(*port)
+                .application_name("dta verifier")
+                .target_session_attrs(TargetSessionAttrs::ReadWrite)
+                .keepalives_idle(SILENCE)
+                .keepalives_interval(SILENCE / 2)
+                .tcp_user_timeout(2 * SILENCE);
+            if let Some(password) = password {
+                config.password(password);
+            }
+            // The driver's default would fall back to plain text.
+            let name = match host {
+                Host::Tcp(name) => {
+                    config.host(name).ssl_mode(SslMode::Require);
+                    format!("{name}:{port}")
+                }
+                Host::Unix(directory) => {
+                    config.host_path(directory).ssl_mode(SslMode::Disable);
+                    directory.display().to_string()
+                }
+            };
+            (name, config)
+        };
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let tls = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(|error| error.to_string())?
+            .with_root_certificates(roots(ca).ok_or("expected certificates in PEM")?)
+            .with_no_client_auth();
+        Ok(Self {
+            hosts: address.hosts.iter().map(settings).collect(),
+            tls: MakeRustlsConnect::new(tls),
+            connections,
+        })
+    }
+}
+
+fn roots(ca: Option<&str>) -> Option<RootCertStore> {
+    let Some(ca) = ca else {
+        return Some(webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect());
+    };
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(ca.as_bytes()) {
+        roots.add(certificate.ok()?).ok()?;
+    }
+    (!roots.is_empty()).then_some(roots)
+}

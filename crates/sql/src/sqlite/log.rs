@@ -1,0 +1,112 @@
+//! Keeps the write-ahead log short. SQLite would do that inside some commit, and everybody would wait for it.
+//!
+//! So a thread copies the log into the main file beside the writer. Only for the last few pages does it stop the writer,
+//! which lets the log begin again.
+
+use std::path::Path;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use base::sync::lock;
+use rusqlite::Connection;
+
+use super::writer::{Watchers, Writer};
+use super::{Witness, connect, failed};
+use crate::Result;
+
+/// So many pages take a few milliseconds to copy.
+const FEW_PAGES: i64 = 500;
+const MOST_PASSES: usize = 4;
+/// Long enough for the queries of a login.
+const WAIT_FOR_READERS: Duration = Duration::from_millis(10);
+
+pub(super) struct Checkpointer {
+    log: Arc<Log>,
+    thread: Option<JoinHandle<()>>,
+}
+
+struct Log {
+    db: Mutex<Connection>,
+    writer: Arc<Writer>,
+    witness: Arc<dyn Witness>,
+}
+
+impl Checkpointer {
+    pub(super) fn start(
+        path: &Path,
+        writer: &Arc<Writer>,
+        witness: Arc<dyn Witness>,
+    ) -> Result<Self> {
+        let db = connect(path)?;
+        db.busy_timeout(WAIT_FOR_READERS)?;
+        let log = Arc::new(Log {
+            db: Mutex::new(db),
+            writer: Arc::clone(writer),
+            witness: Arc::clone(&witness),
+        });
+        let ((checkpointer, calls), own) = (sync_channel(1), Arc::clone(&log));
+        let thread = std::thread::Builder::new()
+            .name("checkpointer".to_owned())
+            .spawn(move || {
+                for () in calls {
+                    // Nothing is lost if it fails, and `empty_log` reports a lasting cause.
+                    let _ = own.checkpoint("RESTART");
+                }
+            })
+            .map_err(failed)?;
+        writer.desk().watchers = Some(Watchers {
+            witness,
+            checkpointer,
+        });
+        Ok(Self {
+            log,
+            thread: Some(thread),
+        })
+    }
+
+    pub(super) fn empty_log(&self) -> Result<()> {
+        self.log.checkpoint("TRUNCATE")
+    }
+}
+
+impl Drop for Checkpointer {
+    fn drop(&mut self) {
+        self.log.writer.desk().watchers = None;
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+impl Log {
+    fn checkpoint(&self, last_mode: &str) -> Result<()> {
+        let db = lock(&self.db);
+        if !self.witness.is_in_place() {
+            return Ok(());
+        }
+        // Returns the log's length, and how much of it the main file has.
+        let pass = |mode| -> rusqlite::Result<(i64, i64)> {
+            let sql = format!("PRAGMA wal_checkpoint({mode})");
+            db.query_one(&sql, [], |row| Ok((row.get(1)?, row.get(2)?)))
+        };
+        let mut before = 0;
+        for _ in 0..MOST_PASSES {
+            let (length, copied) = pass("PASSIVE")?;
+            if length - copied > 4 * FEW_PAGES {
+                // A long reader still needs the old pages.
+                return Ok(());
+            }
+            if copied - before < FEW_PAGES {
+                break;
+            }
+            before = copied;
+        }
+        let _stopped = self.writer.desk();
+        match pass(last_mode)? {
+            (length @ 0.., copied) if length == copied => {
+                self.witness.checkpointed().map_err(failed)
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! SQLite: any number of readers, and one writer whose transactions share their commits.
+
+mod log;
+mod writer;
+
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use base::sync::lock;
+use rusqlite::config::DbConfig;
+use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::{Connection, OpenFlags, ToSql, params_from_iter};
+
+use self::log::Checkpointer;
+use self::writer::{Desk, Writer};
+use crate::{Access, End, Error, Result, Value};
+
+/// A replicator holds the write lock for moments.
+const WAIT_FOR_LOCK: Duration = Duration::from_secs(5);
+
+pub struct Sqlite {
+    path: PathBuf,
+    checkpointer: Option<Checkpointer>,
+    readers: Mutex<Vec<Connection>>,
+    writer: Arc<Writer>,
+}
+
+/// Remembers, outside the database, how far it has come.
+pub trait Witness: Send + Sync {
+    /// A statement that counts a commit, and returns its number.
+    fn count(&self) -> &'static str;
+    fn committed(&self, number: i64) -> std::io::Result<()>;
+    /// The main file has every commit up to the last, without the log.
+    fn checkpointed(&self) -> std::io::Result<()>;
+    /// Whether the main file is still the one that the log belongs to.
+    fn is_in_place(&self) -> bool;
+}
+
+impl Sqlite {
+    /// Opens a file that exists, in the journal mode that it has.
+    pub fn open(path: &Path) -> Result<Self> {
+        let db = connect(path)?;
+        db.execute_batch("PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON")?;
+        Ok(Self {
+            path: path.to_owned(),
+            checkpointer: None,
+            readers: Mutex::default(),
+            writer: Arc::new(Writer::new(db)),
+        })
+    }
+
+    /// Turns on the write-ahead log, with which readers and the writer do not wait for each other.
+    pub fn serve(&mut self, witness: Arc<dyn Witness>) -> Result<()> {
+        self.alone(
+            "PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0; PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192",
+        )?;
+        self.checkpointer = Some(Checkpointer::start(&self.path, &self.writer, witness)?);
+        self.empty_log()
+    }
+
+    /// Statements that allow neither a transaction nor another connection, such as `VACUUM`.
+    pub fn alone(&mut self, sql: &str) -> Result<()> {
+        lock(&self.readers).clear();
+        Ok(self.writer.desk().db.execute_batch(sql)?)
+    }
+
+    /// Moves the log into the main file and truncates it, so that nothing deleted is left there. A long reader, such as a
+    /// backup or a replicator, gets its way instead.
+    pub fn empty_log(&self) -> Result<()> {
+        self.checkpointer.as_ref().map_or(Ok(()), |checkpointer| {
+            tokio::task::block_in_place(|| checkpointer.empty_log())
+        })
+    }
+
+    pub(crate) fn session(&self) -> Result<Session<'_>> {
+        let idle = lock(&self.readers).pop();
+        let reader = idle.map_or_else(|| connect_to_read(&self.path), Ok)?;
+        self.writer.arrive();
+        Ok(Session {
+            sqlite: self,
+            reader: Some(reader),
+            desk: RefCell::new(None),
+        })
+    }
+}
+
+pub(crate) struct Session<'d> {
+    sqlite: &'d Sqlite,
+    /// `None` only while it is dropped.
+    reader: Option<Connection>,
+    /// The writer's connection, while it is this session's turn.
+    desk: RefCell<Option<MutexGuard<'d, Desk>>>,
+}
+
+impl Session<'_> {
+    pub(crate) fn transaction<T, E: From<Error>>(
+        &self,
+        access: Access,
+        end: End,
+        work: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
+        if access != Access::Snapshot {
+            return self.sqlite.writer.take_turn(&self.desk, end, work);
+        }
+        let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
+        work()
+    }
+
+    pub(crate) fn is_alone(&self) -> bool {
+        self.sqlite.writer.is_quiet()
+    }
+
+    pub(crate) fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
+        self.on_connection(|db| {
+            Ok(db.prepare_cached(sql)?.execute(params_from_iter(values))? as u64)
+        })
+    }
+
+    pub(crate) fn script(&self, sql: &str) -> Result<()> {
+        self.on_connection(|db| Ok(db.execute_batch(sql)?))
+    }
+
+    pub(crate) fn each<E: From<Error>>(
+        &self,
+        sql: &str,
+        values: &[Value],
+        mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.on_connection(|db| {
+            let mut statement = db.prepare_cached(sql).map_err(Error::from)?;
+            let columns = statement.column_count();
+            let mut rows = statement
+                .query(params_from_iter(values))
+                .map_err(Error::from)?;
+            while let Some(row) = rows.next().map_err(Error::from)? {
+                take(
+                    (0..columns)
+                        .map(|at| owned(row.get_ref_unwrap(at)))
+                        .collect(),
+                )?;
+            }
+            Ok(())
+        })
+    }
+
+    fn on_connection<T>(&self, work: impl FnOnce(&Connection) -> T) -> T {
+        match &*self.desk.borrow() {
+            Some(desk) => work(&desk.db),
+            None => work(self.reader()),
+        }
+    }
+
+    fn reader(&self) -> &Connection {
+        self.reader.as_ref().expect("only `drop` takes it")
+    }
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        self.sqlite.writer.leave();
+        lock(&self.sqlite.readers).extend(self.reader.take());
+    }
+}
+
+/// Nothing in the file can run code: triggers and views are off.
+fn connect(path: &Path) -> Result<Connection> {
+    let db = Connection::open_with_flags(
+        path,
+        OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX,
+    )?;
+    for (setting, is_on) in [
+        (DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true),
+        (DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false),
+        (DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false),
+        (DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false),
+        // Only the checkpointer knows whether the file is still ours.
+        (DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true),
+    ] {
+        db.set_db_config(setting, is_on)?;
+    }
+    db.busy_timeout(WAIT_FOR_LOCK)?;
+    db.set_prepared_statement_cache_capacity(128);
+    db.execute_batch("PRAGMA cell_size_check = ON; PRAGMA synchronous = FULL")?;
+    Ok(db)
+}
+
+/// Each commit empties its cache, so a small one will do. It writes only by `VACUUM INTO`, and syncing a large copy would
+/// hold up the commits.
+fn connect_to_read(path: &Path) -> Result<Connection> {
+    let db = connect(path)?;
+    db.execute_batch("PRAGMA cache_size = -256; PRAGMA synchronous = OFF")?;
+    Ok(db)
+}
+
+/// What is none of our kinds becomes bytes, which no reader of a number or of text accepts.
+fn owned(value: ValueRef<'_>) -> Value {
+    match value {
+        ValueRef::Null => Value::Null,
+        ValueRef::Integer(number) => Value::Integer(number),
+        ValueRef::Real(number) => Value::Bytes(number.to_be_bytes().to_vec()),
+        ValueRef::Text(text) => String::from_utf8(text.to_vec())
+            .map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text),
+        ValueRef::Blob(bytes) => Value::Bytes(bytes.to_vec()),
+    }
+}
+
+impl ToSql for Value {
+    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+        Ok(ToSqlOutput::Borrowed(match self {
+            Self::Null => ValueRef::Null,
+            Self::Integer(number) => ValueRef::Integer(*number),
+            Self::Text(text) => ValueRef::Text(text.as_bytes()),
+            Self::Bytes(bytes) => ValueRef::Blob(bytes),
+        }))
+    }
+}
+
+fn failed(error: std::io::Error) -> Error {
+    Error::Sqlite(Arc::new(error))
+}

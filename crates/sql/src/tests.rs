@@ -1,0 +1,211 @@
+//! What both databases promise, and what only one of them needs.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Barrier};
+use std::thread::scope;
+
+use crate::Access::{Exclusive, Shared, Snapshot};
+use crate::End::{Commit, RollBack};
+use crate::harness::Cluster;
+use crate::postgres::translated;
+use crate::{Address, Database, Error, Postgres, Result, Session, Sqlite, Value, Witness};
+
+const ADD: &str = "UPDATE account SET user = user + 1";
+
+#[derive(Default)]
+struct Commits(AtomicI64);
+
+impl Witness for Commits {
+    fn count(&self) -> &'static str {
+        "SELECT 0"
+    }
+
+    fn committed(&self, _: i64) -> std::io::Result<()> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn checkpointed(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn is_in_place(&self) -> bool {
+        true
+    }
+}
+
+fn with_account(database: Database) -> Database {
+    let session = database.session().unwrap();
+    let sql = r#"CREATE TABLE account ("user" BIGINT); INSERT INTO account VALUES (0)"#;
+    session
+        .transaction(Exclusive, Commit, || session.script(sql))
+        .unwrap();
+    drop(session);
+    database
+}
+
+fn on_postgres(cluster: &Cluster) -> Database {
+    with_account(Database::Postgres(Postgres::new(
+        cluster.server(&cluster.database()),
+    )))
+}
+
+fn on_both(test: impl Fn(&Database)) {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("db");
+    std::fs::write(&path, "").unwrap();
+    let mut sqlite = Sqlite::open(&path).unwrap();
+    sqlite.serve(Arc::new(Commits::default())).unwrap();
+    test(&with_account(Database::Sqlite(sqlite)));
+    test(&on_postgres(Cluster::shared()));
+}
+
+fn row(session: &Session<'_>, sql: &str, values: &[Value]) -> Result<Vec<Value>> {
+    let mut last = Vec::new();
+    session.each(sql, values, |row| {
+        last = row;
+        Ok::<_, Error>(())
+    })?;
+    Ok(last)
+}
+
+fn balance(session: &Session<'_>) -> i64 {
+    match row(session, "SELECT user FROM account", &[]).unwrap()[..] {
+        [Value::Integer(balance)] => balance,
+        ref other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn values_come_back_as_they_went_and_nul_goes_nowhere() {
+    on_both(|database| {
+        let session = database.session().unwrap();
+        let values = [
+            Value::Integer(i64::MIN),
+            Value::Text("user's ?1 ø".to_owned()),
+            Value::Bytes(vec![0, 255]),
+            Value::Null,
+        ];
+        assert_eq!(
+            row(&session, "SELECT ?1, ?2, ?3, ?4", &values).unwrap(),
+            values
+        );
+        let nul = row(&session, "SELECT ?1", &[Value::Text("a\0".to_owned())]);
+        assert!(matches!(nul, Err(Error::Nul)));
+    });
+}
+
+#[test]
+fn of_many_at_once_each_sees_the_last_and_one_that_fails_or_panics_undoes_only_itself() {
+    on_both(|database| {
+        let start = Barrier::new(40);
+        let member = |number: i64| {
+            start.wait();
+            let session = database.session().unwrap();
+            let end = if number % 4 == 1 { RollBack } else { Commit };
+            session.transaction(Shared, end, || {
+                session.lock("account")?;
+                let next = Value::Integer(balance(&session) + 1);
+                session.run("UPDATE account SET user = ?1", vec![next])?;
+                match number % 4 {
+                    2 => session.run("UPDATE nothing SET user = 1", Vec::new()),
+                    3 => std::panic::resume_unwind(Box::new(())),
+                    _ => Ok(()),
+                }
+            })
+        };
+        scope(|threads| {
+            let all = Vec::from_iter((0..40).map(|number| threads.spawn(move || member(number))));
+            for (number, thread) in all.into_iter().enumerate() {
+                let outcome = thread.join().ok().map(|done| done.is_ok());
+                assert_eq!(
+                    outcome,
+                    [Some(true), Some(true), Some(false), None][number % 4]
+                );
+            }
+        });
+        assert_eq!(balance(&database.session().unwrap()), 10);
+    });
+}
+
+#[test]
+fn a_snapshot_stays_as_it_was_and_holds_up_no_writer() {
+    on_both(|database| {
+        let [reader, writer] = [(); 2].map(|()| database.session().unwrap());
+        let seen = reader.transaction(Snapshot, Commit, || {
+            let before = balance(&reader);
+            writer.transaction(Exclusive, Commit, || writer.run(ADD, Vec::new()))?;
+            Ok::<_, Error>([before, balance(&reader)])
+        });
+        assert_eq!((seen.unwrap(), balance(&reader)), ([0, 0], 1));
+    });
+}
+
+#[test]
+fn a_commit_whose_wait_for_the_standby_is_cancelled_has_failed() {
+    let cluster =
+        Cluster::running("fsync = off\ndefault_transaction_isolation = 'repeatable read'");
+    let database = on_postgres(&cluster);
+    cluster.sql(
+        "postgres",
+        "ALTER SYSTEM SET synchronous_standby_names = 'nobody'",
+    );
+    cluster.sql("postgres", "SELECT pg_reload_conf()");
+    let session = || database.session().unwrap();
+    scope(|threads| {
+        // The server takes a moment to apply the setting.
+        let writer = threads.spawn(|| {
+            loop {
+                let session = session();
+                let add = || session.run(ADD, Vec::new());
+                if let Err(error) = session.transaction(Shared, Commit, add) {
+                    return error.to_string();
+                }
+            }
+        });
+        let cancel =
+            "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+        while !writer.is_finished() {
+            cluster.sql("postgres", cancel);
+        }
+        assert!(writer.join().unwrap().contains("a commit is in doubt"));
+    });
+}
+
+#[test]
+fn only_parameters_and_the_word_user_outside_text_are_translated() {
+    assert_eq!(
+        translated("SELECT user.id, user_name, 'user ?1' FROM user WHERE a=?12 AND user"),
+        r#"SELECT "user".id, user_name, 'user ?1' FROM "user" WHERE a=$12 AND "user""#
+    );
+}
+
+#[test]
+fn an_address_is_whole_and_gives_up_neither_tls_nor_a_password() {
+    let plain: Address = "postgres://dta@db1,db2:5433/login".parse().unwrap();
+    for same in [
+        " postgresql://dta@db1:5432,db2:5433/login?sslmode=verify-full\n",
+        "postgres://db1,db2:5433/login?target_session_attrs=read-write&user=dta",
+    ] {
+        assert_eq!(same.parse(), Ok(plain.clone()));
+    }
+    for (url, said) in [
+        ("postgres://dta:hunter2@db1/login", "`password_file`"),
+        (
+            "postgres://dta@db1/login?password=hunter2",
+            "`password_file`",
+        ),
+        ("postgres://dta@db1/login?sslmode=disable", "TLS is always"),
+        ("postgres://dta@db1/login?sslrootcert=ca.pem", "`ca_file`"),
+        ("postgres://dta@db1/login?options=x", "only parameters"),
+        ("postgres://dta@db1", "expected"),
+        ("postgres://db1/login", "expected"),
+        ("postgres://dta@/login", "expected"),
+        ("postgres://dta@db1,/login", "expected"),
+        ("postgres://dta@db1:port/login", "expected"),
+        ("mysql://dta@db1/login", "expected"),
+        ("host=db1 user=dta dbname=login", "expected"),
+    ] {
+        assert!(url.parse::<Address>().unwrap_err().contains(said), "{url}");
+    }
+}

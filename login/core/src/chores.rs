@@ -1,0 +1,48 @@
+//! The verifiers that share a database, and the work that one of them does for all.
+
+use crate::store::{Durability, Lease, Member};
+use crate::{Login, Result};
+
+impl Login<'_> {
+    /// Says that the verifier with this name is running.
+    pub fn report(&self, name: &str, release: &str) -> Result<()> {
+        self.store.report(&Member {
+            name: name.to_owned(),
+            release: release.to_owned(),
+            settings: self.settings.fingerprint(),
+            seen_at: self.now,
+        })
+    }
+
+    /// At a verifier's start and at its end: it is at no work that the others have to leave to it.
+    pub fn dismiss(&self, name: &str) -> Result<()> {
+        self.store.dismiss(name)
+    }
+
+    /// The verifiers that have reported lately.
+    pub fn crew(&self) -> Result<Vec<Member>> {
+        self.store.crew(self.now)
+    }
+
+    /// `None` for `login.db`.
+    pub fn durability(&self) -> Result<Option<Durability>> {
+        let is_shared = self.store.is_shared();
+        is_shared.then(|| self.store.durability()).transpose()
+    }
+
+    /// Claims `work` for two minutes. `None` if somebody is at it.
+    pub fn lease(&self, work: &'static str, verifier: &str) -> Result<Option<Lease>> {
+        let lease = Lease::new(work, verifier);
+        Ok(self.prolong(&lease)?.then_some(lease))
+    }
+
+    /// Returns `false` if somebody else has taken the work over.
+    pub fn prolong(&self, lease: &Lease) -> Result<bool> {
+        let elapsed = self.began.elapsed().as_secs().cast_signed();
+        self.store.hold(lease, self.now + elapsed)
+    }
+
+    pub fn release(&self, lease: &Lease) -> Result<()> {
+        self.store.release(lease)
+    }
+}

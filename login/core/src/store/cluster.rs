@@ -1,0 +1,209 @@
+//! Makes and opens the database in PostgreSQL, which several verifiers share.
+//!
+//! Counting every commit would make them all wait for one row. So here `meta.generation` grows once a minute for each
+//! verifier, and a restore makes it leap to the time in milliseconds, beyond the anchors of all machines.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use base::Hex;
+use serde::{Deserialize, Serialize};
+use sql::{Postgres, Server};
+
+use super::columns::column;
+use super::database::{Database, Found, Past};
+use super::home::Home;
+use super::schema::VERSION;
+use super::{Head, Store, no_meta};
+use crate::ids::Era;
+use crate::names::shortened;
+use crate::settings::Settings;
+use crate::{Error, Result};
+
+/// The server's settings that decide what a crash can lose.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Durability {
+    pub fsync: bool,
+    /// Whether a commit waits for a standby.
+    pub synchronous: bool,
+    /// How many are connected.
+    pub standbys: u32,
+}
+
+impl Database {
+    pub(super) fn open_cluster(
+        home: Home,
+        server: &Server,
+        settings: &Settings,
+        past: Past,
+    ) -> Result<(Self, Found)> {
+        let mut database = Self::in_cluster(server);
+        let mut found = Found::AsItWasLeft;
+        if !database.unwatched()?.has_tables()? {
+            if !home.is_new(past) {
+                return Err(Error::Unusable {
+                    what: "the database in `[database]` is empty".to_owned(),
+                    remedy: "check `url`; fill it with `dta user restore FILE`, or begin without users with `dta user new-database`",
+                });
+            }
+            match Self::make_cluster(&home, server, |store| store.wrap_key(settings)) {
+                Ok(()) => found = Found::Nothing,
+                // Another verifier was quicker.
+                Err(Error::Unusable { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        home.drop_anchor(home.floor())?;
+        database.home = Some(Arc::new(home));
+        if database.catch_up(settings)? {
+            found = Found::OlderCopy;
+        }
+        let store = database.store(settings)?;
+        store.check_rows()?;
+        store.follow_keys(settings)?;
+        store.beat()?;
+        drop(store);
+        Ok((database, found))
+    }
+
+    /// Makes the tables and lets `fill` fill them, all in one transaction. It never replaces any.
+    pub(super) fn make_cluster(
+        home: &Home,
+        server: &Server,
+        fill: impl FnOnce(&Store<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let database = Self::in_cluster(server);
+        let store = database.unwatched()?;
+        let generation = store.exclusively(|| {
+            if store.has_tables()? {
+                return Err(Error::Unusable {
+                    what: "the database in `[database]` is not empty".to_owned(),
+                    remedy: "stop all verifiers, rename it (ALTER DATABASE ... RENAME TO ...), and create an empty one in its place",
+                });
+            }
+            store.sql.script(include_str!("schema_postgres.sql"))?;
+            store.begin_meta()?;
+            fill(&store)?;
+            store.leap(home.floor())?;
+            store.generation()
+        })?;
+        home.drop_anchor(generation)
+    }
+
+    /// If the database is behind this machine's anchor, treats it as restored, and returns `true`. Of several verifiers
+    /// that notice, only the first does.
+    pub(super) fn catch_up(&self, settings: &Settings) -> Result<bool> {
+        let anchored = self.home().generation();
+        let mut store = self.unwatched()?;
+        let head = store.cluster_head()?;
+        if head.generation >= anchored {
+            return Ok(false);
+        }
+        store.enter(head, settings)?;
+        store.check_rows()?;
+        store.exclusively(|| {
+            store.mark_restored(settings, head.now)?;
+            store.run("UPDATE meta SET era = DEFAULT", &[])?;
+            store.leap(anchored)
+        })?;
+        Ok(true)
+    }
+
+    pub fn exists(server: &Server) -> Result<bool> {
+        Self::in_cluster(server).unwatched()?.has_tables()
+    }
+
+    /// What a crash of this server can lose. The database need not have tables.
+    pub fn durability(server: &Server) -> Result<Durability> {
+        Self::in_cluster(server).unwatched()?.durability()
+    }
+
+    fn in_cluster(server: &Server) -> Self {
+        Self::over(sql::Database::Postgres(Postgres::new(server.clone())))
+    }
+}
+
+impl Store<'_> {
+    /// A restart, a fail-over and a restore each begin a new era. All verifiers go by the server's clock.
+    pub(super) fn cluster_head(&self) -> Result<Head> {
+        let sql = "SELECT floor(extract(epoch FROM clock_timestamp()))::bigint, era || extract(epoch FROM pg_postmaster_start_time()),
+                   generation, epoch, needs, pg_is_in_recovery()::integer FROM meta";
+        let read = |row: &[sql::Value]| {
+            let (era, needs): (String, i64) = (column(row, 1)?, column(row, 4)?);
+            if needs > VERSION {
+                return Err(Error::Unusable {
+                    what: format!(
+                        "the database needs a program for version {needs}, but this one supports up to {VERSION}"
+                    ),
+                    remedy: "upgrade this machine too",
+                });
+            }
+            if column(row, 5)? {
+                return Err(Error::Broken(
+                    "the database's server is a standby".to_owned(),
+                ));
+            }
+            let era = base::sha256(era.as_bytes()).0;
+            Ok(Head {
+                now: column(row, 0)?,
+                era: Era(Hex(std::array::from_fn(|at| era[at]))),
+                generation: column(row, 2)?,
+                epoch: column(row, 3)?,
+            })
+        };
+        self.rows(sql, &[], read)?.pop().ok_or_else(no_meta)
+    }
+
+    /// Refuses what could change or swallow our writes. Other indexes and columns are allowed, since a later release
+    /// may have added them.
+    pub(super) fn examine_cluster(&self) -> Result<()> {
+        let sql = "SELECT relname::text FROM pg_class WHERE oid IN (SELECT to_regclass(quote_ident(name)) FROM unnest(string_to_array(?1, ' ')) name)
+                   AND (relkind != 'r' OR relpersistence != 'p' OR relrowsecurity
+                   OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND NOT tgisinternal)
+                   OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = pg_class.oid)
+                   OR EXISTS (SELECT FROM pg_inherits WHERE inhparent = pg_class.oid))";
+        let tables = super::schema::tables()?;
+        let names = Vec::from_iter(tables.iter().map(|(name, _)| name.as_str()));
+        let foreign = self.column::<String>(sql, &[&names.join(" ")])?.pop();
+        self.database
+            .is_foreign
+            .store(foreign.is_some(), Ordering::Relaxed);
+        match foreign {
+            None => Ok(()),
+            Some(table) => Err(Error::Forged(format!(
+                "the kind, a trigger, a rule or a policy of the table `{}`",
+                shortened(&table)
+            ))),
+        }
+    }
+
+    /// Examines the schema, counts one more generation, and anchors it.
+    pub(super) fn beat(&self) -> Result<()> {
+        self.examine_cluster()?;
+        let sql = "UPDATE meta SET generation = generation + 1 RETURNING generation";
+        let generation = self.atomically(|| self.value(sql, &[]))?;
+        self.database.home().anchor(generation)
+    }
+
+    pub(crate) fn durability(&self) -> Result<Durability> {
+        let sql = "SELECT (current_setting('fsync') = 'on')::integer, (current_setting('synchronous_standby_names') != '')::integer,
+                   (SELECT count(*) FROM pg_stat_replication)";
+        let read = |row: &[sql::Value]| {
+            Ok(Durability {
+                fsync: column(row, 0)?,
+                synchronous: column(row, 1)?,
+                standbys: column(row, 2)?,
+            })
+        };
+        self.rows(sql, &[], read)?.pop().ok_or_else(no_meta)
+    }
+
+    fn leap(&self, anchored: i64) -> Result<()> {
+        self.overtake(anchored.max(self.cluster_head()?.now * 1_000))
+    }
+
+    fn has_tables(&self) -> Result<bool> {
+        let sql = "SELECT count(*) FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'meta'";
+        self.value(sql, &[])
+    }
+}

@@ -1,0 +1,108 @@
+//! The queries about the verifiers that use this database, and about the work that one of them does for all.
+
+use base::Hash;
+use serde::{Deserialize, Serialize};
+
+use super::Store;
+use super::columns::column;
+use crate::names::shortened;
+use crate::{MINUTE, Result, Seconds, random};
+
+/// A verifier that has not reported for so long is gone.
+pub(super) const SILENT_FOR: Seconds = 3 * MINUTE;
+/// After so long, another verifier may take over the work of one that was killed.
+const LEASE_LIFE: Seconds = 2 * MINUTE;
+
+/// A verifier, as it last reported.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Member {
+    pub name: String,
+    pub release: String,
+    /// A hash of its settings and keys.
+    pub settings: String,
+    pub seen_at: Seconds,
+}
+
+/// One claim to a piece of work.
+#[derive(Debug)]
+pub struct Lease {
+    work: &'static str,
+    verifier: String,
+    ticket: Hash,
+}
+
+impl Lease {
+    pub(crate) fn new(work: &'static str, verifier: &str) -> Self {
+        Self {
+            work,
+            verifier: verifier.to_owned(),
+            ticket: random(),
+        }
+    }
+}
+
+impl Store<'_> {
+    pub(crate) fn report(&self, member: &Member) -> Result<()> {
+        let sql = "INSERT INTO verifier VALUES (?1, ?2, ?3, ?4) ON CONFLICT (name) DO UPDATE SET release = ?2, settings = ?3, seen_at = ?4";
+        self.run(
+            sql,
+            &[
+                &member.name,
+                &member.release,
+                &member.settings,
+                &member.seen_at,
+            ],
+        )
+    }
+
+    pub(crate) fn crew(&self, now: Seconds) -> Result<Vec<Member>> {
+        let sql = "SELECT name, release, settings, seen_at FROM verifier WHERE seen_at > ?1 ORDER BY name LIMIT 1000";
+        self.rows(sql, &[&(now - SILENT_FOR)], |row| {
+            // These rows have no MAC, and they go to an operator's terminal.
+            let text = |at| column::<String>(row, at).map(|text| shortened(&text));
+            Ok(Member {
+                name: text(0)?,
+                release: text(1)?,
+                settings: text(2)?,
+                seen_at: column(row, 3)?,
+            })
+        })
+    }
+
+    pub(crate) fn dismiss(&self, verifier: &str) -> Result<()> {
+        self.atomically(|| {
+            self.run("DELETE FROM verifier WHERE name = ?1", &[&verifier])?;
+            self.run("DELETE FROM lease WHERE verifier = ?1", &[&verifier])
+        })
+    }
+
+    /// For the only verifier, whose name may have changed since its last start.
+    pub(super) fn dismiss_crew(&self) -> Result<()> {
+        self.run("DELETE FROM verifier", &[])?;
+        self.run("DELETE FROM lease", &[])
+    }
+
+    /// Takes or prolongs the lease. Returns `false` if somebody else has it.
+    pub(crate) fn hold(&self, lease: &Lease, now: Seconds) -> Result<bool> {
+        let sql = "INSERT INTO lease VALUES (?1, ?2, ?3, ?5) ON CONFLICT (work) DO UPDATE SET verifier = ?2, ticket = ?3, expires = ?5
+                   WHERE lease.ticket = ?3 OR lease.expires <= ?4 OR lease.expires > ?6";
+        let expires = now + LEASE_LIFE;
+        // A lease that ends much later is from before the clock was set back.
+        let far = expires + LEASE_LIFE;
+        self.changes(
+            sql,
+            &[
+                &lease.work,
+                &lease.verifier,
+                &lease.ticket,
+                &now,
+                &expires,
+                &far,
+            ],
+        )
+    }
+
+    pub(crate) fn release(&self, lease: &Lease) -> Result<()> {
+        self.run("DELETE FROM lease WHERE ticket = ?1", &[&lease.ticket])
+    }
+}

@@ -1,0 +1,256 @@
+//! What a verifier keeps of its database while it runs, and what it checks before each decision.
+
+use std::cell::{Cell, RefCell};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use base::sync::lock;
+
+use super::home::{ANCHOR, DATABASE, ENDINGS, Home, anchored_in};
+use super::row_key::{RowKey, guards};
+use super::upgrade::FINGERPRINTS;
+use super::{Head, Store};
+use crate::ids::Era;
+use crate::settings::Settings;
+use crate::{Error, Result, Seconds, random};
+
+/// Where a verifier's database is.
+#[derive(Clone, Copy)]
+pub struct Place<'a> {
+    /// The state directory.
+    pub directory: &'a Path,
+    /// Without one, it is `login.db` in that directory.
+    pub server: Option<&'a sql::Server>,
+}
+
+/// What the caller knows of a state directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Past {
+    None,
+    /// A verifier has run there.
+    Used,
+    /// It has had a database with MACs, so there is no version 1 left to upgrade.
+    SetUp,
+}
+
+/// What a start found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// No trace of a login, so it made a database.
+    Nothing,
+    AsItWasLeft,
+    Version1,
+    /// A backup, or another older copy. Its invitations and sessions have ended.
+    OlderCopy,
+}
+
+/// Any number of threads can decide with it at once.
+pub struct Database {
+    pub(super) sql: sql::Database,
+    /// `None` for a copy that is being made or examined. Closing its files drops this process's locks on `login.db`, so
+    /// it must go after `sql`.
+    pub(super) home: Option<Arc<Home>>,
+    /// The key of the MACs, and the era in which it was read.
+    key: Mutex<(Era, Arc<RowKey>)>,
+    /// A row was forged, so the next check reads them all.
+    pub(super) doubted: AtomicBool,
+    /// The schema in PostgreSQL was not ours when it was last examined.
+    pub(super) is_foreign: AtomicBool,
+}
+
+impl Database {
+    /// It makes one only if neither the directory nor the caller knows of a past.
+    pub fn open(
+        place: Place<'_>,
+        settings: &Settings,
+        now: Seconds,
+        past: Past,
+    ) -> Result<(Self, Found)> {
+        let home = Home::enter(place.directory)?;
+        match place.server {
+            None => Self::open_file(home, settings, now, past),
+            Some(server) => Self::open_cluster(home, server, settings, past),
+        }
+    }
+
+    /// Makes a database without users. It never replaces one.
+    pub fn begin_anew(place: Place<'_>, settings: &Settings) -> Result<()> {
+        let home = Home::enter(place.directory)?;
+        match place.server {
+            None => Self::make_file(&home, settings),
+            Some(server) => Self::make_cluster(&home, server, |store| store.wrap_key(settings)),
+        }
+    }
+
+    /// Whether a database with MACs has been used from this directory.
+    pub fn is_anchored(directory: &Path) -> bool {
+        anchored_in(directory).is_some_and(|anchor| anchor.generation > 0)
+    }
+
+    /// The files that opening or restoring may create in the state directory.
+    pub fn files() -> impl Iterator<Item = String> {
+        let database = ENDINGS.map(|ending| format!("{DATABASE}{ending}"));
+        database
+            .into_iter()
+            .chain([ANCHOR, FINGERPRINTS].map(str::to_owned))
+    }
+
+    /// Whether other verifiers may use it too.
+    pub fn is_shared(&self) -> bool {
+        matches!(self.sql, sql::Database::Postgres(_))
+    }
+
+    /// Once a minute, and after a failure: checks that the database is ours and takes a write. Returns whether it was an
+    /// older copy, which it then treats as restored.
+    pub fn check(&self, settings: &Settings) -> Result<bool> {
+        let was_older = self.is_shared() && self.catch_up(settings)?;
+        let store = self.store(settings)?;
+        if self.doubted.load(Ordering::Relaxed) {
+            store.check_rows()?;
+        }
+        match self.is_shared() {
+            true => store.beat()?,
+            false => store.run("UPDATE meta SET generation = generation", &[])?,
+        }
+        Ok(was_older)
+    }
+
+    /// Leaves `login.db` whole without its log.
+    pub fn empty_log(&self) -> Result<()> {
+        match &self.sql {
+            sql::Database::Sqlite(sqlite) => Ok(sqlite.empty_log()?),
+            sql::Database::Postgres(_) => Ok(()),
+        }
+    }
+
+    /// For a decision. It fails unless this is still the database that was opened, since tries written to another would be
+    /// lost.
+    pub(crate) fn store(&self, settings: &Settings) -> Result<Store<'_>> {
+        let home = self.home();
+        if !self.is_shared() && !home.holds_the_file() {
+            return Err(home.replaced());
+        }
+        // First, because a commit raises the anchor after the database.
+        let anchored = home.generation();
+        let mut store = self.unwatched()?;
+        let head = match self.is_shared() {
+            true => store.cluster_head()?,
+            false => store.file_head(lock(&self.key).0)?,
+        };
+        if head.generation < anchored {
+            return Err(match self.is_shared() {
+                true => Error::Broken("the database has gone back to an earlier state".to_owned()),
+                false => home.replaced(),
+            });
+        }
+        store.enter(head, settings)?;
+        Ok(store)
+    }
+
+    /// It has a fresh key until [`Store::unlock`].
+    pub(super) fn over(sql: sql::Database) -> Self {
+        Self {
+            sql,
+            home: None,
+            key: Mutex::new((Era(random()), Arc::new(RowKey::new()))),
+            doubted: AtomicBool::default(),
+            is_foreign: AtomicBool::default(),
+        }
+    }
+
+    pub(super) fn unwatched(&self) -> Result<Store<'_>> {
+        Ok(Store {
+            database: self,
+            sql: self.sql.session()?,
+            key: Arc::clone(&lock(&self.key).1),
+            head: None,
+            epoch: Cell::new(None),
+            locked: RefCell::default(),
+        })
+    }
+
+    pub(super) fn home(&self) -> &Home {
+        self.home.as_ref().expect("only a copy has none")
+    }
+}
+
+impl Store<'_> {
+    pub(crate) fn head(&self) -> Head {
+        self.head.expect("every decision reads it")
+    }
+
+    /// Keeps the rows' key under the keys of `settings`, and under no others.
+    pub(crate) fn follow_keys(&self, settings: &Settings) -> Result<()> {
+        let copies = self.wrapped_keys()?;
+        let opens = |guard| RowKey::under(guard, &copies).is_some();
+        if guards(settings).all(opens) && guards(settings).count() == copies.len() {
+            return Ok(());
+        }
+        self.exclusively(|| {
+            if RowKey::under(&settings.key, &self.wrapped_keys()?).is_none() {
+                // Their hashes were made with the old signing key.
+                self.end_codes_and_sessions()?;
+            }
+            self.wrap_key(settings)
+        })
+    }
+
+    /// In a new era it may be another database, with another key.
+    pub(super) fn enter(&mut self, head: Head, settings: &Settings) -> Result<()> {
+        let (era, key) = lock(&self.database.key).clone();
+        self.key = key;
+        if era != head.era || self.database.is_foreign.load(Ordering::Relaxed) {
+            self.examine_cluster()?;
+            self.key = Arc::new(self.read_key(settings)?);
+            *lock(&self.database.key) = (head.era, Arc::clone(&self.key));
+        }
+        self.epoch.set(head.epoch);
+        self.head = Some(head);
+        Ok(())
+    }
+
+    pub(super) fn unlock(&mut self, settings: &Settings) -> Result<()> {
+        self.key = Arc::new(self.read_key(settings)?);
+        lock(&self.database.key).1 = Arc::clone(&self.key);
+        Ok(())
+    }
+
+    pub(super) fn wrap_key(&self, settings: &Settings) -> Result<()> {
+        self.run("DELETE FROM row_key", &[])?;
+        guards(settings).try_for_each(|guard| {
+            self.run("INSERT INTO row_key VALUES (?1)", &[&self.key.wrap(guard)])
+        })
+    }
+
+    pub(super) fn generation(&self) -> Result<i64> {
+        self.value("SELECT generation FROM meta", &[])
+    }
+
+    /// Counts on from `least`, so that every copy of the database that this one replaces is older.
+    pub(super) fn overtake(&self, least: i64) -> Result<()> {
+        let sql = "UPDATE meta SET generation = 1 + CASE WHEN generation < ?1 THEN ?1 ELSE generation END";
+        self.run(sql, &[&least])
+    }
+
+    /// An older copy has invitations that were used and sessions that were ended since, and lacks revocations.
+    pub(super) fn mark_restored(&self, settings: &Settings, now: Seconds) -> Result<()> {
+        self.end_codes_and_sessions()?;
+        self.draw_epoch()?;
+        self.await_lists(settings.lists().map(|(list, _)| list).collect())?;
+        self.run("UPDATE meta SET restored_at = ?1", &[&now])
+    }
+
+    fn read_key(&self, settings: &Settings) -> Result<RowKey> {
+        let copies = self.wrapped_keys()?;
+        let key = guards(settings).find_map(|guard| RowKey::under(guard, &copies));
+        key.ok_or_else(|| Error::Unusable {
+            what: "neither the signing key nor any key of `id_token_keys` opens the key of this database's MACs".to_owned(),
+            remedy: "put one of its time back into `id_token_keys`; if all are lost, `dta user restore FILE --unverified`",
+        })
+    }
+
+    fn wrapped_keys(&self) -> Result<Vec<Vec<u8>>> {
+        self.column("SELECT wrapped FROM row_key", &[])
+    }
+}

@@ -1,0 +1,24 @@
+-- What version 3 of login.db changes in version 2. schema_postgres.sql has the same tables.
+
+DROP INDEX user_by_email;
+CREATE INDEX user_by_address ON user (lower(email));
+
+-- The first day without a permit, from today on. No MAC covers it: a wrong value only delays a fetch.
+ALTER TABLE device ADD COLUMN permits_until INTEGER NOT NULL DEFAULT 0;
+CREATE INDEX device_by_permits ON device (master, permits_until) WHERE state = 'active';
+CREATE INDEX device_owed ON device (master) WHERE owed = 1;
+
+-- The challenges, and other values that work once, that have been used.
+CREATE TABLE answered (expires INTEGER NOT NULL, id TEXT NOT NULL, PRIMARY KEY (expires, id)) STRICT, WITHOUT ROWID;
+
+-- Logins of MIRACL's client between two of its calls. `content` is packed for `hash`.
+CREATE TABLE pending (hash TEXT PRIMARY KEY, user TEXT NOT NULL, content TEXT NOT NULL, expires INTEGER NOT NULL) STRICT;
+CREATE INDEX pending_by_user ON pending (user);
+
+-- What an import has still to do.
+CREATE TABLE import (number INTEGER PRIMARY KEY, steps TEXT NOT NULL, mac TEXT NOT NULL) STRICT;
+
+CREATE TABLE verifier (name TEXT PRIMARY KEY, release TEXT NOT NULL, settings TEXT NOT NULL, seen_at INTEGER NOT NULL) STRICT;
+
+-- Work that one verifier does for all.
+CREATE TABLE lease (work TEXT PRIMARY KEY, verifier TEXT NOT NULL, ticket TEXT NOT NULL, expires INTEGER NOT NULL) STRICT;

@@ -1,0 +1,146 @@
+//! Many decisions at once, and what several verifiers on PostgreSQL need of each other.
+
+use std::sync::Barrier;
+
+use super::world::{RIGHT, SIGN_IN, World, refused, says};
+use crate::api::Purpose;
+use crate::oidc::Form;
+use crate::users::Person;
+use crate::{Database, Found, Listing, Login, Past, Place, Refusal, Result};
+
+const AT_ONCE: usize = 12;
+
+/// How many succeed.
+fn race<T: Send>(work: impl Fn(usize) -> Result<T> + Sync) -> usize {
+    let (start, work) = (&Barrier::new(AT_ONCE), &work);
+    std::thread::scope(|threads| {
+        let runner = |number| {
+            threads.spawn(move || {
+                start.wait();
+                work(number)
+            })
+        };
+        let outcomes = Vec::from_iter((0..AT_ONCE).map(runner)).into_iter();
+        let outcomes = outcomes.map(|thread| thread.join().unwrap());
+        outcomes
+            .inspect(|done| assert!(!done.as_ref().is_err_and(crate::Error::is_failure)))
+            .flatten()
+            .count()
+    })
+}
+
+/// Another machine's verifier, and its state directory.
+fn second(world: &World) -> (Database, tempfile::TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    let place = Place {
+        directory: directory.path(),
+        ..world.place()
+    };
+    let (database, found) = Database::open(place, &world.settings, 0, Past::None).unwrap();
+    assert_eq!(found, Found::AsItWasLeft);
+    (database, directory)
+}
+
+#[test]
+fn what_works_once_works_once_among_many_at_a_time() {
+    let world = World::new();
+    let (phone, app) = (world.enrol(&world.invite("alice")), &world.settings.apps[0]);
+    let answer = world.answer(&phone, RIGHT, SIGN_IN).unwrap();
+    assert_eq!(race(|_| world.finish(&answer)), 1);
+
+    let password = world.type_pin(&phone, RIGHT, Purpose::GetPassword).unwrap();
+    let password = password.accepted.code.unwrap();
+    assert_eq!(
+        race(|_| world.login().redeem_password(app, "alice", &password)),
+        1
+    );
+
+    let form = world.code(&world.sign_in(&phone)).unwrap();
+    assert_eq!(race(|_| world.login().token(app, &form)), 1);
+
+    let invitation = world.invite("bob");
+    assert_eq!(race(|_| world.claim(&invitation)), 5);
+    assert_eq!(world.count("device"), 2);
+
+    let carol = Person {
+        name: "carol".to_owned(),
+        ..Person::default()
+    };
+    assert_eq!(race(|_| world.login().add(&carol)), 1);
+
+    let names = Vec::from_iter((0..AT_ONCE).map(|number| world.user(&format!("u{number}")).name));
+    race(|number| {
+        world
+            .login()
+            .invite_by_mail(&names[number], None, "one network")
+    });
+    assert_eq!(world.count("outbox WHERE device IS NULL"), 2);
+
+    let guesses = [(); AT_ONCE].map(|()| world.answer(&phone, 1, SIGN_IN).unwrap());
+    race(|number| world.finish(&guesses[number]));
+    assert_eq!(world.events("wrong-pin") + world.events("locked"), 3);
+}
+
+#[test]
+fn a_name_with_nul_is_nobodys() {
+    let world = World::new();
+    world.user("alice");
+    assert!(!world.login().invite_by_mail("alice\0", None, "").unwrap());
+    says(world.login().named("alice\0"), "there is no user");
+}
+
+#[test]
+fn a_new_era_ends_challenges_and_codes_and_nothing_else() {
+    let world = World::on_postgres();
+    let phone = world.enrol(&world.invite("alice"));
+    let browser = world.sign_in(&phone);
+    let (token, code): (_, Form) = (
+        world.token(&browser).unwrap(),
+        world.code(&browser).unwrap(),
+    );
+    let (answer, earlier) = (world.answer(&phone, RIGHT, SIGN_IN).unwrap(), world.login());
+    world.change("UPDATE meta SET era = DEFAULT");
+    refused(earlier.sign_out(&browser), Refusal::Unavailable);
+    refused(world.finish(&answer), Refusal::Expired);
+    says(
+        world.login().token(&world.settings.apps[0], &code),
+        "invalid_grant",
+    );
+    world.userinfo(&token).unwrap();
+    world.token(&browser).unwrap();
+}
+
+#[test]
+fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
+    let world = World::on_postgres();
+    let phone = world.enrol(&world.invite("alice"));
+    let (browser, old) = (world.sign_in(&phone), world.dump());
+    let (other, _directory) = second(&world);
+    let check = |database: &Database| database.check(&world.settings).unwrap();
+    assert!(!check(world.database()));
+    world.put_back(&old);
+    says(Login::new(&other, &world.settings, ""), "gone back");
+    assert!(check(&other));
+    assert!(world.login().account(&browser).unwrap().is_none());
+    assert_eq!(world.login().waiting_for().unwrap(), ["one"]);
+    let browser = world.sign_in(&phone);
+    assert!(!check(world.database()));
+    assert!(world.login().account(&browser).unwrap().is_some());
+}
+
+#[test]
+fn a_list_from_before_a_block_does_not_lift_it() {
+    let world = World::on_postgres();
+    let (phone, now) = (world.enrol(&world.invite("alice")), world.now.get());
+    let heed = |named: &[_], asked_at| {
+        let (login, listing) = (world.login(), Listing::Whole(asked_at));
+        login
+            .heed_list(&world.settings.master, "one", named, listing)
+            .unwrap();
+    };
+    heed(&[phone.name.id()], now);
+    heed(&[], now - 1);
+    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
+    heed(&[], now + 1);
+    world.sign_in(&phone);
+}

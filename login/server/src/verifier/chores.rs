@@ -1,0 +1,60 @@
+//! What a verifier does once a minute. Each chore has its own loop, so a long list of permits delays nothing else.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use login::Result;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::state::{Context, Verifier};
+
+const EVERY: Duration = Duration::from_secs(60);
+/// The interval until a D-TA first answers. Also the minimum time between two rounds.
+const SOON: Duration = Duration::from_secs(1);
+
+/// Each chore logs its own failure, and is tried again in the next round.
+pub(super) fn start(verifier: &Arc<Verifier>) {
+    tokio::spawn(stock_up(Arc::clone(verifier)));
+    tokio::spawn(repeat(Arc::clone(verifier), "", Context::attend));
+    tokio::spawn(repeat(Arc::clone(verifier), "import", sweep));
+}
+
+/// The pause between two rounds of a chore that calls the D-TAs.
+pub(super) async fn rest(wake: &mut watch::Receiver<()>, may_be_long: bool) {
+    sleep(SOON).await;
+    if may_be_long {
+        let _ = timeout(EVERY - SOON, wake.changed()).await;
+    }
+}
+
+async fn stock_up(verifier: Arc<Verifier>) {
+    let mut wake = verifier.wake.subscribe();
+    loop {
+        let context = verifier.context("d-ta");
+        let is_known = context.hearing.knows_revocations();
+        if is_known {
+            context.call_the_roll().await;
+            let _ = context.stock_up_permits().await;
+        }
+        rest(&mut wake, is_known).await;
+    }
+}
+
+async fn repeat(verifier: Arc<Verifier>, address: &str, chore: fn(&Context) -> Result<()>) {
+    loop {
+        let _ = chore(&verifier.context(address));
+        sleep(EVERY).await;
+    }
+}
+
+fn sweep(context: &Context) -> Result<()> {
+    let name = &context.verifier.name;
+    context.on_store(|login| {
+        login.tidy_up(name, false)?;
+        match login.lease("sweep", name)? {
+            Some(lease) => login.sweep().and(login.release(&lease)),
+            None => Ok(()),
+        }
+    })
+}

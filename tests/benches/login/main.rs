@@ -1,0 +1,267 @@
+//! What a login costs, as multiples of P: the product of two pairings at its core, timed in the same run.
+#![allow(clippy::print_stdout, clippy::unwrap_used, unreachable_pub)]
+
+#[path = "../../system/common/mod.rs"]
+mod common;
+mod scene;
+
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use clap::Parser;
+use common::phone::Phone;
+use common::process::dta;
+use common::visitor::Visitor;
+use mpin::MasterSecret;
+use rustix::time::{ClockId, clock_gettime};
+use scene::{PHONES, Scene};
+use serde::Serialize;
+
+/// With fewer, no command takes long enough to hold up a login.
+const MANY_DEVICES: usize = 100_000;
+
+#[derive(Parser)]
+struct Args {
+    /// An earlier `dta`, to measure in the same run. It gets SQLite.
+    #[arg(long, value_name = "PROGRAM")]
+    against: Option<PathBuf>,
+    #[arg(long, value_delimiter = ',', default_value = "sqlite,postgres", value_parser = ["sqlite", "postgres"])]
+    databases: Vec<String>,
+    #[arg(long, value_delimiter = ',', default_value = "100,100000")]
+    devices: Vec<usize>,
+    /// For each device, over 90 days.
+    #[arg(long, default_value_t = 26)]
+    events: usize,
+    /// For each load.
+    #[arg(long, default_value_t = 8)]
+    seconds: u64,
+    /// Print one JSON array.
+    #[arg(long)]
+    json: bool,
+    /// Cargo passes it.
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+#[derive(Serialize)]
+struct Run {
+    program: &'static str,
+    database: String,
+    devices: usize,
+    loads: Vec<Load>,
+    waits: Vec<Wait>,
+}
+
+/// CPU and syncs are for one login or flow, the CPU in microseconds.
+#[derive(Serialize)]
+struct Load {
+    what: &'static str,
+    at_once: usize,
+    count: usize,
+    per_second: f64,
+    pairings_us: f64,
+    verifier_us: f64,
+    portal_us: f64,
+    database_us: f64,
+    syncs: f64,
+}
+
+#[derive(Serialize)]
+struct Wait {
+    during: &'static str,
+    seconds: f64,
+    longest_login_ms: f64,
+    verifier_mib: f64,
+}
+
+fn main() {
+    let args = Args::parse();
+    let mut runs = Vec::new();
+    for &devices in &args.devices {
+        let earlier = args.against.iter().map(|path| (Some(&**path), "sqlite"));
+        for (against, database) in earlier.chain(args.databases.iter().map(|one| (None, &**one))) {
+            let scene = Scene::new(against, database == "postgres", devices, args.events);
+            let time = Duration::from_secs(args.seconds);
+            let flow = |phone: &Phone, browser: &mut Visitor| {
+                browser.cookies.clear();
+                phone.code_flow(browser, &scene.secret).unwrap();
+            };
+            let run = Run {
+                program: against.map_or("this", |_| "against"),
+                database: database.to_owned(),
+                devices,
+                loads: vec![
+                    load(&scene, "PIN login", 1, time, sign_in),
+                    load(&scene, "PIN login", PHONES, time, sign_in),
+                    load(&scene, "code flow", 1, time, flow),
+                    load(&scene, "code flow", PHONES, time, flow),
+                ],
+                waits: Vec::from_iter(
+                    (devices >= MANY_DEVICES)
+                        .then(|| waits(&scene))
+                        .into_iter()
+                        .flatten(),
+                ),
+            };
+            if !args.json {
+                print(&run, &runs);
+            }
+            runs.push(run);
+        }
+    }
+    if args.json {
+        println!("{}", serde_json::json!(runs));
+    }
+}
+
+fn sign_in(phone: &Phone, browser: &mut Visitor) {
+    phone.sign_in(browser, None).unwrap();
+}
+
+fn load(
+    scene: &Scene,
+    what: &'static str,
+    at_once: usize,
+    time: Duration,
+    once: impl Fn(&Phone, &mut Visitor) + Sync,
+) -> Load {
+    let secret = <MasterSecret>::random().unwrap();
+    let (share, commitment) = (secret.server_share(), secret.commitment());
+    let own_cpu = || {
+        let time = clock_gettime(ClockId::ThreadCPUTime);
+        time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
+    };
+    let (before, began) = (scene.used(), Instant::now());
+    let caller = |phone| {
+        let (mut browser, mut count, mut pairings) = (Visitor::of(&scene.site), 0, Vec::new());
+        while began.elapsed() < time {
+            once(phone, &mut browser);
+            if count % 16 == 0 {
+                let start = own_cpu();
+                share.verify(&commitment).unwrap();
+                pairings.push(own_cpu() - start);
+            }
+            count += 1;
+        }
+        (count, pairings)
+    };
+    let (counts, pairings): (Vec<usize>, Vec<_>) = std::thread::scope(|threads| {
+        let callers = scene.phones[..at_once]
+            .iter()
+            .map(|phone| threads.spawn(|| caller(phone)));
+        Vec::from_iter(callers)
+            .into_iter()
+            .map(|one| one.join().unwrap())
+            .unzip()
+    });
+    let (count, pairings, after) = (counts.iter().sum(), pairings.concat(), scene.used());
+    let each = |after: f64, before: f64| (after - before) / count as f64;
+    Load {
+        what,
+        at_once,
+        count,
+        per_second: count as f64 / began.elapsed().as_secs_f64(),
+        pairings_us: pairings.iter().sum::<f64>() / pairings.len() as f64,
+        verifier_us: each(after.verifier, before.verifier),
+        portal_us: each(after.portal, before.portal),
+        database_us: each(after.database, before.database),
+        syncs: each(after.syncs, before.syncs),
+    }
+}
+
+/// Somebody logs in every 20 ms while each of these goes on.
+fn waits(scene: &Scene) -> Vec<Wait> {
+    let site = &scene.site;
+    let names = (0..MANY_DEVICES - PHONES)
+        .map(|number| format!("new{number},new{number}@example.com,staff\n"));
+    let phones = (0..PHONES).map(|number| format!("phone{number},,\n"));
+    site.write(
+        "users.csv",
+        &format!(
+            "name,email,groups\n{}",
+            String::from_iter(phones.chain(names))
+        ),
+    );
+    let run = |line| {
+        assert!(
+            site.command(dta(), line)
+                .stdout(Stdio::null())
+                .output()
+                .unwrap()
+                .status
+                .success()
+        )
+    };
+    let chores: [(_, &(dyn Fn() + Sync)); 6] = [
+        ("the minute's chores", &|| {
+            std::thread::sleep(Duration::from_secs(62))
+        }),
+        ("a scrape", &|| drop(site.monitored("/metrics"))),
+        ("user events", &|| run("user events user1")),
+        ("user list", &|| run("user list")),
+        ("a backup", &|| run("user backup --out night.db")),
+        ("an import", &|| run("user import users.csv --force")),
+    ];
+    let mut browser = Visitor::of(site);
+    let wait = |(during, chore): (_, &(dyn Fn() + Sync))| {
+        scene.peak_memory();
+        let (began, mut longest) = (Instant::now(), Duration::ZERO);
+        std::thread::scope(|threads| {
+            let chore = threads.spawn(chore);
+            while !chore.is_finished() || longest.is_zero() {
+                let asked = Instant::now();
+                sign_in(&scene.phones[1], &mut browser);
+                longest = longest.max(asked.elapsed());
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        });
+        Wait {
+            during,
+            seconds: began.elapsed().as_secs_f64(),
+            longest_login_ms: longest.as_secs_f64() * 1e3,
+            verifier_mib: scene.peak_memory(),
+        }
+    };
+    chores.map(wait).into()
+}
+
+fn print(run: &Run, earlier: &[Run]) {
+    println!(
+        "\n{} program, {}, {} devices",
+        run.program, run.database, run.devices
+    );
+    let pin = &run.loads[0];
+    println!(
+        "{} logins, one at a time, each three requests over TLS and two commits",
+        pin.count
+    );
+    for (what, each) in [
+        ("two pairings", pin.pairings_us),
+        ("verifier", pin.verifier_us),
+        ("portal", pin.portal_us),
+    ] {
+        println!("{what:<13}{each:>6.0} us {:>5.1} x", each / pin.pairings_us);
+    }
+    let against = earlier
+        .iter()
+        .find(|other| other.program == "against" && other.devices == run.devices);
+    println!("           at once  a second  against   P us  verifier  portal  database  syncs");
+    for (at, load) in run.loads.iter().enumerate() {
+        let times = against.map_or_else(String::new, |other| {
+            format!("{:.1} x", load.per_second / other.loads[at].per_second)
+        });
+        let [verifier, portal, database] =
+            [load.verifier_us, load.portal_us, load.database_us].map(|us| us / load.pairings_us);
+        println!(
+            "{:<10} {:>7} {:>9.0} {times:>8} {:>6.0} {verifier:>7.2} P {portal:>5.2} P {database:>7.2} P {:>6.1}",
+            load.what, load.at_once, load.per_second, load.pairings_us, load.syncs
+        );
+    }
+    for wait in &run.waits {
+        println!(
+            "during {:<20}{:>6.1} s: longest login {:>5.0} ms, verifier {:>4.0} MiB",
+            wait.during, wait.seconds, wait.longest_login_ms, wait.verifier_mib
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! A login service with many devices, and the means to see what it uses.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use crate::common::faulty_hsm::compile;
+use crate::common::login_site::{DATABASE, ETC, LoginSite};
+use crate::common::phone::Phone;
+use crate::common::process::{children_of, wait_for};
+
+pub const PHONES: usize = 32;
+/// No fewer than the D-TAs allow, so that none is fetched.
+const PERMIT_DAYS: usize = 3;
+
+pub struct Scene {
+    pub site: LoginSite,
+    pub phones: Vec<Phone>,
+    pub secret: String,
+}
+
+/// CPU in microseconds, with kernel time.
+#[derive(Clone, Copy)]
+pub struct Used {
+    pub verifier: f64,
+    pub portal: f64,
+    pub database: f64,
+    pub syncs: f64,
+}
+
+impl Scene {
+    /// `against` is an earlier program, which serves in place of this one.
+    pub fn new(against: Option<&Path>, on_postgres: bool, devices: usize, events: usize) -> Self {
+        let mut site = LoginSite::prepare("https").with_postgres(on_postgres);
+        let (library, count) = (site.path("syncs.so"), site.path("syncs"));
+        compile("tests/benches/login/syncs.c", &library);
+        fs::write(&count, [0; 8]).unwrap();
+        fs::set_permissions(&count, fs::Permissions::from_mode(0o666)).unwrap();
+        site.environment = [("LD_PRELOAD", library), ("DTA_SYNCS", count)]
+            .map(|(name, path)| (name.to_owned(), path.display().to_string()))
+            .into();
+        site.environment.push(("DTA_LOG".into(), "info".into()));
+        if let Some(cluster) = &site.postgres {
+            cluster.configure("fsync = on\nshared_buffers = 1GB");
+        }
+        let mut site = site.running();
+        let secret = site.app("app --redirect https://app.example/cb");
+        site.configure("portal", "requests_per_minute = 10000000");
+        site.enrolled("sample");
+        site.run("user backup --out sample.db").ok();
+        site.verifier = None;
+        fill(&site, devices - PHONES, events);
+        match against {
+            Some(program) => {
+                program.clone_into(&mut site.program);
+                let file = format!("{ETC}/verifier.toml");
+                site.write(&file, &site.read(&file).replace("require_proof = true", ""));
+                fs::remove_dir_all(site.path(DATABASE).with_file_name("")).unwrap();
+                fs::create_dir(site.path(DATABASE).with_file_name("")).unwrap();
+                fs::rename(site.path("many.db"), site.path(DATABASE)).unwrap();
+            }
+            None => {
+                site.empty_postgres();
+                site.run("user restore many.db").ok();
+                fs::remove_file(site.path("many.db")).unwrap();
+            }
+        }
+        if let Some(cluster) = &site.postgres {
+            cluster.sql("login", "VACUUM ANALYZE");
+            cluster.sql("login", "CHECKPOINT");
+        }
+        rustix::fs::sync();
+        site.start_verifier();
+        site.start_portal();
+        wait_for("the lists", || site.run("user status").code == 0);
+        let phones = (0..PHONES).map(|number| {
+            let invitation = site.run(&format!("user add phone{number}")).ok();
+            Phone::enrol(&site, &format!("phone{number}"), &invitation)
+        });
+        Self {
+            phones: phones.collect(),
+            site,
+            secret,
+        }
+    }
+
+    pub fn used(&self) -> Used {
+        let site = &self.site;
+        let postmaster = site.postgres.iter().map(sql::harness::Cluster::postmaster);
+        let database = postmaster.flat_map(|id| children_of(id).into_iter().chain([id]));
+        let syncs = fs::read(site.path("syncs")).unwrap().try_into().unwrap();
+        Used {
+            verifier: cpu_of(site.verifier.as_ref().unwrap().id()),
+            portal: cpu_of(site.portal.as_ref().unwrap().id()),
+            database: database.map(cpu_of).fold(0.0, |sum, one| sum + one),
+            syncs: u64::from_ne_bytes(syncs) as f64,
+        }
+    }
+
+    /// The most that the verifier has had since the last call, in MiB.
+    pub fn peak_memory(&self) -> f64 {
+        let process = format!("/proc/{}", self.site.verifier.as_ref().unwrap().id());
+        let status = fs::read_to_string(format!("{process}/status")).unwrap();
+        fs::write(format!("{process}/clear_refs"), "5").unwrap();
+        let peak = status
+            .split_once("VmHWM:")
+            .unwrap()
+            .1
+            .split_whitespace()
+            .next();
+        peak.unwrap().parse::<f64>().unwrap() / 1_024.0
+    }
+}
+
+/// Linux counts in hundredths of a second.
+fn cpu_of(process: u32) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    let ticks = stat.split(' ').skip(13).take(4);
+    ticks.map(|ticks| ticks.parse::<f64>().unwrap() * 1e4).sum()
+}
+
+/// Writes `many.db` in version 1, which every release opens: users with one device and its permits, and
+/// `events` for each device. They are spread over 90 days, so the oldest expire during the run.
+fn fill(site: &LoginSite, devices: usize, events: usize) {
+    let all = devices * events;
+    let numbers = |count| {
+        format!("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count})")
+    };
+    let script = format!(
+        "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA cache_size = -1000000; {}
+         PRAGMA application_id = 0x4454414c; PRAGMA user_version = 1; ATTACH {:?} AS sample;
+         {} INSERT INTO main.user SELECT lower(hex(randomblob(16))), 'user' || i, 'user' || i, 'user' || i || '@example.com', '[\"staff\"]', NULL, NULL FROM n;
+         INSERT INTO main.device SELECT lower(hex(randomblob(32))), id, 'phone', (SELECT master FROM sample.device), 'operator',
+             unixepoch() - 8000000, unixepoch(), 0, 'active', 0 FROM main.user;
+         {} INSERT INTO main.permit SELECT identity, unixepoch() / 86400 + i - 1, randomblob(48) FROM main.device, n ORDER BY 1, 2;
+         {} INSERT INTO main.event SELECT unixepoch() - 7776000 + 7776000 * i / {all}, 'login', user, identity, NULL, '192.0.2.1'
+             FROM n CROSS JOIN main.device ON device.rowid = 1 + i * 7919 % {devices}",
+        include_str!("../../../login/core/src/store/schema_1.sql"),
+        site.path("sample.db"),
+        numbers(devices),
+        numbers(PERMIT_DAYS),
+        numbers(all),
+    );
+    let file = rusqlite::Connection::open(site.path("many.db")).unwrap();
+    file.execute_batch(&script).unwrap();
+}

@@ -1,0 +1,135 @@
+//! A device that logs in again and again. It computes as little as it can, because it shares its cores with the servers.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Mutex;
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use base::Hex;
+use login::api::{DeviceName, signed_text};
+use mpin::device::Device;
+use mpin::{Challenge, Pin, Token};
+use serde_json::{Value, json};
+
+use super::http::Answer;
+use super::login_site::{LoginSite, PIN};
+use super::visitor::Visitor;
+
+const BACK: &str = "redirect_uri=https://app.example/cb";
+
+pub struct Phone {
+    name: DeviceName,
+    key: EcdsaKeyPair,
+    token: Token,
+    /// With the permit that it was made for.
+    device: Mutex<Option<(Value, Device)>>,
+}
+
+/// Each step gives the first answer that was not the expected one.
+type Step<T> = Result<T, Answer>;
+
+impl Phone {
+    pub fn enrol(site: &LoginSite, name: &str, invitation: &str) -> Self {
+        site.enrol(name, invitation).ok();
+        let stored: Value = site.read(&format!("{name}.device")).parse().unwrap();
+        let bytes = |member: &str| hex::decode(stored[member].as_str().unwrap()).unwrap();
+        Self {
+            name: serde_json::from_value(stored["device"].clone()).unwrap(),
+            key: EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &bytes("key")).unwrap(),
+            token: Token::from_compressed(&bytes("token")).unwrap(),
+            device: Mutex::default(),
+        }
+    }
+
+    /// The page's three calls. `request` is an application's.
+    pub fn sign_in(&self, browser: &mut Visitor, request: Option<&str>) -> Step<Value> {
+        let (identity, permit) = (
+            self.name.identity(),
+            api(browser, "permit", &json!(self.name))?,
+        );
+        let mut device = self.device.lock().unwrap();
+        device.take_if(|(known, _)| *known != permit);
+        let (_, device) = device.get_or_insert_with(|| {
+            let (pin, dated) = (
+                Pin::new(PIN.parse().unwrap()).unwrap(),
+                serde_json::from_value(permit.clone()).unwrap(),
+            );
+            (
+                permit.clone(),
+                page::device(&identity, &self.token, &pin, dated).unwrap(),
+            )
+        });
+        let pass = device.begin().unwrap();
+        let (u, purpose) = (
+            Hex(pass.u().to_compressed()),
+            json!({ "to": "sign-in", "request": request }),
+        );
+        let begun = api(
+            browser,
+            "begin",
+            &json!({ "device": self.name, "purpose": purpose, "day": permit["day"], "u": u }),
+        )?;
+        let (login, y): (_, Hex<32>) = (
+            begun["login"].as_str().unwrap(),
+            begun["y"].as_str().unwrap().parse().unwrap(),
+        );
+        let mut finish = json!({ "login": login });
+        if begun["takes_proof"] == true {
+            finish["proof"] = json!(Hex(pass.proof(login.as_bytes()).to_bytes()));
+        }
+        let v = Hex(pass
+            .respond(&Challenge::from_be_bytes(&y.0).unwrap())
+            .unwrap()
+            .to_compressed());
+        let signed = signed_text(login, &identity, &u, &y, &v);
+        finish["signature"] = json!(hex::encode(
+            self.key
+                .sign(&SystemRandom::new(), signed.as_bytes())
+                .unwrap()
+        ));
+        finish["v"] = json!(v);
+        api(browser, "finish", &finish)
+    }
+
+    /// From `/authorize` of the application `app` to its code, as the body for `/token`.
+    pub fn code(&self, browser: &mut Visitor, secret: &str) -> Step<String> {
+        let asked = browser.get(&format!(
+            "/authorize?client_id=app&response_type=code&scope=openid&prompt=login&{BACK}"
+        ));
+        let Some((_, request)) = asked
+            .header("location")
+            .and_then(|page| page.split_once("#request="))
+        else {
+            return Err(asked);
+        };
+        api(browser, "context", &json!({ "request": request }))?;
+        let accepted = self.sign_in(browser, Some(request))?;
+        let back = api(browser, "onward", &json!({ "onward": accepted["onward"] }))?;
+        let (_, code) = back["redirect"].as_str().unwrap().split_once('?').unwrap();
+        Ok(format!(
+            "grant_type=authorization_code&client_id=app&client_secret={secret}&{BACK}&{code}"
+        ))
+    }
+
+    /// Seven requests, up to the tokens.
+    pub fn code_flow(&self, browser: &mut Visitor, secret: &str) -> Step<Value> {
+        let form = self.code(browser, secret)?;
+        json_of(browser.send("POST /token", &[], &form))
+    }
+}
+
+fn api(browser: &mut Visitor, name: &str, body: &Value) -> Step<Value> {
+    let line = format!("POST /api/{name}");
+    json_of(browser.send(
+        &line,
+        &["content-type: application/json"],
+        &body.to_string(),
+    ))
+}
+
+fn json_of(answer: Answer) -> Step<Value> {
+    match answer.status {
+        200 => Ok(answer.json()),
+        _ => Err(answer),
+    }
+}

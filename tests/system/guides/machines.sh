@@ -1,0 +1,47 @@
+# Stands in for two machines, systemd and ssh, while docs/several-machines.md is followed. Each machine is a directory.
+export DTA_LOGIN_CONFIG=etc/dta/login/verifier.toml no_proxy=localhost
+top=$PWD
+declare -A pid port=([one]=$PORT [two]=$OTHER_PORT)
+trap 'kill "${pid[@]}"' EXIT
+
+on() {
+  case "$*" in
+    "the first machine") machine=one ;;
+    "the second machine") machine=two ;;
+    *primary) export PGHOST=$PRIMARY PGPORT=$PRIMARY_PORT; cd "$top/one"; return ;;
+    *) export PGHOST=$STANDBY PGPORT=$STANDBY_PORT; return ;;
+  esac
+  cd "$top/$machine"
+}
+runuser() { PGUSER=postgres "${@:4}"; }
+scp() { cp -rp "$top/one/etc/dta/login" "$3"; }
+
+start() { # ROLE, and the command that succeeds once it is up
+  sed -i /^monitor_listen/d "etc/dta/login/$1.toml"
+  env dta "$1" --config "etc/dta/login/$1.toml" >>"$1.log" 2>&1 &
+  pid[$machine$1]=$!
+  for _ in $(seq 1200); do
+    if "${@:2}" >/dev/null 2>&1; then return; fi
+    kill -0 $! || break
+    sleep 0.05
+  done
+  cat "$1.log" >&2
+  return 1
+}
+stop() { kill "${pid[$machine$1]}"; wait "${pid[$machine$1]}"; unset "pid[$machine$1]"; }
+
+systemctl() {
+  case "$1 $2" in
+    "stop dta-login"*) stop portal; stop verifier ;;
+    "stop dta-portal"*) stop portal ;;
+    stop*) stop verifier ;;
+    *) start verifier dta user status; start portal curl -f --cacert "$top/ca.pem" "https://localhost:${port[$machine]}/health" ;;
+  esac
+}
+
+dta() {
+  case "$1 $2" in
+    "setup login") command dta "$@" --root . --listen "127.0.0.1:${port[$machine]}" ;;
+    *) command dta "$@" ;;
+  esac
+}

@@ -1,0 +1,498 @@
+//! Several machines on one PostgreSQL: races between them, kills behind HAProxy, and a fail-over.
+
+use std::fs;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::thread::scope;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use sql::harness::Cluster;
+
+use crate::common::login_site::{ETC, LoginSite, PIN};
+use crate::common::phone::Phone;
+use crate::common::process::{Ran, Server, children_of, dta, free_port, wait_for};
+use crate::common::visitor::Visitor;
+use crate::common::{pki, write_private};
+use crate::docs::{read_guide, sh_blocks, shell};
+
+const GUIDE: &str = "several-machines.md";
+
+/// One that has joined the site's first machine.
+struct Machine {
+    root: String,
+    port: u16,
+    /// Verifier and portal.
+    servers: [Option<Server>; 2],
+}
+
+impl Machine {
+    fn join(site: &LoginSite, root: &str) -> Self {
+        let (port, tls) = (free_port(), site.path(ETC).join("tls"));
+        fs::create_dir(site.path(root)).unwrap();
+        site.run(&format!(
+            "setup login --root {root} --join {ETC} --listen 127.0.0.1:{port} --tls-cert {0}.pem --tls-key {0}.key",
+            tls.display()
+        ))
+        .ok();
+        let root = root.to_owned();
+        let mut machine = Self {
+            root,
+            port,
+            servers: [None, None],
+        };
+        for role in ["verifier", "portal"] {
+            let monitor = format!("monitor_listen = '127.0.0.1:{}'", free_port());
+            site.configure_file(&machine.config(role), &monitor);
+        }
+        site.configure_file(&machine.config("portal"), "requests_per_minute = 1000000");
+        machine.start(site);
+        machine
+    }
+
+    /// Starts what is not running.
+    fn start(&mut self, site: &LoginSite) {
+        for (at, role) in ["verifier", "portal"].into_iter().enumerate() {
+            let (config, log) = (
+                self.config(role),
+                site.path(&format!("{}/{role}.log", self.root)),
+            );
+            self.servers[at].get_or_insert_with(|| {
+                Server::start(
+                    site.command(dta(), &format!("{role} --config {config}")),
+                    &log,
+                )
+            });
+        }
+        let (port, portal) = (self.port, self.servers[1].as_mut().unwrap());
+        portal.wait_until("listening", || {
+            std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
+        await_health(site, port, 200);
+    }
+
+    fn config(&self, role: &str) -> String {
+        format!("{}/{ETC}/{role}.toml", self.root)
+    }
+
+    fn run(&self, site: &LoginSite, line: &str) -> Ran {
+        site.run(&format!("{line} --config {}", self.config("verifier")))
+    }
+}
+
+fn await_health(site: &LoginSite, port: u16, status: u16) {
+    wait_for("the health", || {
+        Visitor::at(site, port).get("/health").status == status
+    });
+}
+
+fn phone(site: &LoginSite, name: &str) -> Phone {
+    Phone::enrol(site, name, &site.run(&format!("user add {name}")).ok())
+}
+
+/// Runs `call` for each item at once, at the portals in turn.
+fn at_once<I: Send, T: Send>(
+    site: &LoginSite,
+    ports: [u16; 3],
+    items: impl IntoIterator<Item = I>,
+    call: impl Fn(&mut Visitor, I) -> T + Sync,
+) -> Vec<T> {
+    let calls = Vec::from_iter(items.into_iter().zip(ports.into_iter().cycle()));
+    let (start, call) = (&std::sync::Barrier::new(calls.len()), &call);
+    scope(|threads| {
+        let spawn = |(item, port)| {
+            let mut visitor = Visitor::at(site, port);
+            threads.spawn(move || {
+                visitor.get("/health");
+                start.wait();
+                call(&mut visitor, item)
+            })
+        };
+        let all = Vec::from_iter(calls.into_iter().map(spawn));
+        all.into_iter().map(|one| one.join().unwrap()).collect()
+    })
+}
+
+fn count<T: PartialEq<U>, U>(all: &[T], wanted: U) -> usize {
+    all.iter().filter(|one| **one == wanted).count()
+}
+
+#[test]
+fn three_machines_decide_as_one() {
+    let site = LoginSite::prepare("https").with_postgres(true);
+    // The verifier must not depend on the server's default.
+    site.cluster()
+        .configure("default_transaction_isolation = 'repeatable read'");
+    let site = site.running();
+    let secret = site.app("app --radius --redirect https://app.example/cb");
+    let others = ["two", "three"].map(|root| Machine::join(&site, root));
+    let (ports, alice) = (
+        [site.port, others[0].port, others[1].port],
+        phone(&site, "alice"),
+    );
+
+    // Each request of this login goes to the next machine.
+    let mut browser = Visitor::of(&site);
+    browser.take_turns(&ports);
+    let form = alice.code(&mut browser, &secret).unwrap();
+    let statuses = at_once(&site, ports, 0..50, |server, _| {
+        server.send("POST /token", &[], &form).status
+    });
+    assert_eq!([count(&statuses, 200), count(&statuses, 400)], [1, 49]);
+
+    let password = browser.prove("alice", &json!({ "to": "get-password" }));
+    let form = format!(
+        "User-Name=alice&User-Password={}",
+        password["code"].as_str().unwrap()
+    );
+    let bearer = format!("authorization: Bearer {secret}");
+    let statuses = at_once(&site, ports, 0..50, |server, _| {
+        server.send("POST /otp/radius", &[&bearer], &form).status
+    });
+    assert_eq!([count(&statuses, 204), count(&statuses, 401)], [1, 49]);
+
+    // The first login uses the invitation up, and only the last device to claim it can make one.
+    let (invitation, bob) = (
+        others[0].run(&site, "user add bob").ok(),
+        site.json("user show bob"),
+    );
+    let code = invitation.trim().split_once("code=").unwrap().1;
+    let claim = |browser: &mut Visitor, _| {
+        let mpin_id = format!("{}{}", bob["id"].as_str().unwrap(), login::random::<16>());
+        let device = json!({ "mpin_id": mpin_id, "public_key": login::random::<65>() });
+        let order = json!({ "code": code, "device": device, "label": "", "recipient": login::random::<32>() });
+        browser.api("enrol", &order).get("error").is_none()
+    };
+    let claims = [(); 5].map(|()| count(&at_once(&site, ports, 0..9, claim), true));
+    assert_eq!(claims.iter().sum::<usize>(), 5, "{claims:?}");
+    assert_eq!(
+        site.cluster().sql("login", "SELECT count(*) FROM device"),
+        "2"
+    );
+    let invitation = others[1].run(&site, "user invite bob").ok();
+    site.enrol("bob", &invitation).ok();
+    let code = json!({ "code": invitation.trim().split_once("code=").unwrap().1 });
+    let refusals = at_once(&site, ports, 0..3, |browser, _| {
+        browser.api("invitation", &code)["error"].take()
+    });
+    assert_eq!(refusals, ["unknown-code"; 3]);
+
+    let sign_in = json!({ "to": "sign-in" });
+    let guesses = Vec::from_iter((0..50).map(|guess| {
+        browser
+            .answer("alice", &format!("{guess:06}"), &sign_in)
+            .unwrap()
+    }));
+    let verdicts = at_once(&site, ports, guesses, |thief, guess| {
+        thief.api("finish", &guess)["error"].take()
+    });
+    assert_eq!(
+        [count(&verdicts, "wrong-pin"), count(&verdicts, "locked")],
+        [2, 48]
+    );
+    let events = site.json("user events alice");
+    let tried = events
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|event| event["what"] == "wrong-pin" || event["what"] == "locked");
+    assert_eq!(tried.count(), 3);
+
+    let differ = || {
+        site.monitored("/metrics")[0].contains("dta_login_verifiers_differ{role=\"verifier\"} 1")
+    };
+    assert!(
+        site.run("doctor --root .")
+            .ok()
+            .contains("3 running, all alike")
+            && !differ()
+    );
+    site.app("another --redirect https://other.example/cb");
+    assert!(
+        others[1]
+            .run(&site, "user status")
+            .ok()
+            .contains("the verifiers differ")
+            && differ()
+    );
+}
+
+/// With the guide's configuration.
+fn haproxy(site: &LoginSite, port: u16, portals: [u16; 2]) -> Server {
+    let guide = read_guide(GUIDE);
+    let config = guide
+        .split("```")
+        .find_map(|block| block.strip_prefix("haproxy\n"))
+        .unwrap();
+    site.write(
+        "login.pem",
+        &["tls.pem", "tls.key"]
+            .map(|file| site.read(&format!("{ETC}/{file}")))
+            .concat(),
+    );
+    let config = config
+        .replace("bind :443", &format!("bind 127.0.0.1:{port}"))
+        .replace("/etc/haproxy/", "")
+        .replace(
+            "/etc/ssl/certs/ca-certificates.crt",
+            &format!("{ETC}/ca.pem"),
+        )
+        .replace("login.example", "localhost")
+        .replace("one.example:443", &format!("127.0.0.1:{}", portals[0]))
+        .replace("two.example:443", &format!("127.0.0.1:{}", portals[1]));
+    site.write("haproxy.cfg", &format!("global\n    maxconn 200\n{config}"));
+    let mut haproxy = Server::start(
+        site.command("/usr/sbin/haproxy", "-db -f haproxy.cfg"),
+        &site.path("haproxy.log"),
+    );
+    haproxy.wait_until("listening", || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    haproxy
+}
+
+#[test]
+fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
+    let site = LoginSite::prepare("https").with_postgres(true).running();
+    let secret = site.app("app --redirect https://app.example/cb");
+    let mut machines = ["two", "three"].map(|root| Machine::join(&site, root));
+    let (port, phones) = (
+        free_port(),
+        ["a", "b", "c", "d"].map(|name| phone(&site, name)),
+    );
+    let _haproxy = haproxy(&site, port, machines.each_ref().map(|machine| machine.port));
+    // Odd while a kill is under way. Only a login that such a moment falls into may fail.
+    let (moment, done, is_over) = (AtomicU32::new(0), AtomicU32::new(0), AtomicBool::new(false));
+    let log_in = |phone: &Phone| {
+        let mut browser = Visitor::at(&site, port);
+        while !is_over.load(Ordering::SeqCst) {
+            let began = moment.load(Ordering::SeqCst);
+            let flow = phone.code_flow(&mut browser, &secret);
+            let is_spared = began % 2 == 0 && began == moment.load(Ordering::SeqCst);
+            assert!(flow.is_ok() || !is_spared, "{flow:?}");
+            done.fetch_add(1, Ordering::SeqCst);
+        }
+    };
+    scope(|threads| {
+        let load = phones
+            .each_ref()
+            .map(|phone| threads.spawn(|| log_in(phone)));
+        let _stops_them = OnDrop(|| is_over.store(true, Ordering::SeqCst));
+        let more_logins = || {
+            let before = done.load(Ordering::SeqCst);
+            wait_for("more logins", || {
+                done.load(Ordering::SeqCst) > before + 40
+                    || load.iter().any(|one| one.is_finished())
+            });
+        };
+        for (machine, process) in [(0, 0), (1, 1), (0, 1), (1, 0)] {
+            more_logins();
+            moment.fetch_add(1, Ordering::SeqCst);
+            machines[machine].servers[process] = None;
+            moment.fetch_add(1, Ordering::SeqCst);
+            more_logins();
+            machines[machine].start(&site);
+            let log = || site.read("haproxy.log");
+            wait_for("HAProxy to take it back", || {
+                log().matches(" is UP").count() >= log().matches(" is DOWN").count()
+            });
+        }
+    });
+}
+
+struct OnDrop<F: Fn()>(F);
+
+impl<F: Fn()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        self.0();
+    }
+}
+
+/// A primary and its standby on TCP with TLS, and the certificate of their CA.
+fn pair() -> ([(Cluster, u16); 2], String) {
+    let ((ca, chain, key), ports) = (pki::certificates(), [free_port(), free_port()]);
+    let mut primary = Cluster::made(ports[0]);
+    primary.put("data/server.crt", &chain);
+    primary.put("data/server.key", &key);
+    primary.configure("listen_addresses = '127.0.0.1'\nssl = on");
+    primary.start(&[]);
+    let mut standby = primary.standby(ports[1]);
+    standby.start(&[]);
+    ([(primary, ports[0]), (standby, ports[1])], ca)
+}
+
+#[test]
+fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
+    let ([(primary, first), (standby, second)], ca) = pair();
+    primary.sql("postgres", "ALTER ROLE dta PASSWORD 'hunter2'");
+    primary.sql("postgres", "CREATE DATABASE login OWNER dta");
+    let mut site = LoginSite::prepare("https").with_postgres(false);
+    site.write("db-ca.pem", &ca);
+    site.write("other-ca.pem", &pki::certificates().0);
+    write_private(&site.path("db.password"), "hunter2\r\n");
+    write_private(&site.path("wrong.password"), "hunter3\n");
+    let flags = |password, ca| {
+        format!(
+            "--database postgres://dta@localhost:{second},localhost:{first}/login --database-password-file {password}.password --database-ca-file {ca}-ca.pem"
+        )
+    };
+    for (flags, said) in [
+        (flags("wrong", "db"), "password authentication failed"),
+        (flags("db", "other"), "certificate"),
+    ] {
+        let refusal = site.set_up(&flags).failed(1);
+        assert!(
+            refusal.contains(said) && !refusal.contains("hunter") && !site.path(ETC).exists(),
+            "{refusal}"
+        );
+    }
+    site.set_up(&flags("db", "db")).ok();
+    site = site.started();
+    site.configure("portal", "requests_per_minute = 1000000");
+    site.start_portal();
+    assert!(
+        site.run("doctor --root .")
+            .ok()
+            .contains("its standby is asynchronous")
+    );
+    primary.sql(
+        "postgres",
+        "ALTER SYSTEM SET synchronous_standby_names = 'standby'",
+    );
+    primary.sql("postgres", "SELECT pg_reload_conf()");
+    wait_for("the setting", || {
+        site.run("doctor --root .")
+            .ok()
+            .contains("each commit waits for a standby")
+    });
+
+    let other = Machine::join(&site, "two");
+    let [busy, lost] = ["busy", "lost"].map(|name| phone(&site, name));
+    let victims = Vec::from_iter((0..6).map(|number| format!("victim{number}")));
+    victims.iter().for_each(|name| site.enrolled(name));
+    let mut browser = Visitor::at(&site, other.port);
+    busy.sign_in(&mut browser, None).unwrap();
+    // The D-TAs do not hear of this one, so only the database can keep it.
+    site.run("user revoke lost --all --replaced").ok();
+    let sign_in = json!({ "to": "sign-in" });
+    let open = browser.answer("busy", PIN, &sign_in).unwrap();
+    let mut guesses = Vec::new();
+    for name in victims.iter().chain(&victims) {
+        guesses.push((name, browser.answer(name, "000000", &sign_in).unwrap()));
+    }
+
+    let (tell, told) = std::sync::mpsc::channel();
+    let verdicts: Vec<(&String, Value)> = scope(|threads| {
+        for ((name, guess), port) in guesses
+            .iter()
+            .zip([site.port, other.port].into_iter().cycle())
+        {
+            let (mut thief, tell) = (Visitor::at(&site, port), tell.clone());
+            threads.spawn(move || tell.send((*name, thief.api("finish", guess)["error"].take())));
+        }
+        drop(tell);
+        let mut verdicts = Vec::from_iter(told.iter().take(3));
+        let postmaster = primary.postmaster();
+        for process in [postmaster].into_iter().chain(children_of(postmaster)) {
+            let _ = kill_process(Pid::from_raw(process.cast_signed()).unwrap(), Signal::KILL);
+        }
+        verdicts.extend(&told);
+        verdicts
+    });
+    assert!(
+        verdicts
+            .iter()
+            .all(|(_, verdict)| verdict == "wrong-pin" || verdict == "unavailable"),
+        "{verdicts:?}"
+    );
+    await_health(&site, other.port, 503);
+    for phone in [&busy, &lost] {
+        assert_eq!(phone.sign_in(&mut browser, None).unwrap_err().status, 503);
+    }
+    assert!(
+        site.run("doctor --root .")
+            .stdout
+            .contains("cannot reach a primary")
+    );
+
+    standby.sql("postgres", "SELECT pg_promote()");
+    await_health(&site, site.port, 200);
+    await_health(&site, other.port, 200);
+    assert!(browser.is_signed_in());
+    assert_eq!(browser.api("finish", &open)["error"], "expired");
+    busy.sign_in(&mut browser, None).unwrap();
+    assert_eq!(
+        lost.sign_in(&mut browser, None).unwrap_err().json()["error"],
+        "removed"
+    );
+    for name in &victims {
+        let confirmed = verdicts
+            .iter()
+            .filter(|(one, verdict)| *one == name && verdict == "wrong-pin");
+        let kept = site.json(&format!("user show {name}"))["devices"][0]["wrong_in_a_row"].as_u64();
+        assert!(
+            kept >= Some(confirmed.count() as u64),
+            "{name}: {verdicts:?}"
+        );
+    }
+}
+
+#[test]
+fn after_an_asynchronous_loss_the_d_tas_bring_a_revocation_back_before_anybody_logs_in() {
+    let mut site = LoginSite::prepare("https").with_postgres(true).running();
+    let lost = phone(&site, "lost");
+    let mut behind = site.cluster().standby(5432);
+    site.run("user revoke lost --all").ok();
+    // The copy takes the primary's place at its socket.
+    let socket = site.cluster().path("");
+    site.postgres.as_mut().unwrap().stop();
+    behind.start(&[]);
+    behind.sql("postgres", "SELECT pg_promote()");
+    assert_eq!(behind.sql("login", "SELECT state FROM device"), "active");
+    std::os::unix::fs::symlink(behind.path(".s.PGSQL.5432"), socket.join(".s.PGSQL.5432")).unwrap();
+    let mut browser = Visitor::of(&site);
+    wait_for("the revocation", || {
+        let refusal = lost.sign_in(&mut browser, None).unwrap_err();
+        refusal.status != 503 && refusal.json()["error"] == "revoked"
+    });
+}
+
+#[test]
+fn every_command_of_the_guide_works() {
+    let ([(primary, first), (standby, second)], db_ca) = pair();
+    let (site, (ca, chain, key)) = (
+        LoginSite::prepare("https").with_postgres(false),
+        pki::certificates(),
+    );
+    for machine in ["one", "two"] {
+        fs::create_dir_all(site.path(machine).join(ETC)).unwrap();
+        for (file, text) in [("fullchain.pem", &chain), ("privkey.pem", &key)] {
+            write_private(&site.path(machine).join(ETC).join(file), text);
+        }
+    }
+    site.write("ca.pem", &ca);
+    site.write("one/db-ca.pem", &db_ca);
+    let commands = sh_blocks(&read_guide(GUIDE))
+        .replace("# on the database's", "on the")
+        .replace("# on ", "on ")
+        .replace("https://login.example", &site.issuer)
+        .replace(
+            "db1.example,db2.example",
+            &format!("localhost:{first},localhost:{second}"),
+        )
+        .replace("customer.toml", "../customer.toml")
+        .replace(" /etc/", " etc/");
+    let stage = format!(
+        "PORT={} OTHER_PORT={} PRIMARY={:?} PRIMARY_PORT={first} STANDBY={:?} STANDBY_PORT={second}\n{}",
+        site.port,
+        free_port(),
+        primary.path(""),
+        standby.path(""),
+        include_str!("../guides/machines.sh")
+    );
+    let said = shell(&site.path("."), &format!("{stage}\n{commands}")).ok();
+    assert_eq!(said.matches("\nverifier  ").count(), 2, "{said}");
+    assert!(
+        said.contains("restored 1 users") && said.lines().last().unwrap().starts_with("alice"),
+        "{said}"
+    );
+}
