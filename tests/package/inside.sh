@@ -90,6 +90,24 @@ said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,port
 [ -z "$said" ] || { echo "$said"; false; }
 ok "$(wc -l <commands) more commands lead to the first login, each process as its own user"
 
+install -m 600 -o postgres fullchain.pem /var/lib/postgresql/server.pem
+install -m 600 -o postgres privkey.pem /var/lib/postgresql/server.key
+pg_conftool set ssl on
+pg_conftool set ssl_cert_file /var/lib/postgresql/server.pem
+pg_conftool set ssl_key_file /var/lib/postgresql/server.key
+systemctl restart 'postgresql@*' postgresql
+openssl rand -hex 24 | install -m 600 -o dta-verifier /dev/stdin /etc/dta/login/database.password
+runuser -u postgres -- psql -q <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat /etc/dta/login/database.password)'; CREATE DATABASE login OWNER verifier"
+dta user backup --out move.db >/dev/null
+systemctl stop dta-login@login.target
+sed -i '1a database = { url = "postgres://verifier@login.example/login", password_file = "database.password", ca_file = "fullchain.pem" }' /etc/dta/login/verifier.toml
+dta user restore move.db >/dev/null 2>&1
+systemctl start dta-login@login.target
+dta device login --device alice.device --pin-file pin
+systemctl start dta-login-backup@login.service
+dta user status | grep '^database  PostgreSQL'
+ok "the login moves to PostgreSQL, and its units allow that"
+
 expect >west.log <<'KEYS'
 set timeout 120
 spawn dta setup west

@@ -8,7 +8,7 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 
 if [ "${1:-install}" = install ]; then
   [ "$(id -u)" = 0 ] || { echo "error: a Debian root can only be made by root" >&2; exit 1; }
-  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect bookworm "$work/debian" >"$work/log" ||
+  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,postgresql bookworm "$work/debian" >"$work/log" ||
     { tail "$work/log"; exit 1; }
   cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"
   cat >"$work/debian/etc/systemd/system/inside.service" <<UNIT

@@ -143,8 +143,7 @@ fn a_snapshot_stays_as_it_was_and_holds_up_no_writer() {
 
 #[test]
 fn a_commit_whose_wait_for_the_standby_is_cancelled_has_failed() {
-    let cluster =
-        Cluster::running("fsync = off\ndefault_transaction_isolation = 'repeatable read'");
+    let cluster = Cluster::running("fsync = off\nclient_min_messages = error");
     let database = on_postgres(&cluster);
     cluster.sql(
         "postgres",

@@ -61,6 +61,7 @@ impl<'a> Login<'a> {
         work: impl FnOnce(F) -> Result<T>,
     ) -> Result<Option<T>> {
         match find()? {
+            Some(found) if self.store.is_exclusive() => work(found).map(Some),
             Some(found) => self.as_user(user_of(&found), || find()?.map(work).transpose()),
             None => Ok(None),
         }

@@ -91,10 +91,11 @@ impl Login<'_> {
             Access::Exclusive,
             self.store.newcomers(self.now)?,
             |user| {
-                unless_mistaken(
-                    self.invite(user, life, by_mail)
-                        .map(|one| invitations.push(one)),
-                )
+                // Somebody may have been invited since the list was read.
+                if self.store.is_newcomer(user, self.now)? {
+                    invitations.push(self.invite(user, life, by_mail)?);
+                }
+                Ok(())
             },
         )?;
         Ok((changes, invitations))
@@ -201,7 +202,11 @@ impl Login<'_> {
 
     fn apply(&self, step: &Step) -> Result<()> {
         match step {
-            Step::Save(person) => unless_mistaken(self.save(person).map(drop)),
+            Step::Save(person) => match self.save(person) {
+                // The plan was checked, and a change since then must not jam the rest.
+                Err(Error::Mistake(_)) => Ok(()),
+                saved => saved.map(drop),
+            },
             Step::Disable(user) => self.disable(*user),
             Step::HandOut(handout) => self.store.withdraw_invitations(handout),
         }
@@ -224,13 +229,5 @@ impl Login<'_> {
             }
             work(item)
         })
-    }
-}
-
-/// The plan was checked. If somebody has changed a user since, the rest of the import goes on without that step.
-fn unless_mistaken(done: Result<()>) -> Result<()> {
-    match done {
-        Err(Error::Mistake(_)) => Ok(()),
-        done => done,
     }
 }

@@ -72,7 +72,7 @@ pub struct Finished {
 impl Login<'_> {
     pub fn begin(&self, begin: Begin, browser: &Browser) -> Result<Begun> {
         let (user, device) = self.recognise(&self.settings.master, &begin.device)?;
-        self.check_purpose(&begin.purpose, &user, browser)?;
+        self.check_purpose(&begin.purpose, user.id, browser)?;
         if begin.day.is_some_and(|day| day != self.today()) {
             return Err(Refusal::Expired.into());
         }
@@ -112,8 +112,7 @@ impl Login<'_> {
             .verify(signed.as_bytes(), &finish.signature.0)
             .map_err(|_| Refusal::BadSignature)?;
         let master = &self.settings.master;
-        let (user, _) = self.usable(master, pending.identity, pending.user)?;
-        self.check_purpose(&pending.purpose, &user, browser)?;
+        self.check_purpose(&pending.purpose, pending.user, browser)?;
         let (opened, v) = self.reopen(&pending, &finish.v).ok_or(Refusal::Malformed)?;
         let is_valid = |proof: Hex<64>| {
             KnowledgeProof::from_bytes(&proof.0)
@@ -312,13 +311,13 @@ impl Login<'_> {
     }
 
     /// Runs every check that could refuse a correct PIN, before a try is spent.
-    fn check_purpose(&self, purpose: &Purpose, user: &User, browser: &Browser) -> Result<()> {
+    fn check_purpose(&self, purpose: &Purpose, user: UserId, browser: &Browser) -> Result<()> {
         match purpose {
             Purpose::SignIn {
                 request: Some(request),
             } => self.held_request(request, browser)?.expect_user(user),
             Purpose::Remove { devices, .. } => {
-                let own = self.store.devices_of(&[user.id])?;
+                let own = self.store.devices_of(&[user])?;
                 match devices
                     .iter()
                     .all(|one| own.iter().any(|device| device.identity == *one))

@@ -194,7 +194,7 @@ impl Visit<'_> {
                 Level::Fail,
                 "service",
                 "the database cannot be written, or something else has changed it",
-                "the verifier's log has the cause; free disk space, or `dta user restore FILE`",
+                "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta user restore FILE`",
             ),
             Some(_) if !counts.waiting_for.is_empty() => self.say(
                 Level::Fail,

@@ -49,6 +49,8 @@ struct Run {
     program: &'static str,
     database: String,
     devices: usize,
+    database_mib: f64,
+    start_seconds: f64,
     loads: Vec<Load>,
     waits: Vec<Wait>,
 }
@@ -91,6 +93,8 @@ fn main() {
                 program: against.map_or("this", |_| "against"),
                 database: database.to_owned(),
                 devices,
+                database_mib: scene.database_mib(),
+                start_seconds: scene.start.as_secs_f64(),
                 loads: vec![
                     load(&scene, "PIN login", 1, time, sign_in),
                     load(&scene, "PIN login", PHONES, time, sign_in),
@@ -99,7 +103,7 @@ fn main() {
                 ],
                 waits: Vec::from_iter(
                     (devices >= MANY_DEVICES)
-                        .then(|| waits(&scene))
+                        .then(|| waits(&scene, devices))
                         .into_iter()
                         .flatten(),
                 ),
@@ -171,7 +175,7 @@ fn load(
 }
 
 /// Somebody logs in every 20 ms while each of these goes on.
-fn waits(scene: &Scene) -> Vec<Wait> {
+fn waits(scene: &Scene, devices: usize) -> Vec<Wait> {
     let site = &scene.site;
     let names = (0..MANY_DEVICES - PHONES)
         .map(|number| format!("new{number},new{number}@example.com,staff\n"));
@@ -223,13 +227,15 @@ fn waits(scene: &Scene) -> Vec<Wait> {
             verifier_mib: scene.peak_memory(),
         }
     };
-    chores.map(wait).into()
+    // No list is long enough for more.
+    let fits = |(during, _): &(_, _)| *during != "an import" || devices == MANY_DEVICES;
+    chores.into_iter().filter(fits).map(wait).collect()
 }
 
 fn print(run: &Run, earlier: &[Run]) {
     println!(
-        "\n{} program, {}, {} devices",
-        run.program, run.database, run.devices
+        "\n{} program, {}, {} devices: {:.0} MiB, starts in {:.1} s",
+        run.program, run.database, run.devices, run.database_mib, run.start_seconds
     );
     let pin = &run.loads[0];
     println!(

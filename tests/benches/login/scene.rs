@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use crate::common::faulty_hsm::compile;
 use crate::common::login_site::{DATABASE, ETC, LoginSite};
@@ -17,6 +18,8 @@ pub struct Scene {
     pub site: LoginSite,
     pub phones: Vec<Phone>,
     pub secret: String,
+    /// How long the verifier took until it answered.
+    pub start: Duration,
 }
 
 /// CPU in microseconds, with kernel time.
@@ -70,7 +73,9 @@ impl Scene {
             cluster.sql("login", "CHECKPOINT");
         }
         rustix::fs::sync();
+        let began = Instant::now();
         site.start_verifier();
+        let start = began.elapsed();
         site.start_portal();
         wait_for("the lists", || site.run("user status").code == 0);
         let phones = (0..PHONES).map(|number| {
@@ -81,6 +86,7 @@ impl Scene {
             phones: phones.collect(),
             site,
             secret,
+            start,
         }
     }
 
@@ -95,6 +101,17 @@ impl Scene {
             database: database.map(cpu_of).fold(0.0, |sum, one| sum + one),
             syncs: u64::from_ne_bytes(syncs) as f64,
         }
+    }
+
+    pub fn database_mib(&self) -> f64 {
+        let bytes: u64 = match &self.site.postgres {
+            Some(cluster) => cluster
+                .sql("login", "SELECT pg_database_size('login')")
+                .parse()
+                .unwrap(),
+            None => fs::metadata(self.site.path(DATABASE)).unwrap().len(),
+        };
+        bytes as f64 / f64::from(1 << 20)
     }
 
     /// The most that the verifier has had since the last call, in MiB.

@@ -32,7 +32,7 @@ stop() { kill "${pid[$machine$1]}"; wait "${pid[$machine$1]}"; unset "pid[$machi
 
 systemctl() {
   case "$1 $2" in
-    "stop dta-login"*) stop portal; stop verifier ;;
+    disable*) stop portal; stop verifier ;;
     "stop dta-portal"*) stop portal ;;
     stop*) stop verifier ;;
     *) start verifier dta user status; start portal curl -f --cacert "$top/ca.pem" "https://localhost:${port[$machine]}/health" ;;

@@ -10,7 +10,7 @@ use sql::harness::Cluster;
 
 use crate::common::login_site::{ETC, LoginSite, PIN};
 use crate::common::phone::Phone;
-use crate::common::process::{Ran, Server, children_of, dta, free_port, wait_for};
+use crate::common::process::{Ran, Server, children_of, dta, free_port, run, wait_for};
 use crate::common::visitor::Visitor;
 use crate::common::{pki, write_private};
 use crate::docs::{read_guide, sh_blocks, shell};
@@ -365,6 +365,10 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
             .contains("each commit waits for a standby")
     });
 
+    // The new password must be the one with which it finds the promoted standby.
+    primary.sql("postgres", "ALTER ROLE dta PASSWORD 'hunter4'");
+    write_private(&site.path(ETC).join("database.password"), "hunter4");
+    site.app("reloaded --redirect https://app.example/cb");
     let other = Machine::join(&site, "two");
     let [busy, lost] = ["busy", "lost"].map(|name| phone(&site, name));
     let victims = Vec::from_iter((0..6).map(|number| format!("victim{number}")));
@@ -454,6 +458,24 @@ fn after_an_asynchronous_loss_the_d_tas_bring_a_revocation_back_before_anybody_l
         let refusal = lost.sign_in(&mut browser, None).unwrap_err();
         refusal.status != 503 && refusal.json()["error"] == "revoked"
     });
+}
+
+#[test]
+fn a_password_in_the_configuration_is_refused_without_being_shown() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("verifier.toml");
+    for line in [
+        "database = 'postgres://dta:hunter2@db/login'",
+        "database.url = postgresql://dta:hunter2@db/login",
+        "[database]\nurl = \"postgres://dta@db/login?password=hunter2\"",
+    ] {
+        fs::write(&file, line).unwrap();
+        let said = run(&["verifier", "--config", file.to_str().unwrap()], &[]).failed(2);
+        assert!(
+            said.contains("password_file") && !said.contains("hunter2"),
+            "{said}"
+        );
+    }
 }
 
 #[test]

@@ -27,11 +27,12 @@ use crate::{Access, End, Error, Result, Value};
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// The same in a snapshot or an exclusive transaction, which may scan large tables.
 const SCAN_WITHIN: Duration = Duration::from_secs(120);
+const NO_ANSWER: &str = "no answer in time";
 /// How many statements may wait to be sent together.
 const MOST_WAITING: usize = 256;
 /// A frozen process keeps its locks for 10 seconds.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; SET LOCAL lock_timeout = '15s';
-    SET LOCAL idle_in_transaction_session_timeout = '10s'";
+    SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL client_min_messages = warning";
 /// The lock that every writer takes. A pair of keys never meets the single keys of named locks.
 const EVERYBODY: &str = "(1146372428, 0)";
 
@@ -53,6 +54,11 @@ impl Postgres {
         let size = server.connections;
         let pool = Pool::builder(Connector::new(server)).max_size(size).build();
         Self(pool.expect("only a timeout needs more"))
+    }
+
+    /// Further connections are made with this password and these roots.
+    pub fn follow(&self, server: Server) {
+        *lock(&self.0.manager().server) = server;
     }
 
     pub(crate) fn session(&self) -> Result<Session<'_>> {
@@ -131,7 +137,12 @@ impl Session<'_> {
     /// The server reports success, with only a warning, if somebody cancels its wait for the standby.
     fn commit(&self) -> Result<()> {
         lock(&self.connection().warning).take();
-        self.script("COMMIT")?;
+        self.script("COMMIT").map_err(|error| match error {
+            Error::Postgres(why) if why == NO_ANSWER => Error::Postgres(format!(
+                "{why} to a commit; is a standby of `synchronous_standby_names` connected?"
+            )),
+            other => other,
+        })?;
         match lock(&self.connection().warning).take() {
             Some(warning) => Err(Error::Postgres(format!("a commit is in doubt: {warning}"))),
             None => Ok(()),
@@ -218,7 +229,7 @@ impl Session<'_> {
                     .code()
                     .is_none_or(|code| *code == SqlState::READ_ONLY_SQL_TRANSACTION),
             ),
-            None => ("no answer in time".to_owned(), true),
+            None => (NO_ANSWER.to_owned(), true),
         };
         if is_lost {
             self.is_lost.set(true);

@@ -18,7 +18,7 @@ use super::Server;
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 
 pub(super) struct Connector {
-    server: Server,
+    pub(super) server: Mutex<Server>,
     /// The host that was the primary last. It is asked first, so a dead one costs its wait only once.
     primary: AtomicUsize,
 }
@@ -35,13 +35,13 @@ pub(super) struct Connection {
 impl Connector {
     pub(super) fn new(server: Server) -> Self {
         Self {
-            server,
+            server: Mutex::new(server),
             primary: AtomicUsize::new(0),
         }
     }
 
-    async fn connect(&self, host: &Config) -> Result<Connection, tokio_postgres::Error> {
-        let (client, mut stream) = host.connect(self.server.tls.clone()).await?;
+    async fn connect(server: &Server, host: &Config) -> Result<Connection, tokio_postgres::Error> {
+        let (client, mut stream) = host.connect(server.tls.clone()).await?;
         let warning = Arc::default();
         let noted = Arc::clone(&warning);
         let driver = tokio::spawn(async move {
@@ -67,11 +67,12 @@ impl Manager for Connector {
     type Error = String;
 
     async fn create(&self) -> Result<Connection, String> {
-        let (hosts, first) = (&self.server.hosts, self.primary.load(Ordering::Relaxed));
+        let server = lock(&self.server).clone();
+        let (hosts, first) = (&server.hosts, self.primary.load(Ordering::Relaxed));
         let mut reasons = Vec::new();
         for at in (first..hosts.len()).chain(0..first) {
             let (name, host) = &hosts[at];
-            match timeout(CONNECT_WITHIN, self.connect(host)).await {
+            match timeout(CONNECT_WITHIN, Self::connect(&server, host)).await {
                 Ok(Ok(connection)) => {
                     self.primary.store(at, Ordering::Relaxed);
                     return Ok(connection);

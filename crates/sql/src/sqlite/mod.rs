@@ -175,6 +175,8 @@ fn connect(path: &Path) -> Result<Connection> {
         (DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false),
         (DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false),
         (DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false),
+        // Otherwise SQLite compiles a statement again whenever a parameter might change its plan.
+        (DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true),
         // Only the checkpointer knows whether the file is still ours.
         (DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true),
     ] {

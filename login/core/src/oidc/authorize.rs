@@ -31,9 +31,9 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn expect_user(&self, user: &User) -> Result<()> {
+    pub(crate) fn expect_user(&self, user: UserId) -> Result<()> {
         match &self.user {
-            Some(wanted) if *wanted != user.id => Err(Refusal::OtherUser.into()),
+            Some(wanted) if *wanted != user => Err(Refusal::OtherUser.into()),
             _ => Ok(()),
         }
     }
@@ -236,7 +236,7 @@ impl Login<'_> {
                 .iter()
                 .any(|word| ["login", "select_account"].contains(word))
                 && max_age.is_none_or(|most| self.now.abs_diff(session.began) < most)
-                && request.expect_user(user).is_ok()
+                && request.expect_user(user.id).is_ok()
                 && request
                     .hint
                     .as_ref()

@@ -50,6 +50,8 @@ impl Database {
     ) -> Result<Restored> {
         let home = Home::enter(place.directory)?;
         File::open(backup).map_err(at(backup))?;
+        // The backup may be `login.db` itself.
+        home.set_foreign_log_aside()?;
         let (version, scratch) = {
             // A snapshot may have caught a commit halfway, which SQLite then has to roll back.
             let source = Self::in_file(backup)?;
@@ -77,7 +79,6 @@ impl Database {
         if let Some(server) = place.server {
             Self::make_cluster(&home, server, |empty| store.copy_to(empty))?;
         }
-        home.set_foreign_log_aside()?;
         let replaced = home.set_aside()?;
         if place.server.is_some() {
             // Its tries are stale from now on.

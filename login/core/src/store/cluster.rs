@@ -109,6 +109,15 @@ impl Database {
         Ok(true)
     }
 
+    /// After a reload: takes a new password or CA, if a connection works with it.
+    pub fn follow(&self, server: &Server) -> Result<()> {
+        Self::exists(server)?;
+        if let sql::Database::Postgres(postgres) = &self.sql {
+            postgres.follow(server.clone());
+        }
+        Ok(())
+    }
+
     pub fn exists(server: &Server) -> Result<bool> {
         Self::in_cluster(server).unwatched()?.has_tables()
     }
@@ -202,7 +211,17 @@ impl Store<'_> {
         self.overtake(anchored.max(self.cluster_head()?.now * 1_000))
     }
 
+    /// It refuses a database that could not hold them.
     fn has_tables(&self) -> Result<bool> {
+        let encoding: String = self.value("SELECT current_setting('server_encoding')", &[])?;
+        if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {
+            return Err(Error::Unusable {
+                what: format!(
+                    "the database has the encoding {encoding}, which lacks letters of many names"
+                ),
+                remedy: "create it with ENCODING 'UTF8' TEMPLATE template0",
+            });
+        }
         let sql = "SELECT count(*) FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'meta'";
         self.value(sql, &[])
     }

@@ -1,6 +1,8 @@
 //! How values become columns: integers, text and bytes, and nothing that only one database has.
 
 use base::{Hash, Hex};
+use serde::Deserialize;
+use serde::de::value::StrDeserializer;
 use sql::Value;
 
 use crate::ids::{DeviceId, Epoch, LetterId, Maker, MasterId, SessionId, UserId};
@@ -61,7 +63,7 @@ columns!(
 columns!(
     State, Use as Text:
     |own| serde_json::json!(own).as_str().unwrap_or_default().to_owned(),
-    |text| serde_json::from_value(text.as_str().into()).ok()
+    |text| Self::deserialize(StrDeserializer::<serde_json::Error>::new(text)).ok()
 );
 columns!(
     Vec<String>, Vec<Step>, Terms as Text:

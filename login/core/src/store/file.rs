@@ -102,7 +102,7 @@ impl Database {
         if !home.is_empty() {
             return Err(Error::Unusable {
                 what: format!("{} exists", home.path(DATABASE).display()),
-                remedy: "if you are sure that everybody should enrol again, move it away first",
+                remedy: "if you are sure that everybody should enrol again, move it away first, with login.db-wal",
             });
         }
         let scratch = home.scratch()?;

@@ -116,6 +116,10 @@ impl Home {
     }
 
     pub(super) fn remove_the_file(&self) -> Result<()> {
+        // Somebody has moved the database away, and its last commits are still here.
+        if self.is_empty() && self.has_log() {
+            self.set_log_aside()?;
+        }
         for ending in ENDINGS {
             let stale = self.path(&format!("{DATABASE}{ending}"));
             ignore_missing(fs::remove_file(&stale)).map_err(at(&stale))?;
@@ -140,18 +144,17 @@ impl Home {
     /// A killed verifier leaves its write-ahead log. If somebody has since copied a backup or an older file over the
     /// database, SQLite would mix the two.
     pub(super) fn set_foreign_log_aside(&self) -> Result<()> {
-        let (database, log) = (self.path(DATABASE), self.path(&format!("{DATABASE}-wal")));
-        if !fs::metadata(&log).is_ok_and(|log| log.len() > 0) {
+        if self.is_empty() || !self.has_log() {
             return Ok(());
         }
+        let database = self.path(DATABASE);
         let mut header = [0; 19];
         let read = File::open(&database).and_then(|mut file| file.read_exact(&mut header));
         let keeps_no_log = read.is_ok() && header[18] == 1;
         let checkpointed = anchored_in(&self.directory).map_or(0, |anchor| anchor.checkpointed);
         let bare = bare(&database).and_then(|file| generation_of(&file));
         if keeps_no_log || bare.is_ok_and(|generation| generation < checkpointed) {
-            let aside = self.path(&format!("{}-wal", self.free_name()));
-            fs::rename(&log, aside).map_err(at(&log))?;
+            self.set_log_aside()?;
         }
         Ok(())
     }
@@ -205,8 +208,9 @@ impl Home {
             return false;
         }
         if modified != watched.modified {
-            // A checkpoint has written it, or somebody else.
-            if !generation_of(&watched.bare).is_ok_and(|found| found >= checkpointed) {
+            // A checkpoint has written it, or somebody else. One read can meet a page that is half written.
+            let is_ours = |_| generation_of(&watched.bare).is_ok_and(|found| found >= checkpointed);
+            if !(0..2).any(is_ours) {
                 return false;
             }
             watched.modified = modified;
@@ -228,6 +232,16 @@ impl Home {
         let text = format!("{:020}\n{:020}\n", anchor.generation, anchor.checkpointed);
         file.iter()
             .try_for_each(|file| file.write_all_at(text.as_bytes(), 0))
+    }
+
+    fn has_log(&self) -> bool {
+        fs::metadata(self.path(&format!("{DATABASE}-wal"))).is_ok_and(|log| log.len() > 0)
+    }
+
+    fn set_log_aside(&self) -> Result<()> {
+        let [log, aside] =
+            [DATABASE, &self.free_name()].map(|name| self.path(&format!("{name}-wal")));
+        fs::rename(&log, aside).map_err(at(&log))
     }
 
     fn free_name(&self) -> String {

@@ -120,6 +120,10 @@ impl Store<'_> {
         Ok(self.sql.lock(name)?)
     }
 
+    pub(crate) fn is_exclusive(&self) -> bool {
+        self.sql.access() == Some(Access::Exclusive)
+    }
+
     /// Whether other verifiers may use this database too.
     pub(crate) fn is_shared(&self) -> bool {
         self.database.is_shared()

@@ -10,6 +10,10 @@ use crate::{Error, Result, Seconds};
 /// The devices that may log in, apart from their tries.
 const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
     AND EXISTS (SELECT 1 FROM user WHERE id = device.user AND disabled_at IS NULL)";
+/// The enabled users who have never had a device and have no invitation.
+const NEWCOMERS: &str = "SELECT id FROM user WHERE disabled_at IS NULL
+    AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND last_login IS NOT NULL)
+    AND NOT EXISTS (SELECT 1 FROM invitation WHERE invitation.user = id AND expires > ?1)";
 
 impl Store<'_> {
     /// The next few users by name. The first page comes after the empty name.
@@ -46,12 +50,15 @@ impl Store<'_> {
         Ok(found.pop().filter(|user| found.is_empty() && has_it(user)))
     }
 
-    /// The enabled users who have never had a device and have no invitation, by name.
+    /// By name.
     pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<UserId>> {
-        let sql = "SELECT id FROM user WHERE disabled_at IS NULL
-            AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND last_login IS NOT NULL)
-            AND NOT EXISTS (SELECT 1 FROM invitation WHERE invitation.user = id AND expires > ?1) ORDER BY folded";
-        self.column(sql, &[&now])
+        self.column(&format!("{NEWCOMERS} ORDER BY folded"), &[&now])
+    }
+
+    pub(crate) fn is_newcomer(&self, user: UserId, now: Seconds) -> Result<bool> {
+        let found: Vec<UserId> =
+            self.column(&format!("{NEWCOMERS} AND id = ?2"), &[&now, &user])?;
+        Ok(!found.is_empty())
     }
 
     pub(crate) fn save_user(&self, user: &User) -> Result<()> {

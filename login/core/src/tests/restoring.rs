@@ -118,6 +118,39 @@ fn a_restore_keeps_every_database_that_it_replaces_and_knows_them_as_older() {
 }
 
 #[test]
+fn a_killed_verifiers_log_is_neither_mixed_into_a_backup_nor_deleted() {
+    let mut world = World::on_sqlite();
+    let night = backup(&world);
+    world.user("ann");
+    world.store = None;
+    fs::write(world.path("login.db"), &night).unwrap();
+    let restored = Database::restore(
+        world.place(),
+        &world.path("login.db"),
+        Trust::Macs,
+        &world.settings,
+        0,
+    );
+    assert_eq!(restored.unwrap().users, 0);
+
+    world.restart().unwrap();
+    world.user("bob");
+    world.store = None;
+    fs::rename(world.path("login.db"), world.path("login.replaced-9.db")).unwrap();
+    Database::begin_anew(world.place(), &world.settings).unwrap();
+    fs::rename(
+        world.path("login.replaced-3.db-wal"),
+        world.path("login.replaced-9.db-wal"),
+    )
+    .unwrap();
+    let kept = rusqlite::Connection::open(world.path("login.replaced-9.db")).unwrap();
+    assert_eq!(
+        kept.query_one("SELECT name FROM user", [], |row| row.get(0)),
+        Ok("bob".to_owned())
+    );
+}
+
+#[test]
 fn a_bad_backup_changes_nothing_and_an_operator_can_vouch_for_one_without_keys() {
     let mut world = World::new();
     let phone = world.enrol(&world.invite("alice"));

@@ -90,6 +90,19 @@ fn a_name_with_nul_is_nobodys() {
 }
 
 #[test]
+fn a_database_that_cannot_hold_every_name_is_refused() {
+    let cluster = sql::harness::Cluster::shared();
+    cluster.sql(
+        "postgres",
+        "CREATE DATABASE latin OWNER dta ENCODING 'LATIN1' TEMPLATE template0",
+    );
+    says(
+        Database::exists(&cluster.server("latin")),
+        "the encoding LATIN1",
+    );
+}
+
+#[test]
 fn a_new_era_ends_challenges_and_codes_and_nothing_else() {
     let world = World::on_postgres();
     let phone = world.enrol(&world.invite("alice"));

@@ -66,7 +66,6 @@ pub struct Config {
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Database {
-    /// Parsed later, since an error of the TOML reader would quote a password in it.
     url: String,
     password_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
@@ -96,10 +95,13 @@ impl Database {
             .as_deref()
             .map(read_password)
             .transpose()?;
-        // Its first line as it is, since a password may have any character.
-        let password = password
-            .as_ref()
-            .map(|text| text.lines().next().unwrap_or_default());
+        // Not tidied like other texts, since a password may have any character.
+        let password = password.as_ref().map(|text| text.trim());
+        if password.is_some_and(|text| text.is_empty() || text.contains(['\r', '\n'])) {
+            return Err(failed(
+                "the database's password file must have exactly one line",
+            ));
+        }
         let ca = self.ca_file.as_deref().map(read).transpose()?;
         let ca = ca.as_ref().map(|text| base::text::trimmed(text));
         let ca = ca.as_deref().map(String::as_str);
@@ -119,6 +121,14 @@ enum Permits {
 impl Config {
     /// Paths are relative to the file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        let invalid = |message| ConfigError::Invalid {
+            path: path.to_owned(),
+            message,
+        };
+        // First, because an error of the TOML reader would quote it.
+        if base::text::read(path).is_ok_and(|text| has_a_password(&text)) {
+            return Err(invalid("everybody can read this file, so put the database's password in `database.password_file`".to_owned()));
+        }
         let mut config: Self = load(path)?;
         let always = [
             &mut config.portal_socket,
@@ -141,10 +151,7 @@ impl Config {
         {
             *file = path.with_file_name("").join(&*file);
         }
-        config.check().map_err(|message| ConfigError::Invalid {
-            path: path.to_owned(),
-            message,
-        })?;
+        config.check().map_err(invalid)?;
         Ok(config)
     }
 
@@ -352,6 +359,24 @@ impl Loaded {
             .chain(self.settings.stock.as_ref().zip(self.stock_client.as_ref()))
             .collect()
     }
+}
+
+/// Whether a URL of PostgreSQL in this text has one, outside comments.
+fn has_a_password(text: &str) -> bool {
+    let lines = text
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#'));
+    let mut urls = lines.filter_map(|line| {
+        line.split_once("://")
+            .filter(|(scheme, _)| scheme.ends_with("postgres") || scheme.ends_with("postgresql"))
+    });
+    urls.any(|(_, rest)| {
+        let url = rest.split([' ', '"', '\'']).next().unwrap_or_default();
+        url.contains("password=")
+            || url
+                .split_once('@')
+                .is_some_and(|(user, _)| user.contains(':'))
+    })
 }
 
 fn read_secret(path: &Path) -> Result<base::text::Text> {

@@ -166,7 +166,7 @@ pub(super) fn explained(error: Error) -> base::Error {
     let remedy = match error {
         Error::Unusable { remedy, .. } => remedy,
         Error::Database(sql::Error::Postgres(_)) => {
-            "check that the server runs, that URL, password and CA are right, and that the role owns the database"
+            "check that the server runs, that URL, password and CA are right, that pg_hba.conf takes a password, and that the role owns the database"
         }
         Error::Forged(_) => {
             "find out who wrote it, then put a backup in its place with `dta user restore FILE`"

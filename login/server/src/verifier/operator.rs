@@ -110,7 +110,13 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
         )
     })?;
     Ok(match order {
-        Order::Status => Answer::Status(context.status().await?),
+        Order::Status => {
+            // Only a write shows that a standby confirms. A failure becomes the state.
+            if context.verifier.database.is_shared() {
+                let _ = context.attend();
+            }
+            Answer::Status(context.status().await?)
+        }
         Order::Resume => Answer::Status(resume(context).await?),
         Order::Reload => {
             context.verifier.reload().await.map_err(Error::Mistake)?;

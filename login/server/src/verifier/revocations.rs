@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use login::ids::{DeviceId, Era, MasterId};
 use login::settings::Master;
-use login::{Listing, Result, Seconds};
+use login::{Listing, Refusal, Result, Seconds};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -308,7 +308,11 @@ impl Contact<'_> {
             dta,
         } = self;
         let is_whole = |record: &Record| matches!(record.listing, Some(Listing::Whole(_)));
-        context.on_store(|login| login.heed_list(master, dta, named, listing))?;
+        context.on_store(|login| match login.era() == context.hearing.era {
+            true => login.heed_list(master, dta, named, listing),
+            // What this era's loops have heard says nothing about that database.
+            false => Err(Refusal::Unavailable.into()),
+        })?;
         self.record(|record| {
             if !is_whole(record) {
                 record.listing = Some(listing);

@@ -158,7 +158,7 @@ impl Verifier {
         }
     }
 
-    /// Reloads everything except the sockets, `state_dir` and `[database]`. On error, keeps the old configuration.
+    /// Reloads everything except the sockets, `state_dir` and the keys of `[database]`. On error, keeps the old configuration.
     pub(super) async fn reload(&self) -> Result<(), String> {
         let _one_at_a_time = self.reloading.lock().await;
         let read = block_in_place(|| {
@@ -170,7 +170,9 @@ impl Verifier {
                 login.follow_keys()?;
                 login.report(&self.name, &release())
             };
-            Login::new(&self.database, &loaded.settings, "")
+            (loaded.server.iter())
+                .try_for_each(|server| self.database.follow(server))
+                .and_then(|()| Login::new(&self.database, &loaded.settings, ""))
                 .and_then(take_up)
                 .map_err(|error| error.to_string())?;
             Ok(loaded)
