@@ -228,11 +228,12 @@ impl Login<'_> {
         })
     }
 
-    /// Under a keyed hash of its ticket, so that whoever reads the table can neither take nor change it.
+    /// Under a keyed hash of its ticket, and encrypted for that hash. Whoever knew the device's name could lock it.
     fn keep_stock_login(&self, ticket: &Hash, login: &StockLogin) -> Result<()> {
         let (key, user) = (self.fleeting(), login.device.user());
         let hash = key.tag(&["ticket", &ticket.to_string()]);
-        let content = key.pack(&hash, login, login.expires);
+        let plain = json!(login).to_string();
+        let content = hex::encode(key.seal(&["stock login", &hash], plain.as_bytes()));
         self.as_user(user, || {
             self.store
                 .keep_stock_login(&hash, user, &content, (self.now, login.expires))
@@ -242,9 +243,13 @@ impl Login<'_> {
     fn take_stock_login(&self, ticket: &Hash) -> Result<StockLogin> {
         let key = self.fleeting();
         let hash = key.tag(&["ticket", &ticket.to_string()]);
-        let content = self.store.take_stock_login(&hash)?;
-        Ok(content
-            .and_then(|content| key.unpack(&hash, &content, self.now))
+        let open = |content: String| {
+            let plain = key.open(&["stock login", &hash], &hex::decode(content).ok()?)?;
+            serde_json::from_slice::<StockLogin>(&plain).ok()
+        };
+        let login = self.store.take_stock_login(&hash)?.and_then(open);
+        Ok(login
+            .filter(|login| login.expires > self.now)
             .ok_or(Refusal::Expired)?)
     }
 

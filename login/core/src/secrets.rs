@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
 use base::Hex;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
@@ -118,6 +119,30 @@ impl Key {
 
     pub(crate) fn vouches(&self, tag: &str, parts: &[&str]) -> bool {
         same(tag, &self.tag(parts))
+    }
+
+    /// A nonce, and `plain` under AES-256-GCM with a key for this purpose.
+    pub(crate) fn seal(&self, purpose: &[&str], plain: &[u8]) -> Vec<u8> {
+        let (nonce, mut sealed) = (random::<NONCE_LEN>().0, plain.to_vec());
+        let tag = self
+            .cipher(purpose)
+            .seal_in_place_separate_tag(Nonce::from(&nonce), Aad::empty(), &mut sealed)
+            .expect("it is within the limit of GCM");
+        [&nonce, &sealed[..], tag.as_ref()].concat()
+    }
+
+    pub(crate) fn open(&self, purpose: &[&str], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>()?;
+        let (cipher, mut plain) = (self.cipher(purpose), Zeroizing::new(sealed.to_vec()));
+        let opened = cipher.open_in_place(Nonce::from(nonce), Aad::empty(), &mut plain);
+        let length = opened.ok()?.len();
+        plain.truncate(length);
+        Some(plain)
+    }
+
+    fn cipher(&self, purpose: &[&str]) -> LessSafeKey {
+        let key = UnboundKey::new(&AES_256_GCM, &*self.bytes(purpose));
+        LessSafeKey::new(key.expect("it has 32 bytes"))
     }
 
     /// Packs `value` as text that its bearer can read but not change, so an unauthenticated request takes no memory

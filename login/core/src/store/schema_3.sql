@@ -11,7 +11,7 @@ CREATE INDEX device_owed ON device (master) WHERE owed = 1;
 -- The challenges, and other values that work once, that have been used.
 CREATE TABLE answered (expires INTEGER NOT NULL, id TEXT NOT NULL, PRIMARY KEY (expires, id)) STRICT, WITHOUT ROWID;
 
--- Logins of MIRACL's client between two of its calls. `content` is packed for `hash`.
+-- Logins of MIRACL's client between two of its calls. `content` is encrypted for `hash`.
 CREATE TABLE pending (hash TEXT PRIMARY KEY, user TEXT NOT NULL, content TEXT NOT NULL, expires INTEGER NOT NULL) STRICT;
 CREATE INDEX pending_by_user ON pending (user);
 

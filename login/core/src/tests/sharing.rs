@@ -103,6 +103,27 @@ fn a_database_that_cannot_hold_every_name_is_refused() {
 }
 
 #[test]
+fn a_stock_login_in_the_database_does_not_name_its_device() {
+    let world = World::new();
+    let (login, public_key) = (world.login(), vec![1; 128]);
+    let token = login.stock_confirm("ann", &world.invite("ann")).unwrap();
+    let made = login.stock_register("ann", &token, public_key.clone(), "");
+    let mpin_id = made.unwrap().mpin_id;
+    let device = crate::api::DeviceName {
+        mpin_id,
+        public_key,
+    };
+    login.stock_pass1(device, &[], false).unwrap();
+    let [sql::Value::Text(content)] = &world.sql("SELECT content FROM pending", &[]).unwrap()[..]
+    else {
+        panic!("expected one login");
+    };
+    let content = hex::decode(content).unwrap();
+    assert!(!String::from_utf8_lossy(&content).contains(&mpin_id.to_string()));
+    assert_eq!(race(|_| world.login().stock_pass2(&mpin_id, Vec::new())), 1);
+}
+
+#[test]
 fn a_new_era_ends_challenges_and_codes_and_nothing_else() {
     let world = World::on_postgres();
     let phone = world.enrol(&world.invite("alice"));
