@@ -98,9 +98,10 @@ pg_conftool set ssl_key_file /var/lib/postgresql/server.key
 systemctl restart 'postgresql@*' postgresql
 openssl rand -hex 24 | install -m 600 -o dta-verifier /dev/stdin /etc/dta/login/database.password
 runuser -u postgres -- psql -q <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat /etc/dta/login/database.password)'; CREATE DATABASE login OWNER verifier"
+install -m 644 fullchain.pem /etc/dta/login/database-ca.pem
 dta user backup --out move.db >/dev/null
-systemctl stop dta-login@login.target
-sed -i '1a database = { url = "postgres://verifier@login.example/login", password_file = "database.password", ca_file = "fullchain.pem" }' /etc/dta/login/verifier.toml
+systemctl stop dta-login@login.target dta-verifier@login
+sed -i '1a database = { url = "postgres://verifier@login.example/login", password_file = "database.password", ca_file = "database-ca.pem" }' /etc/dta/login/verifier.toml
 dta user restore move.db >/dev/null 2>&1
 systemctl start dta-login@login.target
 dta device login --device alice.device --pin-file pin
