@@ -62,7 +62,7 @@ impl FromStr for Address {
             .parse()
             .map_err(|_| EXPECTED)?;
         if config.get_password().is_some() {
-            return Err("everybody can read this file, so put the password in `password_file`");
+            return Err("others could read a password there, so put it in a `password_file`");
         }
         let port = |at| match config.get_ports() {
             [only] => *only,
