@@ -121,7 +121,7 @@ impl Login<'_> {
         self.release(&lease)
     }
 
-    /// It only reads.
+    /// Compares the list with the users, and writes nothing.
     fn plan(&self, people: &[Person], force: bool) -> Result<(Changes, Vec<Step>)> {
         let mut listed: HashMap<_, _> =
             people.iter().map(|one| (folded(&one.name), None)).collect();

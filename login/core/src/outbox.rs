@@ -49,8 +49,8 @@ impl Login<'_> {
         self.in_turns(Access::Shared, letters, |id| self.store.drop_letter(*id))
     }
 
-    /// Makes the letters due that nobody is sending any more. The caller has the lease for imports, which hold theirs
-    /// for long. At the start of the only verifier, that is all of them.
+    /// Makes the letters due that nobody is sending any more. When the only verifier starts, that is all of them.
+    /// An import holds its letters for long, so the caller must have the lease for imports.
     pub(crate) fn reopen_outbox(&self, is_start: bool) -> Result<()> {
         loop {
             let held = self.held_letters(is_start)?;

@@ -87,7 +87,7 @@ impl Database {
             home.install(scratch)?;
             home.drop_anchor(generation)?;
         }
-        // A damaged one keeps its log beside it.
+        // This fails for a damaged database, whose log then stays beside it.
         let _ = replaced.as_deref().map(Self::fold_log);
         Ok(Restored {
             users,

@@ -211,7 +211,7 @@ impl Store<'_> {
         self.overtake(anchored.max(self.cluster_head()?.now * 1_000))
     }
 
-    /// It refuses a database that could not hold them.
+    /// Refuses a database whose encoding cannot hold every name.
     fn has_tables(&self) -> Result<bool> {
         let encoding: String = self.value("SELECT current_setting('server_encoding')", &[])?;
         if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {

@@ -18,7 +18,7 @@ use wire::api::RecipientHex;
 
 use super::state::Context;
 
-/// Permits. They take a few seconds.
+/// The lease is prolonged after so many permits, which take a few seconds.
 const BETWEEN_PROLONGINGS: usize = 10_000;
 
 impl Context {
@@ -48,7 +48,7 @@ impl Context {
             }
             Ok(())
         };
-        // This machine may be the only one that cannot reach the D-TAs.
+        // Release the lease after a failure too: another machine may still reach the D-TAs.
         let fetched: Result<()> = fetching.await;
         fetched.and(self.on_store(|login| login.release(&lease)))
     }

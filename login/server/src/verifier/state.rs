@@ -319,7 +319,7 @@ impl Context {
     }
 }
 
-/// The host's name, and a hash that tells clones of a machine, and several verifiers on one, apart.
+/// The host's name, and a hash that tells apart hosts of the same name, and several verifiers on one host.
 fn own_name(loaded: &Loaded) -> String {
     let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let directory = std::path::absolute(&loaded.config.state_dir).unwrap_or_default();
