@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::common::customer::{Customer, random};
 use crate::common::{Dta, write_private};
+use crate::reshare_faults::long;
 
 /// The environment that `packaging/scripts/schemathesis.sh` makes.
 const SCHEMATHESIS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/schemathesis/bin/st");
@@ -44,8 +45,11 @@ impl Described {
         dta.operator(&add).ok();
         write_private(&customer.path("ca.pem"), &dta.ca_pem);
         customer.wait_until_known(&dta);
-        let seed = std::env::var("DTA_TEST_SEED")
-            .unwrap_or_else(|_| u32::from_le_bytes(random()[..4].try_into().unwrap()).to_string());
+        // The gate draws the same requests every time. The long run looks for new ones.
+        let seed = std::env::var("DTA_TEST_SEED").unwrap_or_else(|_| match long() {
+            true => u32::from_le_bytes(random()[..4].try_into().unwrap()).to_string(),
+            false => "1".to_owned(),
+        });
         println!("DTA_TEST_SEED={seed}");
         Self {
             dta,
@@ -84,7 +88,7 @@ impl Described {
         let errors = String::from_utf8_lossy(&ran.stderr);
         assert!(
             ran.status.success(),
-            "{said}\n{errors}\n{}",
+            "{}\n{errors}\n{said}",
             self.dta.proxy_log()
         );
         said.into_owned()

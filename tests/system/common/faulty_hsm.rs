@@ -141,6 +141,8 @@ pub fn kill_at_work(hsm: &mut SoftHsm) {
     let calls = std::fs::File::open(hsm.environment().1).unwrap();
     calls.lock().unwrap();
     hsm.kill();
+    // A kill around `C_Login` makes the next process hold the PIN back until an operator restarts it.
+    let _ = std::fs::remove_file(hsm.socket().with_extension("sock.login"));
     // A child that another test is just starting has a copy of the descriptor, so closing would not do.
     calls.unlock().unwrap();
 }
