@@ -2,7 +2,7 @@
 
 use zeroize::{Zeroize, Zeroizing};
 
-use super::{Curve, G1_COFACTOR_LE, PointFault, blst_ffi as ffi, sealed};
+use super::{Curve, G1_COFACTOR_LE, PointFault, blst_ffi as ffi, blst_public, sealed};
 
 /// The default backend: `blst`. A client share takes a third of [`super::Zkcrypto`]'s time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,6 +132,11 @@ impl Curve for Blst {
 
     fn g1_mul(a: &G1, scalar: &Scalar) -> G1 {
         G1(ffi::g1_mul(&a.0, &scalar.0))
+    }
+
+    fn g1_public_sum<const N: usize>(terms: [(&G1, &Scalar); N]) -> G1 {
+        let terms = terms.iter().map(|(point, scalar)| (&point.0, &scalar.0));
+        G1(blst_public::sum_of_multiples(terms))
     }
 
     fn g1_is_identity(a: &G1) -> bool {

@@ -12,21 +12,38 @@
 
 use ::blst::{
     BLST_ERROR, blst_bendian_from_scalar, blst_encode_to_g1, blst_fp, blst_fp_add, blst_fp_cneg,
-    blst_fp_mul, blst_fp6, blst_fp12, blst_fp12_is_one, blst_fp12_mul_by_xy00z0, blst_fp12_sqr,
-    blst_hash_to_g1, blst_p1, blst_p1_add_or_double, blst_p1_affine, blst_p1_affine_in_g1,
-    blst_p1_cneg, blst_p1_compress, blst_p1_deserialize, blst_p1_from_affine, blst_p1_generator,
-    blst_p1_is_inf, blst_p1_mult, blst_p1_serialize, blst_p1_to_affine, blst_p1_uncompress,
-    blst_p2, blst_p2_add_or_double, blst_p2_affine, blst_p2_affine_in_g2, blst_p2_compress,
-    blst_p2_deserialize, blst_p2_from_affine, blst_p2_generator, blst_p2_is_inf, blst_p2_mult,
-    blst_p2_serialize, blst_p2_to_affine, blst_p2_uncompress, blst_precompute_lines, blst_scalar,
-    blst_scalar_fr_check, blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check,
-    blst_sk_inverse, blst_sk_mul_n_check, blst_sk_sub_n_check,
+    blst_fp_inverse, blst_fp_mul, blst_fp6, blst_fp12, blst_fp12_is_one, blst_fp12_mul_by_xy00z0,
+    blst_fp12_sqr, blst_hash_to_g1, blst_p1, blst_p1_add_or_double, blst_p1_affine,
+    blst_p1_affine_in_g1, blst_p1_cneg, blst_p1_compress, blst_p1_deserialize, blst_p1_double,
+    blst_p1_from_affine, blst_p1_generator, blst_p1_is_inf, blst_p1_mult, blst_p1_serialize,
+    blst_p1_to_affine, blst_p1_uncompress, blst_p2, blst_p2_add_or_double, blst_p2_affine,
+    blst_p2_affine_in_g2, blst_p2_compress, blst_p2_deserialize, blst_p2_from_affine,
+    blst_p2_generator, blst_p2_is_inf, blst_p2_mult, blst_p2_serialize, blst_p2_to_affine,
+    blst_p2_uncompress, blst_precompute_lines, blst_scalar, blst_scalar_fr_check,
+    blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check, blst_sk_inverse,
+    blst_sk_mul_n_check, blst_sk_sub_n_check,
 };
 
 use super::PointFault;
 
 /// Bits of a canonical scalar.
 const SCALAR_BITS: usize = 255;
+/// The curve's parameter, without its sign.
+pub(super) const PARAMETER: u64 = 0xd201_0000_0001_0000;
+
+pub(super) fn fp_mul(a: &blst_fp, b: &blst_fp) -> blst_fp {
+    let mut out = blst_fp::default();
+    // SAFETY: reads two elements, writes one.
+    unsafe { blst_fp_mul(&mut out, a, b) };
+    out
+}
+
+pub(super) fn fp_invert(a: &blst_fp) -> blst_fp {
+    let mut out = blst_fp::default();
+    // SAFETY: reads one element, writes one.
+    unsafe { blst_fp_inverse(&mut out, a) };
+    out
+}
 
 pub(super) fn scalar_from_be(bytes: &[u8; 32]) -> Option<blst_scalar> {
     let mut out = blst_scalar::default();
@@ -121,6 +138,13 @@ pub(super) fn g1_add(a: &blst_p1, b: &blst_p1) -> blst_p1 {
     let mut out = blst_p1::default();
     // SAFETY: reads two points, writes one.
     unsafe { blst_p1_add_or_double(&mut out, a, b) };
+    out
+}
+
+pub(super) fn g1_double(a: &blst_p1) -> blst_p1 {
+    let mut out = blst_p1::default();
+    // SAFETY: reads one point, writes one.
+    unsafe { blst_p1_double(&mut out, a) };
     out
 }
 
@@ -319,15 +343,14 @@ pub(super) fn lines_of(q: &blst_p2) -> Box<Lines> {
 /// blst has a loop over stored lines only for one pairing. Running two in one loop saves half of the squarings. No
 /// branch depends on the points or the lines.
 pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
-    /// The curve's parameter, without its sign. The sign inverts the product, and 1 stays 1.
-    const LOOP: u64 = 0xd201_0000_0001_0000;
     let pairs = pairs.map(|(point, lines)| (line_factors(point), lines));
     let (mut product, mut next) = (blst_fp12::default(), 0);
+    // The parameter's sign would invert the product, and 1 stays 1.
     for bit in (0..63).rev() {
         let before = product;
         // SAFETY: reads one element, writes one.
         unsafe { blst_fp12_sqr(&mut product, &before) };
-        for _ in 0..=(LOOP >> bit & 1) {
+        for _ in 0..=(PARAMETER >> bit & 1) {
             for (factors, lines) in &pairs {
                 multiply_by_line(&mut product, &lines[next], factors);
             }
@@ -353,14 +376,8 @@ fn line_factors(point: &blst_p1) -> [blst_fp; 2] {
 fn multiply_by_line(product: &mut blst_fp12, line: &blst_fp6, factors: &[blst_fp; 2]) {
     let (mut value, before) = (*line, *product);
     for (coefficient, factor) in (1..).zip(factors) {
-        for part in 0..2 {
-            let (out, stored) = (
-                &mut value.fp2[coefficient].fp[part],
-                &line.fp2[coefficient].fp[part],
-            );
-            // SAFETY: reads two elements, writes one.
-            unsafe { blst_fp_mul(out, stored, factor) };
-        }
+        let parts = &mut value.fp2[coefficient].fp;
+        *parts = parts.map(|part| fp_mul(&part, factor));
     }
     // SAFETY: reads one element and one line, writes one element.
     unsafe { blst_fp12_mul_by_xy00z0(product, &before, &value) };

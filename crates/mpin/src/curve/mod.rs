@@ -7,12 +7,14 @@
 //! - a `Scalar` is a canonical integer below the group order `r`, zero allowed, wiped on drop;
 //! - a `G1` or `G2` lies in the subgroup of order `r`, infinity allowed; it can only come from the generator, hashing,
 //!   checked decoding or arithmetic on such points;
-//! - multiplying by a scalar takes time that does not depend on the scalar.
+//! - multiplying by a scalar takes time that does not depend on the scalar, except in [`Curve::g1_public_sum`].
 
 #[cfg(feature = "blst")]
 mod blst;
 #[cfg(feature = "blst")]
 mod blst_ffi;
+#[cfg(feature = "blst")]
+mod blst_public;
 mod zkcrypto;
 
 use zeroize::{Zeroize, Zeroizing};
@@ -105,6 +107,12 @@ pub trait Curve:
     fn g1_neg(a: &Self::G1) -> Self::G1;
     /// `scalar * a`, constant time in the scalar.
     fn g1_mul(a: &Self::G1, scalar: &Self::Scalar) -> Self::G1;
+    /// The sum of `scalar * point` over a few terms. Its time may depend on the scalars, and it wipes nothing.
+    fn g1_public_sum<const N: usize>(terms: [(&Self::G1, &Self::Scalar); N]) -> Self::G1 {
+        let multiples = terms.map(|(point, scalar)| Self::g1_mul(point, scalar));
+        let sum = multiples.into_iter().reduce(|a, b| Self::g1_add(&a, &b));
+        sum.expect("a sum has terms")
+    }
     /// Whether `a` is infinity.
     fn g1_is_identity(a: &Self::G1) -> bool;
     /// 48 bytes.

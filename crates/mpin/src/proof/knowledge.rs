@@ -111,7 +111,12 @@ impl<C: Curve> Relation<C> {
     }
 
     pub(crate) fn verify(&self, proof: &KnowledgeProof<C>) -> Result<(), ProofError> {
-        let expected = self.challenge(&proof.0.first_move(&self.base, &self.image));
+        let Response {
+            challenge,
+            response,
+        } = &proof.0;
+        let first_move = C::g1_public_sum([(&self.base, response), (&self.image, challenge)]);
+        let expected = self.challenge(&first_move);
         if !proof.0.has_challenge(&expected) {
             return Err(ProofError::Refused);
         }

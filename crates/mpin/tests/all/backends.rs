@@ -266,3 +266,34 @@ proptest! {
         prop_assert_eq!(forth.2, Login::Accepted);
     }
 }
+
+/// Sums with every kind of term that has a special case: equal and opposite points, infinity, 0, 1 and -1.
+fn public_sums<C: Curve>(a: &[u8; 64], b: &[u8; 64]) -> Vec<[u8; 48]> {
+    let (p, q) = (C::hash_to_g1(a, b"test"), C::hash_to_g1(b, b"test"));
+    let (a, b) = (C::scalar_reduce(a), C::scalar_reduce(b));
+    let (zero, one) = (
+        C::scalar_sub(&a, &a),
+        C::scalar_mul(&a, &C::scalar_invert(&a)),
+    );
+    let (last, opposite) = (C::scalar_sub(&zero, &one), C::g1_neg(&p));
+    let infinity = C::g1_add(&p, &opposite);
+    [
+        C::g1_public_sum([(&p, &a)]),
+        C::g1_public_sum([(&p, &a), (&q, &b)]),
+        C::g1_public_sum([(&p, &a), (&p, &a)]),
+        C::g1_public_sum([(&p, &a), (&opposite, &a)]),
+        C::g1_public_sum([(&infinity, &a), (&q, &last)]),
+        C::g1_public_sum([(&p, &zero), (&q, &one)]),
+    ]
+    .map(|sum| C::g1_to_compressed(&sum))
+    .into()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases()))]
+
+    #[test]
+    fn sums_with_public_scalars_agree(a in wide(), b in wide()) {
+        prop_assert_eq!(public_sums::<Blst>(&a, &b), public_sums::<Zkcrypto>(&a, &b));
+    }
+}
