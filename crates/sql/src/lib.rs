@@ -82,6 +82,22 @@ enum Link<'d> {
     Postgres(Box<postgres::Session<'d>>),
 }
 
+/// A result that nobody can see until it is durable.
+#[must_use]
+pub struct Unconfirmed<T> {
+    value: T,
+    commit: Option<Arc<sqlite::Outcome>>,
+}
+
+impl<T> Unconfirmed<T> {
+    pub async fn confirmed(self) -> Result<T> {
+        if let Some(commit) = &self.commit {
+            commit.wait().await?;
+        }
+        Ok(self.value)
+    }
+}
+
 impl Database {
     pub fn session(&self) -> Result<Session<'_>> {
         Ok(Session {
@@ -112,13 +128,21 @@ impl Session<'_> {
         }
         self.access.set(Some(access));
         let done = match &self.link {
-            // Handing the thread's other tasks on costs as much as the sync, and there are none.
-            Link::Sqlite(session) if session.is_alone() => session.transaction(access, end, work),
-            Link::Sqlite(session) => block_in_place(|| session.transaction(access, end, work)),
+            Link::Sqlite(session) => session.transaction(access, end, work),
             Link::Postgres(session) => block_in_place(|| session.transaction(access, end, work)),
         };
         self.access.set(None);
         done
+    }
+
+    /// Lets a task wait for the last commit of `work`, which costs less than a thread's wait. Within `work`, only the
+    /// session's next use waits for a commit, so nothing else there may rest on one. It needs a Tokio runtime.
+    pub fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
+        let (value, commit) = match &self.link {
+            Link::Sqlite(session) => session.ahead_of_commit(work),
+            Link::Postgres(_) => (work(), None),
+        };
+        Unconfirmed { value, commit }
     }
 
     /// That of the open transaction.

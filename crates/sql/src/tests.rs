@@ -129,6 +129,28 @@ fn of_many_at_once_each_sees_the_last_and_one_that_fails_or_panics_undoes_only_i
 }
 
 #[test]
+fn a_task_gets_its_result_after_the_commit_and_one_that_is_dropped_holds_up_nobody() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _on_it = runtime.enter();
+    on_both(|database| {
+        // With a second session about, a batch waits for others.
+        let [session, other] = [(); 2].map(|()| database.session().unwrap());
+        let add = || session.transaction(Shared, Commit, || session.run(ADD, Vec::new()));
+        let unconfirmed = session.ahead_of_commit(|| {
+            add()?;
+            let seen = balance(&session);
+            add().map(|()| seen)
+        });
+        let seen = runtime.block_on(unconfirmed.confirmed()).unwrap().unwrap();
+        assert_eq!((seen, balance(&other)), (1, 2));
+
+        drop(session.ahead_of_commit(add));
+        add().unwrap();
+        assert_eq!(balance(&other), 4);
+    });
+}
+
+#[test]
 fn a_snapshot_stays_as_it_was_and_holds_up_no_writer() {
     on_both(|database| {
         let [reader, writer] = [(); 2].map(|()| database.session().unwrap());

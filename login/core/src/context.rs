@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::time::{Duration, Instant};
 
-use sql::{Access, End};
+use sql::{Access, End, Unconfirmed};
 
 use crate::ids::{DeviceId, Epoch, Era, UserId};
 use crate::records::Event;
@@ -45,7 +45,12 @@ impl<'a> Login<'a> {
         self.store.atomically(work)
     }
 
-    /// The same, with the lock on all that belongs to `user`. What `work` checks, it must read itself.
+    /// See [`sql::Session::ahead_of_commit`].
+    pub fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
+        self.store.ahead_of_commit(work)
+    }
+
+    /// Like [`Self::atomically`], with the lock on all that belongs to `user`. What `work` checks, it must read itself.
     pub(crate) fn as_user<T>(&self, user: UserId, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.atomically(|| {
             self.store.lock_user(user)?;

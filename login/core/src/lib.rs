@@ -48,7 +48,7 @@ pub mod users;
 
 pub use context::Login;
 pub use error::{Error, Refusal, Result};
-pub use pin::Finished;
+pub use pin::{Counted, Finished, Tested};
 pub use records::{Event, State, User};
 pub use revocations::{Ending, Listing};
 pub use secrets::{Key, Secret, random};

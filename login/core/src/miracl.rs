@@ -181,7 +181,6 @@ impl Login<'_> {
             .ok_or(Refusal::Unavailable)?;
         let (id, expires) = (random::<32>(), self.now + MINUTE);
         let attempt = Try {
-            master,
             device: device.identity,
             user: user.id,
             receipt: y,
@@ -189,11 +188,9 @@ impl Login<'_> {
             proof: Proof::NotNeeded,
             displaces: None,
         };
-        let finished = self.try_pin(
-            &attempt,
-            || master.verifier.finish_for(login, &v, &key),
-            |_, _, _| Ok(()),
-        )?;
+        let left = self.count_try(master, &attempt)?;
+        let verdict = master.verifier.finish_for(login, &v, &key);
+        let finished = self.judge(&attempt, (left, verdict), |_, _, _| Ok(()))?;
         // Applications see the signed token, so it must not be exchangeable for a code.
         let token = match pending.for_code {
             true => self.fleeting().pack(

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Accepted, Begin, Begun, Finish, Purpose, signed_text};
 use crate::ids::{DeviceId, UserId};
 use crate::records::{Device, State, Use, User};
-use crate::settings::Master;
+use crate::settings::{Master, Settings};
 use crate::store::Codes;
 use crate::{Browser, Ending, Error, Login, Refusal, Result, Seconds, Secret, budgets};
 
@@ -38,8 +38,7 @@ struct Pending {
 }
 
 /// One guess at a device's PIN.
-pub(crate) struct Try<'a> {
-    pub(crate) master: &'a Master,
+pub(crate) struct Try {
     pub(crate) device: DeviceId,
     pub(crate) user: UserId,
     /// Unique to this try. It works once, and the refund takes back no other.
@@ -57,6 +56,35 @@ pub(crate) enum Proof {
     Missing,
     /// MIRACL's client has multiplied its share by a secret and forgotten it, so no other device's login can test it.
     NotNeeded,
+}
+
+/// An answer whose try is recorded as wrong.
+pub struct Counted {
+    attempt: Try,
+    /// The tries that the device has left after this one.
+    left: u32,
+    purpose: Purpose,
+    opened: PendingLogin,
+    v: LoginPoint,
+}
+
+/// The same after its pairing.
+pub struct Tested {
+    attempt: Try,
+    left: u32,
+    purpose: Purpose,
+    verdict: Verdict,
+}
+
+impl Counted {
+    pub fn test(self, settings: &Settings) -> Tested {
+        Tested {
+            attempt: self.attempt,
+            left: self.left,
+            purpose: self.purpose,
+            verdict: settings.master.verifier.finish(self.opened, &self.v),
+        }
+    }
 }
 
 /// The result of a correct PIN.
@@ -96,7 +124,8 @@ impl Login<'_> {
         })
     }
 
-    pub fn finish(&self, finish: &Finish, browser: &Browser) -> Result<Finished> {
+    /// Checks all of an answer but its PIN, and spends a try.
+    pub fn count(&self, finish: &Finish, browser: &Browser) -> Result<Counted> {
         let pending: Pending = self
             .fleeting()
             .unpack("login", &finish.login, self.now)
@@ -111,7 +140,6 @@ impl Login<'_> {
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &pending.public_key)
             .verify(signed.as_bytes(), &finish.signature.0)
             .map_err(|_| Refusal::BadSignature)?;
-        let master = &self.settings.master;
         self.check_purpose(&pending.purpose, pending.user, browser)?;
         let (opened, v) = self.reopen(&pending, &finish.v).ok_or(Refusal::Malformed)?;
         let is_valid = |proof: Hex<64>| {
@@ -119,7 +147,6 @@ impl Login<'_> {
                 .is_ok_and(|proof| opened.check_proof(&proof, finish.login.as_bytes()).is_ok())
         };
         let attempt = Try {
-            master,
             device: pending.identity,
             user: pending.user,
             receipt: pending.y,
@@ -130,27 +157,42 @@ impl Login<'_> {
         if !finish.proof.is_none_or(is_valid) {
             return self.refuse(&attempt, Refusal::BadProof);
         }
-        self.try_pin(
-            &attempt,
-            || master.verifier.finish(opened, &v),
-            |user, device, finished| self.fulfil(&pending.purpose, user, device, browser, finished),
+        Ok(Counted {
+            left: self.count_try(&self.settings.master, &attempt)?,
+            attempt,
+            purpose: pending.purpose,
+            opened,
+            v,
+        })
+    }
+
+    /// Refuses a wrong PIN. A right one gets its try back, and what it was typed for.
+    pub fn conclude(&self, tested: &Tested, browser: &Browser) -> Result<Finished> {
+        self.judge(
+            &tested.attempt,
+            (tested.left, tested.verdict),
+            |user, device, finished| self.fulfil(&tested.purpose, user, device, browser, finished),
         )
     }
 
-    /// Spends a try on `pairing`. If the PIN is right, refunds the try in the same transaction as `reward`.
-    pub(crate) fn try_pin(
+    /// Records the try as wrong, and returns how many the device has left after it.
+    pub(crate) fn count_try(&self, master: &Master, attempt: &Try) -> Result<u32> {
+        match self.as_user(attempt.user, || self.spend_try(master, attempt)) {
+            Err(Error::Refused(Refusal::ProofRequired)) => {
+                self.refuse(attempt, Refusal::ProofRequired)
+            }
+            spent => spent,
+        }
+    }
+
+    /// If the PIN was right, refunds the try in the same transaction as `reward`.
+    pub(crate) fn judge(
         &self,
-        attempt: &Try<'_>,
-        pairing: impl FnOnce() -> Verdict,
+        attempt: &Try,
+        (left, verdict): (u32, Verdict),
         reward: impl FnOnce(&User, &Device, &mut Finished) -> Result<()>,
     ) -> Result<Finished> {
-        let left = match self.as_user(attempt.user, || self.spend_try(attempt)) {
-            Err(Error::Refused(Refusal::ProofRequired)) => {
-                return self.refuse(attempt, Refusal::ProofRequired);
-            }
-            spent => spent?,
-        };
-        if pairing() == Verdict::BadPin {
+        if verdict == Verdict::BadPin {
             let refusal = match left {
                 0 => Refusal::Locked,
                 left => Refusal::WrongPin { left },
@@ -192,9 +234,8 @@ impl Login<'_> {
         })
     }
 
-    /// Records the try as wrong, and returns how many the device has left after it.
-    fn spend_try(&self, attempt: &Try<'_>) -> Result<u32> {
-        let (_, before) = self.usable(attempt.master, attempt.device, attempt.user)?;
+    fn spend_try(&self, master: &Master, attempt: &Try) -> Result<u32> {
+        let (_, before) = self.usable(master, attempt.device, attempt.user)?;
         self.store.answer_once(attempt.receipt, attempt.expires)?;
         if attempt.proof == Proof::Missing {
             if self.settings.require_proof
@@ -237,7 +278,7 @@ impl Login<'_> {
     }
 
     /// Refuses before the pairing, so the answer is the same for every PIN and costs no try.
-    fn refuse(&self, attempt: &Try<'_>, refusal: Refusal) -> Result<Finished> {
+    fn refuse<T>(&self, attempt: &Try, refusal: Refusal) -> Result<T> {
         self.as_user(attempt.user, || {
             self.store.answer_once(attempt.receipt, attempt.expires)?;
             self.note_routine(&refusal.code(), attempt.user, Some(attempt.device), None)

@@ -3,7 +3,7 @@
 mod log;
 mod writer;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -12,9 +12,11 @@ use base::sync::lock;
 use rusqlite::config::DbConfig;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, OpenFlags, ToSql, params_from_iter};
+use tokio::task::block_in_place;
 
 use self::log::Checkpointer;
-use self::writer::{Desk, Writer};
+pub(crate) use self::writer::Outcome;
+use self::writer::{Desk, Waiter, Writer};
 use crate::{Access, End, Error, Result, Value};
 
 /// A replicator holds the write lock for moments.
@@ -70,7 +72,7 @@ impl Sqlite {
     /// backup or a replicator, gets its way instead.
     pub fn empty_log(&self) -> Result<()> {
         self.checkpointer.as_ref().map_or(Ok(()), |checkpointer| {
-            tokio::task::block_in_place(|| checkpointer.empty_log())
+            block_in_place(|| checkpointer.empty_log())
         })
     }
 
@@ -82,6 +84,8 @@ impl Sqlite {
             sqlite: self,
             reader: Some(reader),
             desk: RefCell::new(None),
+            waiter: Cell::new(Waiter::Thread),
+            owed: Cell::new(None),
         })
     }
 }
@@ -92,6 +96,9 @@ pub(crate) struct Session<'d> {
     reader: Option<Connection>,
     /// The writer's connection, while it is this session's turn.
     desk: RefCell<Option<MutexGuard<'d, Desk>>>,
+    waiter: Cell<Waiter>,
+    /// The commit of its last transaction, if nobody has waited for it yet.
+    owed: Cell<Option<Arc<Outcome>>>,
 }
 
 impl Session<'_> {
@@ -101,15 +108,32 @@ impl Session<'_> {
         end: End,
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
-        if access != Access::Snapshot {
-            return self.sqlite.writer.take_turn(&self.desk, end, work);
+        self.catch_up()?;
+        let (writer, waiter) = (&self.sqlite.writer, self.waiter.get());
+        if access == Access::Snapshot {
+            let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
+            return block_in_place(work);
         }
-        let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
-        work()
+        let take_turn = || {
+            let (done, outcome) = writer.take_turn(&self.desk, (end, waiter), work)?;
+            match waiter {
+                Waiter::Thread => outcome.block()?,
+                Waiter::Task => self.owed.set(Some(outcome)),
+            }
+            done
+        };
+        // For somebody who is alone, handing the thread's other tasks on costs as much as the sync, and there are none.
+        match waiter == Waiter::Task || writer.is_quiet() {
+            true => take_turn(),
+            false => block_in_place(take_turn),
+        }
     }
 
-    pub(crate) fn is_alone(&self) -> bool {
-        self.sqlite.writer.is_quiet()
+    pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> (T, Option<Arc<Outcome>>) {
+        self.waiter.set(Waiter::Task);
+        let done = work();
+        self.waiter.set(Waiter::Thread);
+        (done, self.owed.take())
     }
 
     pub(crate) fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
@@ -145,11 +169,25 @@ impl Session<'_> {
         })
     }
 
-    fn on_connection<T>(&self, work: impl FnOnce(&Connection) -> T) -> T {
+    fn on_connection<T, E: From<Error>>(
+        &self,
+        work: impl FnOnce(&Connection) -> Result<T, E>,
+    ) -> Result<T, E> {
         match &*self.desk.borrow() {
             Some(desk) => work(&desk.db),
-            None => work(self.reader()),
+            None => {
+                self.catch_up()?;
+                work(self.reader())
+            }
         }
+    }
+
+    /// What comes after a transaction must see it, and must not happen if it fails.
+    fn catch_up(&self) -> Result<()> {
+        let Some(outcome) = self.owed.take() else {
+            return Ok(());
+        };
+        block_in_place(|| outcome.block()).inspect_err(|_| self.owed.set(Some(outcome)))
     }
 
     fn reader(&self) -> &Connection {

@@ -54,10 +54,7 @@ impl Home {
     pub(super) fn enter(directory: &Path) -> Result<Self> {
         let lock = File::open(directory).map_err(at(directory))?;
         lock.try_lock().map_err(|_| Error::Unusable {
-            what: format!(
-                "another verifier has {} open",
-                directory.join(DATABASE).display()
-            ),
+            what: format!("another verifier has its state in {}", directory.display()),
             remedy: "stop it first: systemctl stop dta-verifier@NAME",
         })?;
         for entry in fs::read_dir(directory).map_err(at(directory))?.flatten() {

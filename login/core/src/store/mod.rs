@@ -34,7 +34,7 @@ mod upgrade;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use sql::{Access, End, Session, Value};
+use sql::{Access, End, Session, Unconfirmed, Value};
 
 pub use self::backup::{Restored, Trust};
 pub use self::cluster::Durability;
@@ -103,6 +103,10 @@ impl Store<'_> {
             }
             work()
         })
+    }
+
+    pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
+        self.sql.ahead_of_commit(work)
     }
 
     /// Guards everything that belongs to this user: devices, tries, invitations, sessions and codes.

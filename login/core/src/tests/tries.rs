@@ -1,11 +1,9 @@
 use aws_lc_rs::signature::KeyPair;
-use mpin::server::Login as Verdict;
 
 use super::world::{Phone, RIGHT, SIGN_IN, World, new_key, refused, says};
 use crate::api::DeviceName;
-use crate::pin::{Proof, Try};
 use crate::records::Device;
-use crate::{Browser, DAY, Ending, HOUR, Key, MINUTE, Past, Refusal, random};
+use crate::{Browser, Counted, DAY, Ending, HOUR, Key, MINUTE, Past, Refusal, random};
 
 fn alice() -> (World, Phone) {
     let world = World::new();
@@ -13,31 +11,18 @@ fn alice() -> (World, Phone) {
     (world, phone)
 }
 
-fn attempt<'w>(world: &'w World, phone: &Phone) -> Try<'w> {
-    Try {
-        master: &world.settings.master,
-        device: phone.name.id(),
-        user: phone.name.user(),
-        receipt: random(),
-        expires: world.now.get() + MINUTE,
-        proof: Proof::Checked,
-        displaces: None,
-    }
+/// The right PIN, up to the moment of its pairing.
+fn counted(world: &World, phone: &Phone) -> Counted {
+    let answer = world.answer(phone, RIGHT, SIGN_IN).unwrap();
+    world.login().count(&answer, &Browser::default()).unwrap()
 }
 
 #[test]
 fn a_device_that_is_revoked_during_the_pairing_stays_revoked() {
     let (world, phone) = alice();
-    let pairing = || {
-        world.login().end(phone.name.id(), Ending::Lost).unwrap();
-        Verdict::Accepted
-    };
-    refused(
-        world
-            .login()
-            .try_pin(&attempt(&world, &phone), pairing, |_, _, _| Ok(())),
-        Refusal::Revoked,
-    );
+    let counted = counted(&world, &phone);
+    world.login().end(phone.name.id(), Ending::Lost).unwrap();
+    refused(world.conclude(counted), Refusal::Revoked);
     refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
 }
 
@@ -62,14 +47,9 @@ fn of_two_tries_that_read_the_same_row_one_is_granted() {
 fn the_try_is_in_the_database_while_the_pairing_is_computed() {
     let (world, phone) = alice();
     let tries = || world.count("device WHERE wrong_in_a_row = 1");
-    let pairing = || {
-        assert_eq!(tries(), 1);
-        Verdict::Accepted
-    };
-    world
-        .login()
-        .try_pin(&attempt(&world, &phone), pairing, |_, _, _| Ok(()))
-        .unwrap();
+    let counted = counted(&world, &phone);
+    assert_eq!(tries(), 1);
+    world.conclude(counted).unwrap();
     assert_eq!(tries(), 0);
 }
 

@@ -358,7 +358,13 @@ impl World {
     }
 
     pub(super) fn finish(&self, answer: &Finish) -> Result<Finished> {
-        self.login().finish(answer, &Browser::default())
+        let counted = self.login().count(answer, &Browser::default())?;
+        self.conclude(counted)
+    }
+
+    pub(super) fn conclude(&self, counted: crate::Counted) -> Result<Finished> {
+        let tested = counted.test(&self.settings);
+        self.login().conclude(&tested, &Browser::default())
     }
 
     pub(super) fn type_pin(&self, phone: &Phone, pin: u32, purpose: Purpose) -> Result<Finished> {

@@ -105,7 +105,7 @@ async fn api(call: &Call) -> Result<Reply> {
             let begin = call.json()?;
             json!(context.decide(|login| login.begin(begin, &browser))?)
         }
-        "/api/finish" => return finish(call, &call.json()?),
+        "/api/finish" => return finish(call, call.json()?).await,
         "/api/onward" => {
             let Said { onward, .. } = call.json()?;
             let next = context.decide(|login| login.onward(&onward, &browser))?;
@@ -153,10 +153,15 @@ fn page_context(call: &Call) -> Result<Value> {
     }))
 }
 
-fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
-    let finished = call
-        .context
-        .decide(|login| login.finish(finish, &call.browser()));
+async fn finish(call: &Call, finish: Finish) -> Result<Reply> {
+    let (context, browser) = (&call.context, call.browser());
+    let steps = async {
+        let counted = context.decide_in_task(|login| login.count(&finish, &browser));
+        let tested = counted.await?.test(&context.loaded.settings);
+        let finished = context.decide_in_task(|login| login.conclude(&tested, &browser));
+        finished.await
+    };
+    let finished = steps.await;
     call.context.count_login(&finished);
     let finished = finished?;
     if finished.devices_changed {

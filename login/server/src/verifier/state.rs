@@ -247,6 +247,20 @@ impl Context {
         })
     }
 
+    /// The same for the busiest requests: it also keeps its thread during the last commit.
+    pub(super) async fn decide_in_task<T>(
+        &self,
+        work: impl FnOnce(&Login<'_>) -> login::Result<T>,
+    ) -> login::Result<T> {
+        let decided = self.decide(|login| Ok(login.ahead_of_commit(|| work(login))))?;
+        self.noting(
+            decided
+                .confirmed()
+                .await
+                .unwrap_or_else(|error| Err(error.into())),
+        )
+    }
+
     /// Once a minute, and after a failure: checks the database, and tells the other verifiers that this one runs.
     pub(super) fn attend(&self) -> login::Result<()> {
         let verifier = &self.verifier;
