@@ -15,7 +15,6 @@ mod operator_cli;
 pub mod request;
 mod term;
 mod version;
-mod web;
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -78,6 +77,17 @@ enum Command {
             long,
             value_name = "FILE",
             default_value = "/etc/dta/login/portal.toml"
+        )]
+        config: PathBuf,
+    },
+    /// Run the web console, in which a help desk looks after users.
+    #[command(after_help = "Example: dta console --config /etc/dta/login/console.toml")]
+    Console {
+        /// The configuration file.
+        #[arg(
+            long,
+            value_name = "FILE",
+            default_value = "/etc/dta/login/console.toml"
         )]
         config: PathBuf,
     },
@@ -166,7 +176,8 @@ impl Command {
             Self::Authority { .. }
             | Self::Proxy { .. }
             | Self::Verifier { .. }
-            | Self::Portal { .. } => true,
+            | Self::Portal { .. }
+            | Self::Console { .. } => true,
             _ => false,
         }
     }
@@ -216,6 +227,7 @@ fn run(command: Command) -> Result {
         Command::Proxy { config } => proxy::run(config),
         Command::Verifier { config } => login_server::verifier::run(config),
         Command::Portal { config } => login_server::portal::run(config),
+        Command::Console { config } => login_cli::console::run(&config),
         Command::User(command) => login_cli::run_user(command),
         Command::App(command) => login_cli::run_app(command),
         Command::Ceremony(command) => ceremony::command::run_ceremony(command),

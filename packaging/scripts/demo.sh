@@ -372,6 +372,15 @@ printf 904711 >"$DEMO/login/pin"; printf 117409 >"$DEMO/login/wrong-pin"
 enrol bob
 refused 4 "tries left" dta device login --device "$DEMO/login/bob.device" --at "$APP" --pin-file "$DEMO/login/wrong-pin"
 log_in bob
+why "A help desk gets a console of its own. Bob is not in its group."
+CONSOLE_PORT=$(free_port)
+CONSOLE=http://localhost:$CONSOLE_PORT/
+printf 'listen = "127.0.0.1:%s"\nurl = "%s"\ngroup = "helpdesk"\nissuer = "%s"\noperator_socket = "operator.sock"\n' \
+  "$CONSOLE_PORT" "$CONSOLE" "$ISSUER" >"$ETC/console.toml"
+run dta app add console --public --name Console --group helpdesk --redirect "$CONSOLE"
+start console dta console --config "$ETC/console.toml"
+await console listening port_is_open "$CONSOLE_PORT"
+refused 4 groups dta device login --device "$DEMO/login/bob.device" --at "$CONSOLE" --pin-file "$DEMO/login/pin"
 
 chapter "10. From 2 of 2 to 2 of 3"
 SPLIT=(dta request split --config "$DEMO/shop/customer.toml" --no-wait)
@@ -422,7 +431,7 @@ run dta request key --config "$DEMO/shop/customer.toml"
 chapter "Every step passed ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
 
-INVITATION=$(dta user add alice 2>/dev/null)
+INVITATION=$(dta user add alice --group helpdesk 2>/dev/null)
 cat <<TEXT
 
 Everything stays up until Ctrl-C. In another terminal, from this directory:
@@ -448,8 +457,9 @@ ${BOLD}Now open this, choose a PIN:$OFF
 
   $INVITATION
 
-Then $APP knows you. If your browser is on another machine, run this there first:
+Then $APP knows you, and $CONSOLE is the help desk's console.
+If your browser is on another machine, run this there first:
 
-  ssh -L $LOGIN_PORT:localhost:$LOGIN_PORT -L $APP_PORT:localhost:$APP_PORT $(id -un)@$HOSTNAME
+  ssh -L $LOGIN_PORT:localhost:$LOGIN_PORT -L $APP_PORT:localhost:$APP_PORT -L $CONSOLE_PORT:localhost:$CONSOLE_PORT $(id -un)@$HOSTNAME
 TEXT
 wait

@@ -63,16 +63,16 @@ signatures() {
   cp "$pinned" "$root/target/signatures/requirements.txt"
 }
 
-# Debian's Prometheus and promtool, unpacked and not installed: the package would start a server on this machine.
-prometheus() (
+# unpack PACKAGE FILE: into target/PACKAGE. Installed, the package would start a server on this machine.
+unpack() (
   cd "$(dirname "$0")/../.."
-  [ -x target/prometheus/usr/bin/promtool ] && return
-  echo "unpacking: prometheus into target/prometheus"
-  mkdir -p target/prometheus && cd target/prometheus && rm -f ./*.deb
-  apt-get download -qq prometheus 2>/dev/null || { apt-get update -qq && apt-get download -qq prometheus; }
+  [ -x "target/$1/$2" ] && return
+  echo "unpacking: $1 into target/$1"
+  mkdir -p "target/$1" && cd "target/$1" && rm -f ./*.deb
+  apt-get download -qq "$1" 2>/dev/null || { apt-get update -qq && apt-get download -qq "$1"; }
   dpkg-deb --extract ./*.deb .
 )
-finish() { case $1 in *tests) signatures; prometheus ;; esac; exit 0; }
+finish() { case $1 in *tests) signatures; unpack prometheus usr/bin/promtool; unpack nginx usr/sbin/nginx ;; esac; exit 0; }
 
 [ ${#missing[@]} -eq 0 ] && finish "${1:-}"
 

@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 use super::pin;
 use crate::request::wait;
-use crate::web::Agent;
+use login_server::web::Agent;
 
 const LONGEST_FILE: u64 = 64 * 1024;
 

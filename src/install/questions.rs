@@ -46,9 +46,9 @@ pub(crate) struct SetupArgs {
     /// Add this machine to a login service on PostgreSQL. DIR is a copy of /etc/dta/NAME from one of its machines.
     #[arg(long, value_name = "DIR", group = "login", conflicts_with_all = ["customer", "database"])]
     pub(super) join: Option<PathBuf>,
-    /// The address of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
+    /// The address or network of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
     #[arg(long = "balancer", value_name = "ADDRESS", requires = "login")]
-    pub(super) balancers: Vec<IpAddr>,
+    pub(super) balancers: Vec<wire::address::IpRange>,
     /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
     #[arg(long, requires_all = ["login", "listen"], conflicts_with_all = ["self_signed", "tls_cert"])]
     pub(super) behind_proxy: bool,

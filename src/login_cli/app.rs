@@ -6,16 +6,16 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use base::Result;
 use base::error::{failed, refused};
 use base::files::{self, Draft, Privacy};
+use base::{Error, Exit, Result};
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::App;
 use login_server::verifier::Config;
 use login_server::verifier::operator::Order;
 use serde_json::json;
-use toml_edit::{Array, ArrayOfTables, DocumentMut, Table, value};
+use toml_edit::{ArrayOfTables, DocumentMut, Table, value};
 
 use super::example::{self, ExampleArgs};
 use super::link::{Common, ask};
@@ -36,6 +36,14 @@ enum Command {
         after_help = "Example: dta app add grafana --redirect https://grafana.example/login/generic_oauth"
     )]
     Add(AddArgs),
+    /// Change an application. A list replaces the old one, an empty value clears a setting, and `=false` turns a switch off.
+    #[command(after_help = "Example: dta app set grafana --group admins --refresh-tokens=false")]
+    Set {
+        /// The application's client id.
+        id: String,
+        #[command(flatten)]
+        terms: Terms,
+    },
     /// List the applications.
     #[command(after_help = "Example: dta app list")]
     List,
@@ -68,46 +76,90 @@ enum Command {
 struct AddArgs {
     /// The application's client id.
     id: String,
-    /// The exact URL that users return to after a login; repeat for several.
-    #[arg(long, value_name = "URL", required_unless_present_any = ["may_enrol", "radius"])]
-    redirect: Vec<String>,
-    /// The URL that users return to after a logout; repeat for several.
-    #[arg(long, value_name = "URL")]
-    logout_redirect: Vec<String>,
-    /// What the application may read: profile, email or groups; repeat for several [default: all].
-    #[arg(long = "scope", value_name = "SCOPE")]
-    scopes: Option<Vec<String>>,
     /// The application runs in a browser or on a phone: it has no secret, and must use PKCE.
     #[arg(long)]
     public: bool,
+    #[command(flatten)]
+    terms: Terms,
+}
+
+/// What `add` and `set` have in common.
+#[derive(Debug, clap::Args)]
+struct Terms {
+    /// The exact URL that users return to after a login; repeat for several.
+    #[arg(long, value_name = "URL")]
+    redirect: Option<Vec<String>>,
+    /// The URL that users return to after a logout; repeat for several.
+    #[arg(long, value_name = "URL")]
+    logout_redirect: Option<Vec<String>>,
+    /// Where the application hears that a session has ended.
+    #[arg(long, value_name = "URL")]
+    backchannel_logout: Option<String>,
+    /// The name that the PIN page shows.
+    #[arg(long)]
+    name: Option<String>,
+    /// Only members of this group may enter; repeat for several [default: everybody].
+    #[arg(long = "group", value_name = "GROUP")]
+    groups: Option<Vec<String>>,
+    /// What the application may read: profile, email or groups; repeat for several [default: all].
+    #[arg(long = "scope", value_name = "SCOPE")]
+    scopes: Option<Vec<String>>,
+    /// Give it refresh tokens, so that people stay signed in.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    refresh_tokens: Option<bool>,
     /// Sign its ID tokens with ES256 instead of RS256.
-    #[arg(long)]
-    es256: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    es256: Option<bool>,
     /// Let the application invite a device for any user. It can then impersonate anyone.
-    #[arg(long)]
-    may_enrol: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    may_enrol: Option<bool>,
     /// The application is a RADIUS server that checks one-time passwords.
-    #[arg(long)]
-    radius: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    radius: Option<bool>,
     /// Let MIRACL's client log in to it. Once one application has this, no other gets that client's tokens.
-    #[arg(long)]
-    stock: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    stock: Option<bool>,
+}
+
+impl Terms {
+    fn applied_to(self, old: App) -> App {
+        let list = |new: Option<Vec<String>>| {
+            new.map(|list| Vec::from_iter(list.into_iter().filter(|one| !one.is_empty())))
+        };
+        let text =
+            |new: Option<String>, old: Option<String>| new.or(old).filter(|text| !text.is_empty());
+        App {
+            redirect: list(self.redirect).unwrap_or(old.redirect),
+            logout_redirect: list(self.logout_redirect).unwrap_or(old.logout_redirect),
+            backchannel_logout: text(self.backchannel_logout, old.backchannel_logout),
+            name: text(self.name, old.name),
+            groups: list(self.groups).unwrap_or(old.groups),
+            scopes: list(self.scopes)
+                .map_or(old.scopes, |scopes| (!scopes.is_empty()).then_some(scopes)),
+            refresh_tokens: self.refresh_tokens.unwrap_or(old.refresh_tokens),
+            algorithm: self.es256.map_or(old.algorithm, algorithm),
+            may_enrol: self.may_enrol.unwrap_or(old.may_enrol),
+            radius: self.radius.unwrap_or(old.radius),
+            stock: self.stock.unwrap_or(old.stock),
+            ..old
+        }
+    }
 }
 
 pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
     match command {
         Command::Add(args) => add(&common, args),
-        Command::List => common.print(&common.config()?.app, |apps| {
-            for app in apps {
-                let marks = flags(app).map(|name| format!(" ({name})"));
-                println!(
-                    "{:<20} {}{}",
-                    app.id,
-                    app.redirect.join(" "),
-                    String::from_iter(marks)
-                );
-            }
-        }),
+        Command::Set { id, terms } => {
+            let config = edit(&common, |config, tables| {
+                let at = position(config, &id)?;
+                let old = config.app[at].clone();
+                config.app[at] = terms.applied_to(old.clone());
+                write(config, (at, &old), tables)
+            })?;
+            common.print(&config.app[position(&config, &id)?], print)?;
+            reload(&config)
+        }
+        Command::List => common.print(&common.config()?.app, |apps| apps.iter().for_each(print)),
         Command::NewSecret { id } => {
             let secret = Secret::long();
             let config = edit(&common, |config, tables| {
@@ -144,60 +196,78 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
 
 fn add(common: &Common, args: AddArgs) -> Result {
     let secret = (!args.public).then(Secret::long);
-    let app = App {
+    let app = args.terms.applied_to(App {
         id: args.id,
         secret_sha256: secret
             .as_ref()
             .map(|secret| base::sha256(secret.0.as_bytes())),
         public: args.public,
-        redirect: args.redirect,
-        logout_redirect: args.logout_redirect,
-        scopes: args.scopes,
-        algorithm: algorithm(args.es256),
-        may_enrol: args.may_enrol,
-        radius: args.radius,
-        stock: args.stock,
-    };
+        ..App::default()
+    });
+    if app.redirect.is_empty() && !app.may_enrol && !app.radius {
+        return Err(Error::new(
+            Exit::Usage,
+            "an application needs --redirect, unless it has --may-enrol or --radius",
+        ));
+    }
     let config = edit(common, |config, tables| {
         config.app.push(app.clone());
-        App::check_all(&config.app).map_err(refused)?;
-        if args.es256 {
-            config.id_tokens()?;
-        }
-        tables.push(table_of(&app));
-        Ok(())
+        tables.push(Table::new());
+        write(config, (tables.len() - 1, &App::default()), tables)
     })?;
     announce(common, &config, &app.id, secret.as_ref())
 }
 
-fn table_of(app: &App) -> Table {
-    let mut table = Table::new();
-    table["id"] = value(&app.id);
-    if let Some(hash) = app.secret_sha256 {
-        table["secret_sha256"] = value(hash.to_string());
+/// Checks the application at this place, and writes the keys that differ from `old`. The others keep their comments.
+fn write(config: &Config, (at, old): (usize, &App), tables: &mut ArrayOfTables) -> Result {
+    App::check_all(&config.app).map_err(refused)?;
+    let (new, table) = (
+        &config.app[at],
+        tables.get_mut(at).expect("each application has its table"),
+    );
+    if new.algorithm != old.algorithm {
+        config.id_tokens()?;
     }
-    for (key, list) in [
-        ("redirect", &app.redirect[..]),
-        ("logout_redirect", &app.logout_redirect),
-        ("scopes", app.scopes.as_deref().unwrap_or_default()),
-    ] {
-        if !list.is_empty() {
-            table[key] = value(Array::from_iter(list));
+    let keys = |app: &App| toml::Table::try_from(app).map_err(failed);
+    let (old, new, usual) = (keys(old)?, keys(new)?, keys(&App::default())?);
+    table.retain(|key, _| old.get(key) == new.get(key) || new.get(key) != usual.get(key));
+    for key in base::config::field_names::<App>() {
+        if let Some(setting) = new
+            .get(*key)
+            .filter(|setting| ![old.get(*key), usual.get(*key)].contains(&Some(setting)))
+        {
+            table[key] = value(
+                setting
+                    .to_string()
+                    .parse::<toml_edit::Value>()
+                    .map_err(failed)?,
+            );
         }
     }
-    if app.algorithm == Algorithm::Es256 {
-        table["algorithm"] = value("ES256");
-    }
-    flags(app).for_each(|key| table[key] = value(true));
-    table
+    Ok(())
 }
 
-fn flags(app: &App) -> impl Iterator<Item = &'static str> {
+fn print(app: &App) {
+    let groups = (!app.groups.is_empty()).then(|| format!("only {}", app.groups.join(", ")));
+    let marks = flags(app)
+        .chain(groups.as_deref())
+        .map(|mark| format!(" ({mark})"));
+    println!(
+        "{:<20} {}{}",
+        app.id,
+        app.redirect.join(" "),
+        String::from_iter(marks)
+    );
+}
+
+fn flags(app: &App) -> impl Iterator<Item = &str> {
     [
         ("public", app.public),
         ("may_enrol", app.may_enrol),
         ("radius", app.radius),
         ("stock", app.stock),
+        ("refresh_tokens", app.refresh_tokens),
+        ("backchannel_logout", app.backchannel_logout.is_some()),
     ]
     .into_iter()
     .filter_map(|(key, is_set)| is_set.then_some(key))

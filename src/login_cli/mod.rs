@@ -2,8 +2,10 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod app;
+pub(crate) mod console;
 mod example;
 mod link;
+mod party;
 pub(crate) mod report;
 mod user;
 

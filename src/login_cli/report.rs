@@ -3,7 +3,9 @@
 use std::io::IsTerminal;
 
 use login::api::DeviceView;
+use login::imports::shared_address;
 use login::mail::moment;
+use login::roster::Roster;
 use login::{Durability, Event, Restored, State};
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
@@ -16,7 +18,7 @@ pub(crate) const NO_LOSS: &str = "each commit waits for a standby";
 pub(crate) const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
 
 pub(super) fn list(owners: &[Owner]) {
-    for Owner { user, devices } in owners {
+    for Owner { user, devices, .. } in owners {
         let state = match devices
             .iter()
             .filter(|device| device.state == State::Active)
@@ -34,19 +36,28 @@ pub(super) fn list(owners: &[Owner]) {
     }
 }
 
-pub(super) fn owner(Owner { user, devices }: &Owner) {
-    println!(
-        "{}{}",
-        user.name,
-        if user.is_disabled() {
-            " (disabled)"
-        } else {
-            ""
-        }
-    );
+pub(super) fn owner(
+    Owner {
+        user,
+        devices,
+        shares_address_with,
+    }: &Owner,
+) {
+    for other in shares_address_with {
+        eprintln!("warning: {}", shared_address(&user.name, other));
+    }
+    let state = match (user.is_disabled(), user.is_unlisted()) {
+        (false, _) => "",
+        (true, false) => " (disabled)",
+        (true, true) => " (disabled) until an import lists them again",
+    };
+    println!("{}{state}", user.name);
     println!("  sub     {}", user.id);
     println!("  email   {}", user.email.as_deref().unwrap_or("-"));
     println!("  groups  {}", user.groups.join(", "));
+    for (what, text) in [("name", &user.display_name()), ("id", &user.stable_id)] {
+        text.iter().for_each(|text| println!("  {what:<7} {text}"));
+    }
     for device in devices {
         println!("  device  {}", line(device));
         println!(
@@ -78,6 +89,10 @@ pub(super) fn owner(Owner { user, devices }: &Owner) {
     }
 }
 
+pub(super) fn removed(Owner { user, .. }: &Owner) {
+    println!("removed {}, whose sub was {}", user.name, user.id);
+}
+
 pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
     for owner in owners {
         for device in &owner.devices {
@@ -102,6 +117,9 @@ pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
 
 /// Only the URL goes to standard output.
 pub(super) fn invitation(outcome: &Outcome, qr: bool) {
+    for warning in &outcome.changes.warnings {
+        eprintln!("warning: {warning}");
+    }
     for one in &outcome.invitations {
         let (name, until) = (&one.name, moment(one.expires));
         let Some(url) = &one.url else {
@@ -128,6 +146,23 @@ pub(super) fn invitation(outcome: &Outcome, qr: bool) {
     }
 }
 
+/// How a list was read. A column with a slip in its title must not be dropped without a word.
+pub(super) fn columns(list: &Roster, in_full: bool) {
+    if in_full {
+        let used = list
+            .columns
+            .iter()
+            .map(|(title, purpose)| format!("{title:?} as {purpose}"));
+        eprintln!("columns used: {}", Vec::from_iter(used).join(", "));
+    }
+    if !list.ignored_columns.is_empty() {
+        eprintln!("columns ignored: {}", list.ignored_columns.join(", "));
+    }
+    for note in &list.notes {
+        eprintln!("note: {note}");
+    }
+}
+
 /// Prints the invitations that were not mailed to standard output, as CSV.
 pub(super) fn import(
     Outcome {
@@ -151,11 +186,19 @@ pub(super) fn import(
     for row in &by_hand {
         println!("{}", row.map(cell).join(","));
     }
-    for name in &changes.disabled {
-        eprintln!("disabled: {name}");
+    for line in &changes.details {
+        eprintln!("{line}");
     }
-    for name in &changes.still_disabled {
-        eprintln!("listed, but disabled until `dta user enable`: {name}");
+    for (what, lines) in [
+        ("disabled", &changes.disabled),
+        ("enabled again", &changes.enabled),
+        (
+            "listed, but disabled until `dta user enable`",
+            &changes.still_disabled,
+        ),
+        ("warning", &changes.warnings),
+    ] {
+        lines.iter().for_each(|line| eprintln!("{what}: {line}"));
     }
     eprintln!(
         "{} added, {} changed, {} disabled; {} invited, {} of them by mail",
@@ -175,10 +218,13 @@ pub(super) fn events(events: &[Event]) {
         device,
         client,
         address,
+        detail,
     } in events
     {
+        let user = if user.is_empty() { "-" } else { user };
+        let detail = String::from_iter(detail.iter().map(|detail| format!("  {detail}")));
         println!(
-            "{}  {what:<13} {user}  {}  {}  {address}",
+            "{}  {what:<13} {user}  {}  {}  {address}{detail}",
             moment(*at),
             short(device.as_deref().unwrap_or("-")),
             client.as_deref().unwrap_or("-")
@@ -207,6 +253,12 @@ pub(super) fn status(
     }
     if counts.mails > 0 {
         println!("outbox    {} mails", counts.mails);
+    }
+    if counts.logouts > 0 {
+        println!(
+            "logouts   {} wait for applications; see `dta user events`",
+            counts.logouts
+        );
     }
     if let Some(time) = counts.restored_at {
         println!("restored  {}", moment(time));

@@ -6,6 +6,7 @@ use base::error::failed;
 use base::files::{self, Draft, Privacy};
 use base::{Error, Exit, Result};
 use login::ids::Epoch;
+use login::roster::Roster;
 use login::settings::Origin;
 use login::users::Person;
 use login::{HOUR, Seconds, Trust, roster};
@@ -16,12 +17,13 @@ use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::link::{Common, Paced, ask_into};
+use super::link::{Common, Paced, ask, ask_into};
 use super::report;
 use crate::request::wait;
-use crate::web::Agent;
+use login_server::web::Agent;
 
-const LONGEST_LIST: u64 = 32 << 20;
+/// A directory's export has many columns that are not read.
+const LONGEST_LIST: u64 = 128 << 20;
 
 /// Invite users to the login service, and revoke their devices.
 #[derive(Debug, clap::Args)]
@@ -52,13 +54,16 @@ enum Command {
     },
     /// Import a list of users: invite new users, and disable those who are not listed.
     ///
-    /// The first line names the columns: name, email, groups, language. Invitations that are not mailed are printed as CSV.
+    /// The first line names the columns: name, email, groups, language. The exports of common directories work as they are. Invitations that are not mailed are printed as CSV.
     #[command(after_help = "Example: dta user import users.csv > invitations.csv")]
     Import {
         /// The list, as CSV.
         file: PathBuf,
         #[command(flatten)]
         how: DeliveryArgs,
+        /// The column with ids that stay when a name changes [default: a directory's own, such as objectId].
+        #[arg(long, value_name = "TITLE")]
+        id_column: Option<String>,
         /// Continue even if most users would be disabled.
         #[arg(long)]
         force: bool,
@@ -75,9 +80,23 @@ enum Command {
         /// The user's name.
         name: String,
     },
-    /// Change a user's mail address, groups or language. An empty value clears the field.
+    /// Change a user's mail address, groups, language or real name. An empty value clears the field.
     #[command(after_help = "Example: dta user set alice --group staff --group admins")]
     Set(PersonArgs),
+    /// Give a user another name. Their `sub` and their devices stay.
+    #[command(after_help = "Example: dta user rename alice alice.smith")]
+    Rename {
+        /// The user's name.
+        name: String,
+        /// The new name.
+        to: String,
+    },
+    /// Remove a user and their devices for good, and end their sessions. Whoever gets the name next has another `sub`.
+    #[command(after_help = "Example: dta user remove alice")]
+    Remove {
+        /// The user's name.
+        name: String,
+    },
     /// Block a user from logging in, and end their sessions.
     #[command(after_help = "Example: dta user disable alice")]
     Disable {
@@ -180,9 +199,21 @@ struct PersonArgs {
     /// A group; repeat for several.
     #[arg(long = "group", value_name = "GROUP")]
     groups: Option<Vec<String>>,
-    /// The language for mails: en or de.
+    /// The language for mails: en, de, or one of `[words]`.
     #[arg(long)]
     language: Option<String>,
+    /// The claim `name` [default: the given and the family name].
+    #[arg(long, value_name = "NAME")]
+    full_name: Option<String>,
+    /// The claim `given_name`.
+    #[arg(long, value_name = "NAME")]
+    given_name: Option<String>,
+    /// The claim `family_name`.
+    #[arg(long, value_name = "NAME")]
+    family_name: Option<String>,
+    /// The stable id by which an import knows this person.
+    #[arg(long = "id", value_name = "ID")]
+    stable_id: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -204,23 +235,31 @@ struct InviteArgs {
     qr: bool,
 }
 
+#[derive(serde::Serialize)]
+struct Imported {
+    #[serde(flatten)]
+    outcome: Outcome,
+    #[serde(flatten)]
+    list: Roster,
+}
+
 impl From<PersonArgs> for Person {
-    fn from(
-        PersonArgs {
-            name,
-            email,
-            mut groups,
-            language,
-        }: PersonArgs,
-    ) -> Self {
-        if let Some(groups) = &mut groups {
-            groups.retain(|group| !group.is_empty());
-        }
+    fn from(args: PersonArgs) -> Self {
+        let given = |groups: Vec<String>| {
+            groups
+                .into_iter()
+                .filter(|group| !group.is_empty())
+                .collect()
+        };
         Self {
-            name,
-            email,
-            groups,
-            language,
+            name: args.name,
+            email: args.email,
+            groups: args.groups.map(given),
+            language: args.language,
+            full_name: args.full_name,
+            given_name: args.given_name,
+            family_name: args.family_name,
+            stable_id: args.stable_id,
         }
     }
 }
@@ -246,28 +285,38 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
         Command::Import {
             file,
             how,
+            id_column,
             force,
             dry_run,
         } => {
-            let outcome = common.order(
+            let mut list = read_list(&file, id_column.as_deref())?;
+            report::columns(&list, dry_run);
+            let (people, delivery) = (std::mem::take(&mut list.people), how.delivery());
+            let outcome = ask(
+                &common.config()?,
                 &Order::Import {
-                    people: read_list(&file)?,
-                    delivery: how.delivery(),
+                    people,
+                    delivery,
                     force,
                     dry_run,
                 },
-                report::import,
             )?;
+            let imported = Imported { outcome, list };
+            common.print(&imported, |imported| report::import(&imported.outcome))?;
             if dry_run {
                 eprintln!("That was a dry run: nothing was changed.");
             }
-            all_mailed(&outcome)
+            all_mailed(&imported.outcome)
         }
         Command::List => common
             .order(&Order::List, |all: &Vec<_>| report::list(all))
             .map(drop),
         Command::Show { name } => about_one(Order::Show(name)),
         Command::Set(person) => about_one(Order::Change(person.into())),
+        Command::Rename { name, to } => about_one(Order::Rename { name, to }),
+        Command::Remove { name } => common
+            .order(&Order::Remove(name), report::removed)
+            .map(drop),
         Command::Disable { name } => about_one(Order::Disable(name)),
         Command::Enable { name } => about_one(Order::Enable(name)),
         Command::Revoke {
@@ -303,8 +352,13 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             let config = common.config()?;
             base::files::refuse_existing(&out)?;
             let draft = Draft::of(&out, Privacy::Secret)?;
-            ask_into(&config, &Order::Backup, &mut Paced::new(draft.file()))?
-                .map_err(|error| draft.not_written(error))?;
+            wait(ask_into(
+                &config.operator_socket,
+                None,
+                &Order::Backup,
+                &mut Paced::new(draft.file()),
+            ))??
+            .map_err(|error| draft.not_written(error))?;
             draft.create()?;
             common.print(&json!({ "file": out }), |_| {
                 println!("wrote {}", out.display())
@@ -353,8 +407,10 @@ fn all_mailed(outcome: &Outcome) -> Result {
     }
 }
 
-fn read_list(file: &Path) -> Result<Vec<Person>> {
-    roster::parse(&files::read_text(file, LONGEST_LIST)?).map_err(|mistakes| {
+fn read_list(file: &Path, id_column: Option<&str>) -> Result<Roster> {
+    let bytes = files::read(file, LONGEST_LIST)?;
+    files::decode(file, &bytes)?;
+    roster::read(&bytes, id_column).map_err(|mistakes| {
         for mistake in mistakes {
             eprintln!("{}: {mistake}", file.display());
         }

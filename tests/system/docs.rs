@@ -152,6 +152,8 @@ fn no_guide_shows_a_block_of_commands_that_is_not_run() {
         "clients.md",
         "tickets.md",
         "login.md",
+        "users.md",
+        "console.md",
         "integrate.md",
     ];
     let mut guides = pages_of("ceremony");
@@ -346,7 +348,7 @@ fn the_first_five_commands_of_the_api_guide_lead_from_nothing_to_a_verified_clie
 fn every_command_of_the_logins_guides_works() {
     let site = LoginSite::prepare("https");
     let (ca, chain, key) = pki::certificates();
-    let guide = std::fs::read_to_string("docs/login.md").unwrap();
+    let guide = std::fs::read_to_string("docs/users.md").unwrap();
     let list = guide
         .split("```")
         .find_map(|block| block.strip_prefix("csv\n"))
@@ -361,6 +363,8 @@ fn every_command_of_the_logins_guides_works() {
     }
     let guides = [
         "login.md",
+        "users.md",
+        "console.md",
         "integrate.md",
         "guides/grafana.md",
         "guides/wordpress.md",
@@ -376,8 +380,10 @@ fn every_command_of_the_logins_guides_works() {
         .replace("dta-verifier ", "$UID ")
         .replace("dta-portal ", "$UID ");
     let script = format!(
-        "PORT={}\n{}\n{filled}",
+        "PORT={} CONSOLE_PORT={} SAMPLE={:?}\n{}\n{filled}",
         site.port,
+        crate::common::process::free_port(),
+        concat!(env!("CARGO_MANIFEST_DIR"), "/docs/samples/console.toml"),
         include_str!("guides/login.sh")
     );
     let said = shell(&site.path("."), &script).ok();

@@ -33,6 +33,7 @@ impl Settings {
             &config.tls_cert,
             &config.tls_key,
             Some(&config.public_authority.host()),
+            service::tls::Oldest::Tls13,
         )?;
         Ok(Self {
             tls,

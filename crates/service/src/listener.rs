@@ -34,7 +34,7 @@ use crate::listen::Listeners;
 use crate::party::Party;
 use crate::process::{Shutdown, check_file_limit, cores, file_limit};
 use crate::seldom::Seldom;
-use crate::tls::{Identity, Pem, PublicServer, TlsError};
+use crate::tls::{Identity, Oldest, Pem, PublicServer, TlsError};
 
 /// How long requests in flight may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -112,11 +112,16 @@ pub fn certificate(
     chain: &Path,
     key: &Path,
     host: Option<&str>,
+    oldest: Oldest,
 ) -> Result<Arc<Renewed<Arc<PublicServer>>>, TlsError> {
     let files = [("tls_cert", chain), ("tls_key", key)].map(|(key, path)| Pem { key, path });
-    Renewed::read(&files, host, |files| {
-        PublicServer::new(&Identity::read(files[0], files[1])?).map(Arc::new)
-    })
+    fn server(files: &[Pem<'_>], oldest: Oldest) -> Result<Arc<PublicServer>, TlsError> {
+        PublicServer::new(&Identity::read(files[0], files[1])?, oldest).map(Arc::new)
+    }
+    match oldest {
+        Oldest::Tls12 => Renewed::read(&files, host, |files| server(files, Oldest::Tls12)),
+        Oldest::Tls13 => Renewed::read(&files, host, |files| server(files, Oldest::Tls13)),
+    }
 }
 
 /// Serves until shutdown is requested, then lets what is in flight finish.

@@ -1,5 +1,5 @@
-//! TLS 1.3 only, preferring the post-quantum hybrid X25519MLKEM768. Loads certificates and keys, and explains handshake
-//! failures.
+//! TLS 1.3, preferring the post-quantum hybrid X25519MLKEM768. Only a portal can allow 1.2. Loads certificates and keys,
+//! and explains handshake failures.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -103,6 +103,13 @@ impl Identity {
     }
 }
 
+/// The oldest version of TLS that a public server speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Oldest {
+    Tls12,
+    Tls13,
+}
+
 /// A server that anybody may connect to (ALPN `h2`, `http/1.1`).
 #[derive(Debug)]
 pub struct PublicServer {
@@ -112,12 +119,12 @@ pub struct PublicServer {
 
 impl PublicServer {
     /// Serves with this certificate.
-    pub fn new(identity: &Identity) -> Result<Self, TlsError> {
+    pub fn new(identity: &Identity, oldest: Oldest) -> Result<Self, TlsError> {
         let mut hybrid = aws_lc_rs::default_provider();
         hybrid.kx_groups = vec![aws_lc_rs::kx_group::X25519MLKEM768];
         Ok(Self {
-            hybrid: public_config(identity, Arc::new(hybrid))?,
-            any: public_config(identity, provider())?,
+            hybrid: public_config(identity, Arc::new(hybrid), Oldest::Tls13)?,
+            any: public_config(identity, provider(), oldest)?,
         })
     }
 
@@ -136,10 +143,14 @@ impl PublicServer {
 fn public_config(
     identity: &Identity,
     provider: Arc<CryptoProvider>,
+    oldest: Oldest,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = unusable(identity.key);
     let mut tls = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
+        .with_protocol_versions(match oldest {
+            Oldest::Tls12 => rustls::ALL_VERSIONS,
+            Oldest::Tls13 => const { &[&rustls::version::TLS13] },
+        })
         .map_err(unusable)?
         .with_no_client_auth()
         .with_single_cert(identity.chain.clone(), identity.private_key.clone_key())

@@ -176,8 +176,14 @@ pub struct Accepted {
 #[derive(Serialize)]
 pub struct Asked {
     pub application: String,
+    /// What people know it by, if not by its id.
+    pub name: Option<String>,
     pub hint: Option<String>,
     pub languages: Option<String>,
+    /// It wants its code by POST.
+    pub posts: bool,
+    /// It does not let in the user who is signed in.
+    pub refuses: bool,
 }
 
 #[derive(Serialize)]

@@ -6,10 +6,11 @@ use crate::{DAY, HOUR, MINUTE, Seconds};
 
 /// Active devices.
 pub(crate) const DEVICES: usize = 50;
-/// Beyond these three, the user's oldest ends.
+/// Beyond these four, the user's oldest ends.
 pub(crate) const SESSIONS: u32 = 100;
 pub(crate) const OPEN_CODES: u32 = 64;
 pub(crate) const TOKENS: u32 = 1_000;
+pub(crate) const VISITS: u32 = 1_000;
 /// In one day. After that, only events that have a budget of their own are recorded.
 pub(crate) const EVENTS: u32 = 1_000;
 
@@ -63,4 +64,18 @@ pub(crate) fn asked_mails(user: UserId, network: &str, per_hour: u32) -> [Budget
         budget("mail", network, per_hour.div_ceil(4), HOUR),
         budget("mail", "everybody", per_hour, HOUR),
     ]
+}
+
+/// Anybody can cause a complaint. One that repeats is recorded once in a while, and no kind or application crowds out another.
+pub(crate) fn complaints(kind: &str, detail: &str) -> [Budget; 2] {
+    let same = base::sha256(format!("{kind} {detail}").as_bytes());
+    [
+        budget("complaint", same, 1, 10 * MINUTE),
+        budget("complaint", kind, 30, HOUR),
+    ]
+}
+
+/// Only a record: while it is spent, the page can say that this invitation was used.
+pub(crate) fn use_of(invitation: &str) -> Budget {
+    budget("invitation", invitation, 1, MONTH)
 }

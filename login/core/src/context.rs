@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use sql::{Access, End, Unconfirmed};
 
 use crate::ids::{DeviceId, Epoch, Era, UserId};
-use crate::records::Event;
+use crate::records::{Event, Tally};
 use crate::settings::Settings;
 use crate::store::{Budget, Database, Note, Store};
 use crate::{DAY, Key, Refusal, Result, Seconds, budgets};
@@ -142,6 +142,20 @@ impl<'a> Login<'a> {
         self.store.events(user, most)
     }
 
+    /// The last `count` days in UTC, oldest first.
+    pub fn days(&self, count: u32) -> Result<Vec<Tally>> {
+        let tally = |ago: u32| {
+            let from = (self.now / DAY - Seconds::from(ago)) * DAY;
+            let (logins, wrong_pins) = self.store.count_pins(from, from + DAY)?;
+            Ok(Tally {
+                from,
+                logins,
+                wrong_pins,
+            })
+        };
+        (0..count).rev().map(tally).collect()
+    }
+
     /// `None` until the first clean-up or restore.
     pub fn epoch(&self) -> Option<Epoch> {
         self.store.epoch()
@@ -153,12 +167,19 @@ impl<'a> Login<'a> {
         format!("{}{path}", self.settings.page)
     }
 
-    /// Spends one of each budget, or nothing if one of them is used up.
-    pub(crate) fn afford(&self, budgets: &[Budget]) -> Result<bool> {
+    pub(crate) fn can_afford(&self, budgets: &[Budget]) -> Result<bool> {
         for budget in budgets {
             if self.store.left_of(budget, self.now)? == 0 {
                 return Ok(false);
             }
+        }
+        Ok(true)
+    }
+
+    /// Spends one of each budget, or nothing if one of them is used up.
+    pub(crate) fn afford(&self, budgets: &[Budget]) -> Result<bool> {
+        if !self.can_afford(budgets)? {
+            return Ok(false);
         }
         budgets
             .iter()
@@ -180,16 +201,26 @@ impl<'a> Login<'a> {
         device: Option<DeviceId>,
         client: Option<&str>,
     ) -> Result<()> {
-        self.store.record(
-            &Note {
-                what,
-                user,
-                device,
-                client,
-            },
-            self.now,
-            self.address,
-        )
+        self.record(&Note {
+            what,
+            user: Some(user),
+            device,
+            client,
+            detail: None,
+        })
+    }
+
+    pub(crate) fn note_with(&self, what: &str, user: UserId, detail: &str) -> Result<()> {
+        self.record(&Note {
+            what,
+            user: Some(user),
+            detail: Some(detail),
+            ..Note::default()
+        })
+    }
+
+    pub(crate) fn record(&self, note: &Note<'_>) -> Result<()> {
+        self.store.record(note, self.now, self.address)
     }
 
     /// An event that a user can cause at will. A flood of them must neither fill the disk nor lock the user out, so

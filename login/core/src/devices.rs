@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{DeviceName, DeviceView};
 use crate::ids::{DeviceId, UserId};
+use crate::names::visible;
 use crate::records::{Device, State, User};
 use crate::settings::Master;
 use crate::{Error, Login, Refusal, Result, Seconds};
@@ -21,6 +22,9 @@ pub struct Counts {
     /// Mails in the outbox.
     #[serde(default)]
     pub mails: u32,
+    /// Logouts that applications have not taken yet.
+    #[serde(default)]
+    pub logouts: u32,
     /// When the database was last put back.
     #[serde(default)]
     pub restored_at: Option<Seconds>,
@@ -37,9 +41,18 @@ impl Login<'_> {
 
     /// The next few users by name, each with the same devices. Empty after the last.
     pub fn owners(&self, after: Option<&User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
-        let users = self
-            .store
-            .users_after(after.map_or("", |last| &last.folded))?;
+        self.with_devices(
+            self.store
+                .users_after(after.map_or("", |last| &last.folded))?,
+        )
+    }
+
+    /// The first `most` users who have this text in a name or their address.
+    pub fn search(&self, text: &str, most: u32) -> Result<Vec<(User, Vec<DeviceView>)>> {
+        self.with_devices(self.store.users_like(visible(text).trim(), most)?)
+    }
+
+    fn with_devices(&self, users: Vec<User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
         let (ids, mut owned) = (
             Vec::from_iter(users.iter().map(|user| user.id)),
             HashMap::<_, Vec<_>>::new(),
@@ -66,6 +79,7 @@ impl Login<'_> {
             owed: owed.try_into().unwrap_or(u32::MAX),
             covered_until: self.covered_until()?,
             mails: self.store.count_letters()?,
+            logouts: self.count_logouts()?,
             restored_at: self.store.restored_at()?,
             waiting_for: self.waiting_for()?,
         })

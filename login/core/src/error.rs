@@ -92,6 +92,10 @@ pub enum Refusal {
     StaleRequest,
     #[error("the application expects another user")]
     OtherUser,
+    #[error("this user is in none of the application's groups")]
+    NotAllowed,
+    #[error("the logout names no session, and has ended none")]
+    NoSession,
     #[error("nobody is signed in")]
     SignedOut,
     #[error("the application is unknown")]
@@ -116,7 +120,10 @@ impl Refusal {
 
     pub fn status(self) -> u16 {
         match self {
-            Self::Malformed | Self::UnknownApplication | Self::UnknownRedirect => 400,
+            Self::Malformed
+            | Self::NoSession
+            | Self::UnknownApplication
+            | Self::UnknownRedirect => 400,
             Self::NotFound => 404,
             Self::TooMany => 429,
             Self::Unavailable => 503,

@@ -30,6 +30,13 @@ impl From<Algorithm> for jsonwebtoken::Algorithm {
     }
 }
 
+/// What a signed token is for. Its `typ` says so, and no application takes one for the other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Identity,
+    Logout,
+}
+
 pub struct IdTokenKey {
     algorithm: Algorithm,
     private: Signer,
@@ -91,8 +98,11 @@ impl IdTokenKey {
     }
 
     /// A JWS in its compact form (RFC 7515, section 7.1).
-    fn sign(&self, claims: &impl Serialize) -> Option<String> {
+    fn sign(&self, kind: Kind, claims: &impl Serialize) -> Option<String> {
         let mut header = Header::new(self.algorithm.into());
+        if kind == Kind::Logout {
+            header.typ = Some("logout+jwt".to_owned());
+        }
         header.kid.clone_from(&self.public.common.key_id);
         let parts = [
             serde_json::to_vec(&header).ok()?,
@@ -138,12 +148,17 @@ impl IdTokenKeys {
         self.0.iter().map(|key| &key.guard)
     }
 
-    pub(crate) fn sign(&self, algorithm: Algorithm, claims: &impl Serialize) -> Result<String> {
+    pub(crate) fn sign(
+        &self,
+        algorithm: Algorithm,
+        kind: Kind,
+        claims: &impl Serialize,
+    ) -> Result<String> {
         let signed = self
             .0
             .iter()
             .find(|key| key.algorithm == algorithm)
-            .and_then(|key| key.sign(claims));
+            .and_then(|key| key.sign(kind, claims));
         signed.ok_or_else(|| {
             Error::Broken("no key in `id_token_keys` can sign for this application".to_owned())
         })

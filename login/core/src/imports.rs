@@ -8,13 +8,11 @@
 //! | after it | applies the remaining batches |
 //! | before the operator has the invitations | withdraws those that no mail carries, so the next import makes new ones |
 
-use std::collections::HashMap;
-
 use serde::{Deserialize, Serialize};
 use sql::Access;
 
 use crate::invitations::{Invitation, check_life};
-use crate::names::folded;
+pub use crate::plan::{Changes, shared_address};
 use crate::records::{Batch, Handout, Person, Step};
 use crate::{Error, Lease, Login, Result, Seconds};
 
@@ -22,16 +20,6 @@ const IMPORTING: &str = "import";
 const STEPS_IN_A_BATCH: usize = 10;
 /// After so many batches or invitations, the lease is prolonged.
 const BETWEEN_PROLONGINGS: usize = 500;
-
-/// The names of the users that an import changed.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Changes {
-    pub added: Vec<String>,
-    pub changed: Vec<String>,
-    pub disabled: Vec<String>,
-    /// Listed, but already disabled. An import does not overrule an operator.
-    pub still_disabled: Vec<String>,
-}
 
 /// How an operator's invitations reach people.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -41,9 +29,9 @@ pub struct Delivery {
 }
 
 impl Login<'_> {
-    /// What [`Self::import`] would change.
-    pub fn changes_by(&self, people: &[Person]) -> Result<Changes> {
-        Ok(self.plan(people, true)?.0)
+    /// What [`Self::import`] would change, with the details.
+    pub fn changes_by(&self, people: &[Person], force: bool) -> Result<Changes> {
+        Ok(self.plan(people, force, true)?.0)
     }
 
     /// One import runs at a time. The caller releases the lease, whatever happens.
@@ -66,7 +54,7 @@ impl Login<'_> {
     ) -> Result<(Changes, Vec<Invitation>)> {
         check_life(life)?;
         self.finish_killed_import(lease)?;
-        let (changes, steps) = self.plan(people, force)?;
+        let (changes, steps) = self.plan(people, force, false)?;
         let handout = [Step::HandOut(Handout {
             made_at: self.now,
             expires: self.now + life,
@@ -121,58 +109,6 @@ impl Login<'_> {
         self.release(&lease)
     }
 
-    /// Compares the list with the users, and writes nothing.
-    fn plan(&self, people: &[Person], force: bool) -> Result<(Changes, Vec<Step>)> {
-        let mut listed: HashMap<_, _> =
-            people.iter().map(|one| (folded(&one.name), None)).collect();
-        let (mut stay, mut gone, mut after) = (0, Vec::new(), String::new());
-        while let page = self.store.users_after(&after)?
-            && let Some(last) = page.last()
-        {
-            after.clone_from(&last.folded);
-            for user in page {
-                match listed.get_mut(&user.folded) {
-                    Some(known) => {
-                        stay += usize::from(!user.is_disabled());
-                        *known = Some(user);
-                    }
-                    None if user.is_disabled() => {}
-                    None => gone.push((user.id, user.name)),
-                }
-            }
-        }
-        if !force && gone.len() > stay.max(10) {
-            return Err(Error::Mistake(format!(
-                "this list would disable {} of {} users; if you intend that, pass --force",
-                gone.len(),
-                gone.len() + stay
-            )));
-        }
-        let (mut changes, mut steps) = (Changes::default(), Vec::new());
-        for person in people {
-            person.check().map_err(Error::Mistake)?;
-            let known = listed.entry(folded(&person.name)).or_default();
-            let new = person.applied_to(match known.clone() {
-                Some(user) => user,
-                None => self.newcomer(&person.name)?,
-            });
-            let differs = known.as_ref() != Some(&new);
-            match known {
-                None => changes.added.push(new.name.clone()),
-                _ if new.is_disabled() => changes.still_disabled.push(new.name.clone()),
-                _ if differs => changes.changed.push(new.name.clone()),
-                _ => {}
-            }
-            steps.extend(differs.then(|| Step::Save(person.clone())));
-            *known = Some(new);
-        }
-        for (user, name) in gone {
-            steps.push(Step::Disable(user));
-            changes.disabled.push(name);
-        }
-        Ok((changes, steps))
-    }
-
     fn finish_killed_import(&self, lease: &Lease) -> Result<()> {
         let Some(last) = self.store.last_batch()? else {
             return Ok(());
@@ -201,15 +137,28 @@ impl Login<'_> {
     }
 
     fn apply(&self, step: &Step) -> Result<()> {
-        match step {
-            Step::Save(person) => match self.save(person) {
-                // The plan was checked, and a change since then must not jam the rest.
-                Err(Error::Mistake(_)) => Ok(()),
-                saved => saved.map(drop),
+        let applied = match step {
+            Step::Add(person) => self.add(person).map(drop),
+            Step::Update(user, person) => self.update(*user, person).map(drop),
+            Step::Disable(user) => self.unlist(*user),
+            Step::Enable(user) => match self
+                .store
+                .find_user(*user)?
+                .is_some_and(|user| user.is_unlisted())
+            {
+                true => self.enable(*user),
+                false => Ok(()),
             },
-            Step::Disable(user) => self.disable(*user),
             Step::HandOut(handout) => self.store.withdraw_invitations(handout),
-        }
+        };
+        // The plan was checked, and a change since then must not jam the rest.
+        applied.or_else(|error| {
+            if error.is_failure() {
+                Err(error)
+            } else {
+                Ok(())
+            }
+        })
     }
 
     /// As [`Self::in_turns`], for as long as nobody else has taken the import over.

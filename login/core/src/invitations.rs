@@ -12,7 +12,7 @@ use crate::records::{Device, Letter, Pass, State, Use, User};
 use crate::settings::{App, Master};
 use crate::store::Codes;
 use crate::users::Person;
-use crate::{DAY, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets, mail};
+use crate::{DAY, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets};
 
 pub const LONGEST_LIFE: Seconds = 30 * DAY;
 /// The lifetime of a typed code.
@@ -129,7 +129,7 @@ impl Login<'_> {
             if !self.mail_enrols(&user)? || !self.afford(&budgets)? {
                 return Ok(false);
             }
-            letter.language = language.filter(|language| mail::words(language).is_some());
+            letter.language = language.filter(|language| self.settings.words.has(language));
             self.invite_by(user, Maker::Mail, HOUR, Some(letter), |_| ())?;
             Ok(true)
         })
@@ -144,6 +144,11 @@ impl Login<'_> {
             label: pass.label,
             pin_digits: self.settings.pin_digits,
         })
+    }
+
+    /// Whether a device has enrolled by this code lately.
+    pub fn was_used(&self, code: &Secret) -> Result<bool> {
+        Ok(!self.can_afford(&[budgets::use_of(&self.hash_of(code, Use::Enrol))])?)
     }
 
     /// Lets `device` claim the invitation. Its shares may be handed out after this.
@@ -177,15 +182,17 @@ impl Login<'_> {
             ));
         }
         let open = || self.open_code_of(name, password, Use::Password);
-        self.with_code(open, |Open { pass, .. }| {
+        let redeemed = self.with_code(open, |Open { pass, user }| {
             self.store.end_codes(Codes::One(&pass))?;
-            self.note_routine(
-                "password-used",
-                pass.user,
-                pass.made_by.device(),
-                Some(&app.id),
-            )
-        })
+            let what = if app.admits(&user) {
+                "password-used"
+            } else {
+                "not-allowed"
+            };
+            self.note_routine(what, user.id, pass.made_by.device(), Some(&app.id))?;
+            Ok(app.admits(&user))
+        });
+        redeemed?.then_some(()).ok_or(Refusal::NotAllowed.into())
     }
 
     pub(crate) fn claim(

@@ -5,22 +5,25 @@
 //!
 //! | module | what it decides |
 //! |---|---|
-//! | [`users`], [`roster`], [`imports`] | who the users are |
+//! | [`users`], [`roster`], `plan`, [`imports`] | who the users are |
 //! | [`invitations`] | who may enrol a device |
 //! | [`devices`], `revocations`, `permits` | which devices are valid |
 //! | `pin` | whether the PIN is right, and how many tries are left |
 //! | `sessions` | who is logged in at a browser |
 //! | [`oidc`] | what applications learn about the user |
 //! | [`miracl`] | the same for MIRACL's browser client |
-//! | [`outbox`] | which mail goes out next |
+//! | `apps`, `complaints` | who may enter an application, and why its integration fails |
+//! | [`outbox`], [`words`] | which mail goes out next, and what it says |
 //! | `chores` | which verifier does what for all |
 //! | `budgets` | how much one user or stranger can use up |
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod api;
+mod apps;
 mod budgets;
 mod chores;
+mod complaints;
 mod context;
 pub mod devices;
 mod error;
@@ -30,11 +33,12 @@ pub mod imports;
 pub mod invitations;
 pub mod mail;
 pub mod miracl;
-mod names;
+pub mod names;
 pub mod oidc;
 pub mod outbox;
 mod permits;
 mod pin;
+mod plan;
 mod records;
 mod revocations;
 pub mod roster;
@@ -45,11 +49,12 @@ mod store;
 #[cfg(test)]
 mod tests;
 pub mod users;
+pub mod words;
 
 pub use context::Login;
 pub use error::{Error, Refusal, Result};
 pub use pin::{Counted, Finished, Tested};
-pub use records::{Event, State, User};
+pub use records::{Event, State, Tally, User};
 pub use revocations::{Ending, Listing};
 pub use secrets::{Key, Secret, random};
 pub use sessions::Browser;

@@ -1,27 +1,17 @@
-//! The two kinds of mail. Their texts come from `login/page/words`.
-
-use std::collections::HashMap;
+//! The two kinds of mail.
 
 use base::time::Timestamp;
-use base64::prelude::{BASE64_STANDARD, Engine};
+use mail_builder::MessageBuilder;
+use mail_builder::headers::address::Address;
+use mail_builder::headers::date::Date;
+use mail_builder::headers::raw::Raw;
+use mail_builder::mime::MimePart;
+use serde::Deserialize;
 
-use crate::names::is_address;
+use crate::names::{for_mail, is_name};
 use crate::records::{Device, User};
-use crate::settings::Origin;
-use crate::{Seconds, Secret};
-
-/// Each language with its file. The first is the default.
-pub const LANGUAGES: [(&str, &str); 2] = [
-    ("en", include_str!("../../page/words/en.json")),
-    ("de", include_str!("../../page/words/de.json")),
-];
-
-pub fn words(language: &str) -> Option<&'static str> {
-    LANGUAGES
-        .iter()
-        .find(|(name, _)| *name == language)
-        .map(|(_, words)| *words)
-}
+use crate::settings::{Origin, Settings};
+use crate::{Seconds, Secret, random};
 
 /// `2026-12-25 10:30 UTC`
 pub fn moment(time: Seconds) -> String {
@@ -36,13 +26,26 @@ pub struct Mail {
     body: Secret,
 }
 
+/// `ADDRESS` or `NAME <ADDRESS>`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Sender {
+    name: Option<String>,
+    address: String,
+}
+
 impl Mail {
     /// `None` for a user without a mail address.
-    pub fn invitation(user: &User, url: &Secret, expires: Seconds, page: &Origin) -> Option<Self> {
+    pub fn invitation(
+        user: &User,
+        url: &Secret,
+        expires: Seconds,
+        settings: &Settings,
+    ) -> Option<Self> {
         Self::of(
             "invitation",
             user,
-            page,
+            settings,
             &[("url", &url.0), ("time", &moment(expires))],
         )
     }
@@ -51,81 +54,89 @@ impl Mail {
         user: &User,
         device: &Device,
         url: &str,
-        page: &Origin,
+        settings: &Settings,
     ) -> Option<Self> {
+        let time = moment(device.enrolled_at);
         Self::of(
             "device",
             user,
-            page,
-            &[
-                ("url", url),
-                ("label", &device.label),
-                ("time", &moment(device.enrolled_at)),
-            ],
+            settings,
+            &[("url", url), ("label", &device.label), ("time", &time)],
         )
     }
 
-    /// The input for `sendmail -t`.
-    pub fn message(&self, from: &str) -> Secret {
-        let Self { to, subject, body } = self;
-        Secret(format!(
-            "From: {from}\nTo: {to}\nSubject: {}\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
-             Content-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: 8bit\n\n{}\n",
-            header_text(subject),
-            body.0
-        ))
+    /// The input for `sendmail -t`. The body is not encoded, so that a script can find the invitation in it.
+    pub fn message(&self, from: &Sender, now: Seconds) -> Secret {
+        let domain = from.address.rsplit('@').next().unwrap_or_default();
+        let encoding = if self.body.0.is_ascii() {
+            "7bit"
+        } else {
+            "8bit"
+        };
+        let body = MimePart::new("text/plain", self.body.0.as_str()).transfer_encoding(encoding);
+        let mut message = MessageBuilder::new()
+            .from(Address::new_address(
+                from.name.as_deref(),
+                from.address.as_str(),
+            ))
+            .to(self.to.as_str())
+            .subject(self.subject.as_str())
+            .date(Date::new(now))
+            .message_id(format!("{}@{domain}", random::<16>()))
+            .header("Auto-Submitted", Raw::new("auto-generated"));
+        message.body = Some(body);
+        let text = Secret(message.write_to_string().expect("all of it is text"));
+        Secret(text.0.replace("\r\n", "\n") + "\n")
     }
 
-    fn of(kind: &str, user: &User, page: &Origin, more: &[(&str, &str)]) -> Option<Self> {
-        let file = user
-            .language
+    fn of(kind: &str, user: &User, settings: &Settings, more: &[(&str, &str)]) -> Option<Self> {
+        let site = settings
+            .site_name
             .as_deref()
-            .and_then(words)
-            .unwrap_or(LANGUAGES[0].1);
-        let words: HashMap<String, String> = serde_json::from_str(file).ok()?;
-        let values = [
-            &[("name", user.name.as_str()), ("site", page.authority())],
-            more,
-        ]
-        .concat();
-        let text = |part| Some(fill(words.get(&format!("mail.{kind}.{part}"))?, &values));
-        Some(Self {
-            to: user.email.clone().filter(|to| is_address(to))?,
-            subject: text("subject")?,
-            body: Secret(text("body")?),
-        })
-    }
-}
-
-/// Substitutes in one pass, so braces in a value are not expanded.
-fn fill(template: &str, values: &[(&str, &str)]) -> String {
-    let value = |name| {
-        values
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map_or("", |(_, value)| *value)
-    };
-    template
-        .split(['{', '}'])
-        .enumerate()
-        .map(|(at, part)| if at % 2 == 0 { part } else { value(part) })
-        .collect()
-}
-
-/// Encodes by RFC 2047, in words short enough to fit a line.
-fn header_text(text: &str) -> String {
-    if text.is_ascii() {
-        return text.to_owned();
-    }
-    let letters: Vec<_> = text.chars().collect();
-    letters
-        .chunks(10)
-        .map(|part| {
-            format!(
-                "=?UTF-8?B?{}?=",
-                BASE64_STANDARD.encode(String::from_iter(part))
+            .unwrap_or(settings.page.authority());
+        let values = [&[("name", user.name.as_str()), ("site", site)], more].concat();
+        let text = |part| {
+            settings.words.say(
+                user.language.as_deref(),
+                &format!("mail.{kind}.{part}"),
+                &values,
             )
+        };
+        Some(Self {
+            to: for_mail(user.email.as_ref()?)?,
+            subject: text("subject"),
+            body: Secret(text("body")),
         })
-        .collect::<Vec<_>>()
-        .join("\n ")
+    }
+}
+
+impl Sender {
+    pub fn at(page: &Origin) -> Self {
+        Self {
+            name: None,
+            address: format!("login@{}", page.host()),
+        }
+    }
+}
+
+impl TryFrom<String> for Sender {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let text = text.trim();
+        let (name, address) = match (text.strip_suffix('>'), text.strip_suffix(')')) {
+            (Some(rest), _) => rest.rsplit_once('<'),
+            (_, Some(rest)) => rest.split_once('(').map(|(address, name)| (name, address)),
+            _ => None,
+        }
+        .unwrap_or(("", text));
+        let name = Some(name.trim().trim_matches('"')).filter(|name| !name.is_empty());
+        match for_mail(address.trim()).filter(|_| name.is_none_or(is_name)) {
+            Some(address) => Ok(Self {
+                name: name.map(str::to_owned),
+                address,
+            }),
+            None => Err("`mail_from` must be a mail address, or a name and an address in <>"),
+        }
+    }
 }

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::api::DeviceName;
+use crate::id_tokens::Kind;
 use crate::ids::{DeviceId, UserId};
 use crate::invitations::{Open, SHORT_LIFE};
 use crate::pin::{ANSWER_WITHIN, Proof, Try};
@@ -198,12 +199,17 @@ impl Login<'_> {
                 &(id, expires, device.identity, user.id),
                 expires,
             ),
+            false if !self.lets_in(app, &user, device.identity)? => {
+                return Err(Refusal::NotAllowed.into());
+            }
             false => {
                 let claims = json!({
                     "iss": self.settings.issuer, "aud": app.id, "sub": user.name,
                     "iat": self.now, "exp": expires, "jti": id,
                 });
-                self.settings.id_tokens.sign(app.algorithm, &claims)?
+                self.settings
+                    .id_tokens
+                    .sign(app.algorithm, Kind::Identity, &claims)?
             }
         };
         Ok(Authenticated::Token(

@@ -339,6 +339,8 @@ impl Login<'_> {
     fn complete_enrolment(&self, user: &User, device: &Device) -> Result<Option<Secret>> {
         let pass = self.claimed_by(device, user)?.ok_or(Refusal::Removed)?;
         self.store.end_codes(Codes::One(&pass))?;
+        self.store
+            .spend(&budgets::use_of(&pass.hash), self.now, None)?;
         self.store.tell_other_devices(device)?;
         if let Some(letter) = self.letter(user, Some(device.identity)) {
             self.store.save_letter(&letter)?;
@@ -356,7 +358,7 @@ impl Login<'_> {
         match purpose {
             Purpose::SignIn {
                 request: Some(request),
-            } => self.held_request(request, browser)?.expect_user(user),
+            } => self.held_request(request, browser)?.1.expect_user(user),
             Purpose::Remove { devices, .. } => {
                 let own = self.store.devices_of(&[user])?;
                 match devices

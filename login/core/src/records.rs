@@ -17,11 +17,40 @@ pub struct User {
     pub language: Option<String>,
     #[serde(rename = "disabled", with = "whether")]
     pub(crate) disabled_at: Option<Seconds>,
+    pub full_name: Option<String>,
+    pub given_name: Option<String>,
+    pub family_name: Option<String>,
+    /// What the operator's directory knows this person by, whatever their name.
+    pub stable_id: Option<String>,
+    /// An import has disabled the user, so the next one that lists them enables them.
+    #[serde(default, rename = "unlisted", with = "whether")]
+    pub(crate) unlisted_at: Option<Seconds>,
 }
 
 impl User {
     pub fn is_disabled(&self) -> bool {
         self.disabled_at.is_some()
+    }
+
+    pub fn is_unlisted(&self) -> bool {
+        self.unlisted_at.is_some()
+    }
+
+    /// The claim `name`.
+    pub fn display_name(&self) -> Option<String> {
+        let parts = [&self.given_name, &self.family_name].into_iter().flatten();
+        let joined = || {
+            parts
+                .cloned()
+                .reduce(|given, family| format!("{given} {family}"))
+        };
+        self.full_name.clone().or_else(joined)
+    }
+
+    pub fn has_address(&self, address: &str) -> bool {
+        self.email
+            .as_ref()
+            .is_some_and(|own| own.eq_ignore_ascii_case(address))
     }
 }
 
@@ -158,7 +187,7 @@ pub(crate) struct Session {
     pub(crate) expires: Seconds,
 }
 
-/// An authorization code, and later the access token that it bought. It repeats its session's fields, because a token
+/// An authorization code, and later the tokens that it bought. It repeats its session's fields, because a token
 /// outlasts a session that merely went idle.
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
@@ -171,6 +200,12 @@ pub(crate) struct Grant {
     pub(crate) began: Seconds,
     pub(crate) terms: Terms,
     pub(crate) expires: Seconds,
+    /// Of the one refresh token that is good now, keyed.
+    pub(crate) refresh_hash: Option<String>,
+    /// With a refresh token: when the access token expires.
+    pub(crate) token_until: Option<Seconds>,
+    /// Set if it outlasts its session's logout.
+    pub(crate) offline: Option<bool>,
 }
 
 /// What a code is bound to.
@@ -208,6 +243,14 @@ pub struct Person {
     pub email: Option<String>,
     pub groups: Option<Vec<String>>,
     pub language: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub given_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub family_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stable_id: Option<String>,
 }
 
 /// A part of an import that is under way.
@@ -220,8 +263,11 @@ pub(crate) struct Batch {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Step {
-    Save(Person),
+    Add(Person),
+    /// It may bring a new name.
+    Update(UserId, Person),
     Disable(UserId),
+    Enable(UserId),
     HandOut(Handout),
 }
 
@@ -237,9 +283,18 @@ pub(crate) struct Handout {
 pub struct Event {
     pub at: Seconds,
     pub what: String,
-    /// The user's name.
+    /// The user's name, or the `sub` of one who was removed. Empty if it is about an application.
     pub user: String,
     pub device: Option<String>,
     pub client: Option<String>,
     pub address: String,
+    pub detail: Option<String>,
+}
+
+/// What one day's events add up to.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Tally {
+    pub from: Seconds,
+    pub logins: u32,
+    pub wrong_pins: u32,
 }

@@ -1,7 +1,7 @@
 //! Browser sessions. A session lasts from login until sign-out or idle timeout.
 
 use crate::api::Account;
-use crate::ids::SessionId;
+use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Device, Session, User};
 use crate::store::Sessions;
 use crate::{Login, Result, Secret, budgets, random};
@@ -29,13 +29,13 @@ impl Login<'_> {
         }))
     }
 
-    /// Ends the browser's session, with its codes and access tokens.
+    /// Ends the browser's session, here and at its applications.
     pub fn sign_out(&self, browser: &Browser) -> Result<()> {
         let find = || self.stored_session(browser);
         self.with_locked(
             find,
             |session| session.user,
-            |session| self.end_session(&session),
+            |session| self.end_session(session.user, session.sid, session.device),
         )
         .map(drop)
     }
@@ -56,7 +56,7 @@ impl Login<'_> {
         &self,
         browser: &Browser,
         will_do: impl Fn(&User, &Session) -> bool,
-        work: impl FnOnce(&Session) -> Result<T>,
+        work: impl FnOnce(&User, &Session) -> Result<T>,
     ) -> Result<Option<T>> {
         let Some(stored) = self.stored_session(browser)? else {
             return Ok(None);
@@ -65,7 +65,9 @@ impl Login<'_> {
             let found = self
                 .session(browser)?
                 .filter(|(user, session)| will_do(user, session));
-            found.map(|(_, session)| work(&session)).transpose()
+            found
+                .map(|(user, session)| work(&user, &session))
+                .transpose()
         })
     }
 
@@ -92,7 +94,7 @@ impl Login<'_> {
             }
             other => {
                 if let Some((_, before)) = other {
-                    self.end_session(&before)?;
+                    self.end_session(before.user, before.sid, before.device)?;
                 }
                 for sid in self
                     .store
@@ -116,10 +118,17 @@ impl Login<'_> {
         )
     }
 
-    fn end_session(&self, session: &Session) -> Result<()> {
-        self.store
-            .end_sessions(Sessions::One(session.user, session.sid))?;
-        self.note_routine("logout", session.user, Some(session.device), None)
+    /// For a logout without the cookie. It does nothing a second time.
+    pub(crate) fn end_session_named(&self, user: UserId, sid: SessionId) -> Result<()> {
+        let find = || self.store.device_of_session(user, sid);
+        self.with_locked(find, |_| user, |device| self.end_session(user, sid, device))
+            .map(drop)
+    }
+
+    fn end_session(&self, user: UserId, sid: SessionId, device: DeviceId) -> Result<()> {
+        self.store.end_sessions(Sessions::One(user, sid))?;
+        self.store.end_stale_visits(user, device, self.now)?;
+        self.note_routine("logout", user, Some(device), None)
     }
 
     pub(crate) fn stored_session(&self, browser: &Browser) -> Result<Option<Session>> {

@@ -3,17 +3,18 @@
 use std::fmt;
 use std::str::FromStr;
 
-use base::{Hash, Hex};
+use base::Hex;
 use mpin::server::{PermitPolicy, Verifier};
 use mpin::{Commitment, ServerShare};
 use serde::{Deserialize, Serialize};
-use subtle::ConstantTimeEq;
 use url::{Host, Url};
 
 use crate::Seconds;
-use crate::id_tokens::{Algorithm, IdTokenKeys};
+pub use crate::apps::App;
+use crate::id_tokens::IdTokenKeys;
 use crate::ids::MasterId;
 use crate::secrets::Key;
+use crate::words::Words;
 
 pub const SCOPES: [&str; 4] = ["openid", "profile", "email", "groups"];
 
@@ -31,7 +32,12 @@ pub struct Settings {
     pub pin_digits: u32,
     pub session_idle: Seconds,
     pub session_life: Seconds,
+    /// From the PIN to the end of a chain of refresh tokens.
+    pub refresh_life: Seconds,
     pub keep_events: Seconds,
+    /// What people know the site by, if not by its host.
+    pub site_name: Option<String>,
+    pub words: Words,
     /// Whether there is a command that sends mail.
     pub sends_mail: bool,
     pub mail_recovery: bool,
@@ -65,6 +71,9 @@ impl Settings {
             pin_digits,
             session_idle,
             session_life,
+            refresh_life,
+            site_name,
+            words,
             keep_events,
             sends_mail,
             mail_recovery,
@@ -83,6 +92,9 @@ impl Settings {
             pin_digits,
             session_idle,
             session_life,
+            refresh_life,
+            site_name,
+            words,
             keep_events,
             sends_mail,
             mail_recovery,
@@ -210,95 +222,5 @@ pub fn is_safe(url: &Url) -> bool {
         ("http", Some(Host::Ipv4(address))) => address.is_loopback(),
         ("http", Some(Host::Ipv6(address))) => address.is_loopback(),
         _ => false,
-    }
-}
-
-/// An `[[app]]` of `verifier.toml`; `docs/samples/verifier.toml` explains each key.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct App {
-    pub id: String,
-    pub secret_sha256: Option<Hash>,
-    #[serde(default)]
-    pub public: bool,
-    #[serde(default)]
-    pub redirect: Vec<String>,
-    #[serde(default)]
-    pub logout_redirect: Vec<String>,
-    pub scopes: Option<Vec<String>>,
-    #[serde(default)]
-    pub algorithm: Algorithm,
-    #[serde(default)]
-    pub may_enrol: bool,
-    #[serde(default)]
-    pub radius: bool,
-    #[serde(default)]
-    pub stock: bool,
-}
-
-impl App {
-    /// Reports the first mistake in `apps`.
-    pub fn check_all(apps: &[Self]) -> Result<(), String> {
-        for (at, app) in apps.iter().enumerate() {
-            let twice = apps[..at]
-                .iter()
-                .any(|other| other.id == app.id)
-                .then(|| "this id is already in use".to_owned());
-            if let Some(mistake) = twice.or_else(|| app.mistake()) {
-                return Err(format!("application {:?}: {mistake}", app.id));
-            }
-        }
-        Ok(())
-    }
-
-    fn mistake(&self) -> Option<String> {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        // A native application has its own scheme, which contains a dot (RFC 8252).
-        let is_address = |text: &str| {
-            text.bytes()
-                .all(|byte| byte.is_ascii_graphic() && !b"#*".contains(&byte))
-                && Url::parse(text).is_ok_and(|url| is_safe(&url) || url.scheme().contains('.'))
-        };
-        if !(1..=64).contains(&self.id.len()) || !self.id.bytes().all(is_plain) {
-            return Some("its id must be 1 to 64 characters from a-z A-Z 0-9 . _ -".to_owned());
-        }
-        if self.public == self.secret_sha256.is_some() {
-            return Some("it needs either `secret_sha256` or `public = true`".to_owned());
-        }
-        if self.public && (self.may_enrol || self.radius) {
-            return Some("`may_enrol` and `radius` need a secret".to_owned());
-        }
-        if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
-            return Some(format!(
-                "{bad:?} must be a full https URL (http only on localhost), without # or *"
-            ));
-        }
-        let unknown = self
-            .scopes
-            .iter()
-            .flatten()
-            .find(|scope| !SCOPES.contains(&scope.as_str()))?;
-        Some(format!(
-            "unknown scope {unknown:?}; the scopes are {}",
-            SCOPES.join(", ")
-        ))
-    }
-
-    /// All of the application's registered URLs.
-    pub fn addresses(&self) -> impl Iterator<Item = &String> {
-        self.redirect.iter().chain(&self.logout_redirect)
-    }
-
-    pub(crate) fn may_see(&self, scope: &str) -> bool {
-        scope == "openid"
-            || self
-                .scopes
-                .as_ref()
-                .is_none_or(|scopes| scopes.iter().any(|one| one == scope))
-    }
-
-    pub(crate) fn has_secret(&self, secret: &str) -> bool {
-        self.secret_sha256
-            .is_some_and(|hash| hash.0.ct_eq(&base::sha256(secret.as_bytes()).0).into())
     }
 }

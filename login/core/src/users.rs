@@ -1,27 +1,44 @@
 //! Users. Only an operator, or a site that verifies people itself, can define them.
 
 use crate::ids::UserId;
-use crate::names::{LONGEST_TEXT, folded, is_address, is_name, shortened};
+use crate::names::{LONGEST_TEXT, folded, hidden_in, is_address, is_name, shortened};
 pub use crate::records::Person;
 use crate::records::User;
 use crate::store::{Codes, Sessions};
-use crate::{Error, Login, Result, budgets, mail, random};
+use crate::words::is_language;
+use crate::{Error, Login, Result, budgets, random};
 
 const MOST_GROUPS: usize = 200;
 
 impl Person {
+    pub fn named(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            ..Self::default()
+        }
+    }
+
     pub fn check(&self) -> std::result::Result<(), String> {
         let groups = self.groups.as_deref().unwrap_or_default();
         let given = |text: &&String| !text.is_empty();
-        if let Some(bad) = groups
+        let optional = [
+            &self.full_name,
+            &self.given_name,
+            &self.family_name,
+            &self.stable_id,
+        ];
+        let mut names = groups
             .iter()
             .chain([&self.name])
-            .find(|text| !is_name(text))
-        {
-            return Err(format!(
-                "{:?} is not a valid name: expected 1 to {LONGEST_TEXT} bytes of visible text",
-                shortened(bad)
-            ));
+            .chain(optional.into_iter().flatten().filter(given));
+        if let Some(bad) = names.find(|text| !is_name(text)) {
+            let why = match hidden_in(bad) {
+                Some(hidden) => {
+                    format!("it has the invisible character U+{:04X}", u32::from(hidden))
+                }
+                None => format!("expected 1 to {LONGEST_TEXT} bytes of visible text"),
+            };
+            return Err(format!("{:?} is not a valid name: {why}", shortened(bad)));
         }
         if groups.len() > MOST_GROUPS {
             return Err(format!("a user can have at most {MOST_GROUPS} groups"));
@@ -32,30 +49,41 @@ impl Person {
             .filter(given)
             .find(|text| !is_address(text))
         {
+            let hidden = hidden_in(bad).map(|hidden| {
+                format!(
+                    "; it has the invisible character U+{:04X}",
+                    u32::from(hidden)
+                )
+            });
             return Err(format!(
-                "{:?} is not a mail address such as ann@example.com",
-                shortened(bad)
+                "{:?} is not a mail address such as ann@example.com{}",
+                shortened(bad),
+                hidden.unwrap_or_default()
             ));
         }
         match self
             .language
             .iter()
             .filter(given)
-            .find(|language| mail::words(language).is_none())
+            .find(|text| !is_language(text))
         {
             Some(bad) => Err(format!(
-                "unknown language {:?}; the languages are {}",
-                shortened(bad),
-                mail::LANGUAGES.map(|(name, _)| name).join(", ")
+                "unknown language {:?}; expected a code such as en",
+                shortened(bad)
             )),
             None => Ok(()),
         }
     }
 
+    /// The name stays as it is.
     pub(crate) fn applied_to(&self, mut user: User) -> User {
         for (field, given) in [
             (&mut user.email, &self.email),
             (&mut user.language, &self.language),
+            (&mut user.full_name, &self.full_name),
+            (&mut user.given_name, &self.given_name),
+            (&mut user.family_name, &self.family_name),
+            (&mut user.stable_id, &self.stable_id),
         ] {
             if given.is_some() {
                 *field = given.clone().filter(|text| !text.is_empty());
@@ -69,6 +97,30 @@ impl Person {
 }
 
 impl User {
+    /// What differs in `new`, such as `email "a@b" to "c@d"`.
+    pub(crate) fn changes_to(&self, new: &Self) -> Vec<String> {
+        let fields = |user: &Self| {
+            [
+                ("name", Some(user.name.clone())),
+                ("email", user.email.clone()),
+                ("groups", Some(user.groups.join(", "))),
+                ("language", user.language.clone()),
+                ("full name", user.full_name.clone()),
+                ("given name", user.given_name.clone()),
+                ("family name", user.family_name.clone()),
+                ("id", user.stable_id.clone()),
+            ]
+            .map(|(field, value)| (field, value.unwrap_or_default()))
+        };
+        let pairs = fields(self)
+            .into_iter()
+            .zip(fields(new))
+            .filter(|(old, new)| old != new);
+        pairs
+            .map(|((field, old), (_, new))| format!("{field} \"{old}\" to \"{new}\""))
+            .collect()
+    }
+
     /// Whether the typed `text` refers to this user.
     pub(crate) fn answers_to(&self, text: &str) -> bool {
         self.email
@@ -96,7 +148,7 @@ impl Login<'_> {
 
     /// Finds and locks the user with this name. If there is none, nobody else can add one in this transaction.
     pub(crate) fn lock_name(&self, name: &str) -> Result<Option<User>> {
-        self.store.lock(&format!("the name {}", folded(name)))?;
+        self.store.lock(&name_lock(name))?;
         self.with_locked(|| self.find_user(name), |user| user.id, Ok)
     }
 
@@ -109,7 +161,10 @@ impl Login<'_> {
     /// Finds a user by name, or by mail address if only one user has it.
     pub(crate) fn meant_by(&self, text: &str) -> Result<Option<User>> {
         match self.find_user(text)? {
-            None if !text.contains('\0') => self.store.user_at(text.trim()),
+            None if !text.contains('\0') => {
+                let mut found = self.store.users_at(text.trim())?;
+                Ok(found.pop().filter(|_| found.is_empty()))
+            }
             named => Ok(named),
         }
     }
@@ -122,10 +177,45 @@ impl Login<'_> {
         }
     }
 
+    /// The names of a few others who have this user's address. Applications that go by the address take them for one.
+    pub fn sharing_with(&self, user: &User) -> Result<Vec<String>> {
+        let all = user
+            .email
+            .as_ref()
+            .map(|address| self.store.users_at(address))
+            .transpose()?;
+        let others = all
+            .into_iter()
+            .flatten()
+            .filter(|other| other.id != user.id);
+        Ok(others.map(|other| other.name).collect())
+    }
+
+    /// A list may name any language, but an operator who types one expects texts in it.
+    pub fn check_language(&self, person: &Person) -> Result<()> {
+        let words = &self.settings.words;
+        match person
+            .language
+            .as_ref()
+            .filter(|language| !language.is_empty() && !words.has(language))
+        {
+            Some(bad) => Err(Error::Mistake(format!(
+                "unknown language {:?}; the languages are {}",
+                shortened(bad),
+                words.languages().join(", ")
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Adds a user, unless the name is taken.
     pub fn add(&self, person: &Person) -> Result<User> {
         self.atomically(|| match self.lock_name(&person.name)? {
             None => self.save(person),
+            Some(user) if user.is_disabled() => Err(Error::Mistake(format!(
+                "{} already exists, and is disabled; to give the name to somebody else, `dta user remove` or `rename` that user",
+                user.name
+            ))),
             Some(user) => Err(Error::Mistake(format!(
                 "{} already exists; use `dta user invite` for a new invitation",
                 user.name
@@ -138,34 +228,105 @@ impl Login<'_> {
         person.check().map_err(Error::Mistake)?;
         self.atomically(|| {
             let before = self.lock_name(&person.name)?;
-            let user = person.applied_to(match before.clone() {
+            let user = match before.clone() {
                 Some(user) => user,
                 None => self.newcomer(&person.name)?,
-            });
-            self.store.lock_user(user.id)?;
-            let what = match before {
-                None => "user-added",
-                Some(old) if old == user => return Ok(user),
-                Some(old) => {
-                    // An invitation may have gone to the wrong address.
-                    if old.email != user.email {
-                        self.store.end_codes(Codes::Of(user.id))?;
-                    }
-                    "user-changed"
-                }
             };
-            self.store.save_user(&user)?;
-            self.note(what, user.id, None, None)?;
-            Ok(user)
+            self.store.lock_user(user.id)?;
+            self.replace(before.as_ref(), person.applied_to(user))
+        })
+    }
+
+    /// Updates this user, who also takes the person's name. The `sub` and the devices stay.
+    pub fn update(&self, user: UserId, person: &Person) -> Result<User> {
+        person.check().map_err(Error::Mistake)?;
+        self.atomically(|| {
+            self.store.lock(&name_lock(&person.name))?;
+            self.store.lock_user(user)?;
+            let before = self.store.user(user)?;
+            if let Some(other) = self
+                .find_user(&person.name)?
+                .filter(|other| other.id != user)
+            {
+                return Err(Error::Mistake(format!(
+                    "{} already exists; rename or remove that user first",
+                    other.name
+                )));
+            }
+            let User { name, folded, .. } = match person.name == before.name {
+                true => before.clone(),
+                false => self.newcomer(&person.name)?,
+            };
+            self.replace(
+                Some(&before),
+                User {
+                    name,
+                    folded,
+                    ..person.applied_to(before.clone())
+                },
+            )
+        })
+    }
+
+    fn replace(&self, before: Option<&User>, user: User) -> Result<User> {
+        match before {
+            None => self.note("user-added", user.id, None, None)?,
+            Some(old) if *old == user => return Ok(user),
+            Some(old) => {
+                // An invitation may have gone to the wrong address.
+                if old.email != user.email {
+                    self.store.end_codes(Codes::Of(user.id))?;
+                }
+                for app in self
+                    .settings
+                    .apps
+                    .iter()
+                    .filter(|app| app.admits(old) && !app.admits(&user))
+                {
+                    self.store.end_access(user.id, &app.id)?;
+                }
+                self.note_with("user-changed", user.id, &old.changes_to(&user).join(", "))?;
+            }
+        }
+        self.store.save_user(&user)?;
+        Ok(user)
+    }
+
+    /// Forgets the user and the devices. Whoever gets the name next is somebody else, with another `sub`.
+    pub fn remove(&self, user: UserId) -> Result<()> {
+        self.as_user(user, || {
+            let name = self.store.user(user)?.name;
+            if self.store.devices_of(&[user])?.iter().any(|device| device.owed) {
+                return Err(Error::Mistake(format!(
+                    "a D-TA has not confirmed the revocation of a device of {name}; disable the user until it has"
+                )));
+            }
+            self.store.end_sessions(Sessions::Of(user))?;
+            self.store.forget_user(user)?;
+            self.note_with("user-removed", user, &name)
         })
     }
 
     /// Ends the user's sessions, tokens and invitations. The devices stay, and work again if the user is enabled.
     pub fn disable(&self, user: UserId) -> Result<()> {
+        self.shut_out_user(user, false)
+    }
+
+    /// The same for an import, which leaves alone whom an operator has disabled.
+    pub(crate) fn unlist(&self, user: UserId) -> Result<()> {
+        self.shut_out_user(user, true)
+    }
+
+    fn shut_out_user(&self, user: UserId, by_import: bool) -> Result<()> {
         self.as_user(user, || {
+            let before = self.store.user(user)?;
+            if by_import && before.is_disabled() {
+                return Ok(());
+            }
             self.store.save_user(&User {
                 disabled_at: Some(self.now),
-                ..self.store.user(user)?
+                unlisted_at: by_import.then_some(self.now),
+                ..before
             })?;
             self.store.end_codes(Codes::Of(user))?;
             self.store.end_sessions(Sessions::Of(user))?;
@@ -183,6 +344,7 @@ impl Login<'_> {
             }
             self.store.save_user(&User {
                 disabled_at: None,
+                unlisted_at: None,
                 ..before
             })?;
             self.store.refill(&budgets::unproven_tries(user))?;
@@ -204,6 +366,15 @@ impl Login<'_> {
             groups: Vec::new(),
             language: None,
             disabled_at: None,
+            full_name: None,
+            given_name: None,
+            family_name: None,
+            stable_id: None,
+            unlisted_at: None,
         })
     }
+}
+
+fn name_lock(name: &str) -> String {
+    format!("the name {}", folded(name))
 }

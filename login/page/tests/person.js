@@ -1,6 +1,6 @@
 // Alice at a desktop, in English and by keyboard alone; and on a phone, in German and by touch.
 import assert from 'node:assert/strict';
-import { ISSUER, PORT, browser, device, dta, examine, sees, serve } from './stage.js';
+import { ISSUER, PORT, browser, device, dta, examine, sees, serve, type } from './stage.js';
 
 const [PIN, APP] = ['904711', `http://localhost:${PORT}/`];
 dta('app', 'add', 'example', '--public', '--redirect', APP, '--logout-redirect', APP);
@@ -15,11 +15,6 @@ for (const context of [desktop.context(), phone.context()]) {
   context.on('console', (line) => line.type() === 'error' && !line.text().includes('Failed to load') && complaints.push(line.text()));
 }
 
-/** Into whatever has the focus, once the page says `text`. */
-async function type(page, text, typed) {
-  await sees(page, text);
-  await page.keyboard.type(`${typed}\n`);
-}
 async function tabTo(name, key) {
   const focused = () => desktop.evaluate(() => {
     const at = document.activeElement;
@@ -43,7 +38,8 @@ async function pad(text, pin, button) {
 const invitation = dta('user', 'add', 'Alice');
 await desktop.goto(invitation);
 await examine(desktop, 'choose', 'Alice, choose a PIN');
-await type(desktop, 'choose a PIN', PIN);
+await type(desktop, 'choose a PIN', '123456');
+await type(desktop, 'first that a thief would try', PIN);
 await type(desktop, 'same PIN again', '904712');
 await type(desktop, 'were not the same', PIN);
 await examine(desktop, 'repeat', 'same PIN again');
@@ -84,7 +80,7 @@ await type(phone, 'Benutzername', 'nobody');
 await sees(phone, 'Postfach');
 await tap('Zurück');
 await type(phone, 'Code oder Link', invitation);
-await sees(phone, 'benutzt oder abgelaufen');
+await sees(phone, 'gilt nur einmal');
 await phone.getByLabel('Code oder Link').fill((await desktop.innerText('.code')).toLowerCase());
 await tap('Weiter');
 await pad('wählen Sie eine PIN', '0081⌫255', 'Weiter');
@@ -94,8 +90,10 @@ await examine(phone, 'phone-replace', 'Ersetzt dieses Gerät');
 await tap('Nein, alle behalten');
 await phone.getByRole('link', { name: 'Log out' }).tap();
 await examine(phone, 'phone-pin', 'Alice, Ihre PIN');
+assert.equal(await phone.getAttribute('[type=password]', 'inputmode'), 'none');
 
 // It is announced, lost, and told so.
+await examine(desktop, 'added', '“<b>Handy</b>” was added');
 await choose('Done');
 await examine(desktop, 'account', '<b>Handy</b>');
 await choose('One-time password');
@@ -130,11 +128,9 @@ for (const command of ['add', 'invite']) {
   await choose('Sign in');
   await examine(desktop, 'who', 'Who is signing in?');
   await choose('Bob');
-  for (const text of ['Bob, your PIN', '2 tries left', '1 try left']) await type(desktop, text, '000000');
+  for (const text of ['Bob, your PIN', '2 tries left', 'locks this device for good']) await type(desktop, text, '000000');
   await sees(desktop, 'locked after too many');
 }
-await sees(desktop, 'Does this device replace');
-await choose('Replace: Chrome on Linux');
 await sees(desktop, 'signed in as Bob');
 assert.deepEqual(JSON.parse(dta('user', 'show', 'bob', '--json')).devices.map(({ state }) => state), ['removed', 'active']);
 

@@ -53,3 +53,19 @@ export async function examine(page, name, text) {
   await shoot('zoom');
   await page.setViewportSize(size);
 }
+
+/** Into whatever has the focus, once the page says `text`. */
+export async function type(page, text, typed) {
+  await sees(page, text);
+  await page.keyboard.type(`${typed}\n`);
+}
+
+export const click = (page, name) => page.getByRole('button', { name, exact: true }).or(page.getByRole('link', { name, exact: true })).click();
+
+export async function enrol(page, invitation, pin) {
+  await page.goto('about:blank');
+  await page.goto(invitation);
+  await type(page, 'choose a PIN', pin);
+  await type(page, 'same PIN again', pin);
+  await sees(page, 'You are signed in');
+}

@@ -9,11 +9,12 @@
  * @property {{ mpin_id: string, public_key: string }} device
  * @property {CryptoKey} signer
  * @property {{ key: CryptoKey, iv: BufferSource, sealed: BufferSource }} token
+ * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
  * @typedef {{ identity: string, label: string, state: string, descends_from: ?string, enrolled_at: number, last_login: number }} Device
  * @typedef {{ user: string, name: string, label: ?string, pin_digits: number }} Invited
  * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean }} Purpose
- * @typedef {{ wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
+ * @typedef {{ name: string, wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {{ memory: WebAssembly.Memory, reserve(length: number): number, run(): number, address(): number }} Library
  */
 
@@ -32,7 +33,7 @@ export async function call(name, body) {
   const answer = await fetch(`/api/${name}`, options)
     .then((reply) => reply.json())
     .catch(() => ({ error: 'offline' }));
-  if (answer?.error) throw new Refusal(answer.error, answer.left);
+  if (answer?.error) throw new Refusal(answer.used ? 'used-code' : answer.error, answer.left);
   return answer;
 }
 
@@ -41,6 +42,9 @@ export const locals = () => store('readonly', (all) => all.getAll());
 
 /** @param {Local} local */
 export const forget = (local) => store('readwrite', (all) => all.delete(local.user));
+
+/** @param {Local} local */
+const keep = (local) => store('readwrite', (all) => all.put(local));
 
 /** @param {string} code @param {Invited} invited @param {string} label @param {string} pin @returns {Promise<Local>} */
 export async function enrol(code, invited, label, pin) {
@@ -56,20 +60,41 @@ export async function enrol(code, invited, label, pin) {
   const iv = bytes(random(12));
   const sealed = await subtle.encrypt({ name: 'AES-GCM', iv }, key, token);
   const { user, name } = invited;
-  const local = { user, name, identity, digits: pin.length, device, signer: pair.privateKey, token: { key, iv, sealed } };
-  await store('readwrite', (all) => all.put(local));
+  const before = (await locals()).find((one) => one.user === user);
+  // One that has never logged in is replaced by this enrolment, and the one before it still has to end.
+  const previous = before?.previous ?? before;
+  const local = { user, name, identity, digits: pin.length, device, signer: pair.privateKey, token: { key, iv, sealed }, previous };
+  await keep(local);
   void navigator.storage?.persist?.();
   return local;
 }
 
+/** Goes back to the device before, if the new one never got to end it. @param {Local} local */
+export async function fallBack({ previous }) {
+  if (previous) await keep(previous);
+  return previous;
+}
+
+/** A device's first login also ends the one that it replaces. @param {Local} local @param {string} pin @param {Purpose} purpose */
+export async function logIn(local, pin, purpose) {
+  const { previous, name } = local;
+  const ending = previous && prove(local, pin, { to: 'remove', devices: [previous.identity], lost: false });
+  // It is malformed if the verifier does not know that device.
+  const first = await ending?.catch((error) => (error.message === 'malformed' ? undefined : Promise.reject(error)));
+  if (previous) await keep(Object.assign(local, { previous: undefined }));
+  const accepted = await prove(local, pin, purpose);
+  if (name !== accepted.name) await keep(Object.assign(local, { name: accepted.name }));
+  return first ? { ...accepted, redirect: first.redirect, wrong: first.wrong, new_devices: first.new_devices } : accepted;
+}
+
 /** @param {Local} local @param {string} pin @param {Purpose} purpose @returns {Promise<Accepted>} */
-export async function logIn({ device, identity, signer, token: { key, iv, sealed } }, pin, purpose) {
+async function prove({ device, identity, signer, token: { key, iv, sealed } }, pin, purpose) {
   const permit = await call('permit', device);
   const token = hex(await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, key, sealed));
-  const prove = { identity, token, pin, permit, x: random(64) };
-  const u = await compute({ prove });
+  const factors = { identity, token, pin, permit, x: random(64) };
+  const u = await compute({ prove: factors });
   const { login, y, takes_proof } = await call('begin', { device, purpose, day: permit?.day, u });
-  const answer = await compute({ prove: { ...prove, y, login } });
+  const answer = await compute({ prove: { ...factors, y, login } });
   const [v, proof] = [answer.slice(0, u.length), answer.slice(u.length)];
   const signed = new TextEncoder().encode(['dta login v1', login, identity, u, y, v].join('\n'));
   const signature = hex(await crypto.subtle.sign({ name: 'ECDSA', hash: 'SHA-256' }, signer, signed));

@@ -4,18 +4,32 @@ import { Refusal } from './device.js';
 /** @typedef {Node | string | false | null | undefined} Part */
 
 const root = document.documentElement;
-export const LANGUAGES = (root.dataset.languages ?? '').split(' ');
+const BUILT_IN = (root.dataset.languages ?? '').split(' ');
+const RIGHT_TO_LEFT = ['ar', 'fa', 'he', 'ur'];
 /** @type {Record<string, string>} */
 let words = {};
 
 /** @param {string} id */
 export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
-/** Uses the first of these languages that has a translation. @param {string[]} wishes */
-export async function speak(wishes) {
-  const language = wishes.map((wish) => wish.split('-')[0].toLowerCase()).find((one) => LANGUAGES.includes(one)) ?? LANGUAGES[0];
-  words = await (await fetch(new URL(`words/${language}.json`, import.meta.url))).json();
+/**
+ * Uses the first of these languages that has a translation, and returns all that have one.
+ * @param {string[]} wishes
+ * @param {Record<string, Record<string, string>>} own The operator's texts, by language.
+ */
+export async function speak(wishes, own) {
+  const languages = [...new Set([...BUILT_IN, ...Object.keys(own)])];
+  const language = wishes.map((wish) => wish.split('-')[0].toLowerCase()).find((one) => languages.includes(one)) ?? languages[0];
+  const base = BUILT_IN.includes(language) ? language : languages[0];
+  words = await (await fetch(new URL(`words/${base}.json`, import.meta.url))).json();
+  for (const texts of [own[base], own[language]]) {
+    // A text that is replaced takes its plural forms with it.
+    for (const key of Object.keys(texts ?? {})) delete words[`${key}.one`];
+    Object.assign(words, texts);
+  }
   root.lang = language;
+  root.dir = RIGHT_TO_LEFT.includes(language) ? 'rtl' : 'ltr';
+  return languages;
 }
 
 /** Looks up a text. With a `count`, plural forms such as KEY.one take priority. @param {string} key @param {Record<string, string | number>} [values] */
@@ -24,12 +38,23 @@ export function t(key, values = {}) {
   return text.replace(/\{(\w+)\}/g, (_, name) => String(values[name]));
 }
 
+/** @param {{ site: ?string, logo: boolean, help: ?string }} look */
+export function brand({ site, logo, help }) {
+  byId('site').textContent = site ?? location.host;
+  if (logo) byId('logo').setAttribute('src', '/api/logo');
+  const href = help?.match(/^https:\/\/\S+$/) ? help : help?.match(/^[^\s@]+@[^\s@]+$/) && `mailto:${help}`;
+  byId('help').replaceChildren(...(help ? [`${t('help')} `, href ? h('a', { href }, help) : help] : []));
+}
+
 /** @param {number} seconds */
 export const when = (seconds) => new Date(seconds * 1000).toLocaleString(root.lang, { dateStyle: 'medium', timeStyle: 'short' });
 
 /** @param {unknown} error */
 export function explain(error) {
-  if (error instanceof Refusal && words[`error.${error.message}`]) return t(`error.${error.message}`, { count: error.left });
+  if (error instanceof Refusal && words[`error.${error.message}`]) {
+    const text = t(`error.${error.message}`, { count: error.left });
+    return error.message === 'wrong-pin' && error.left === 1 ? `${text} ${t('pin.last')}` : text;
+  }
   console.error(error);
   return t('error.unexpected');
 }
@@ -53,7 +78,7 @@ export function show(title, ...parts) {
   const view = byId('view');
   view.replaceChildren(...h('div', {}, heading, ...parts).childNodes);
   if (!byId('message')) view.append(message());
-  document.title = `${title} · ${location.host}`;
+  document.title = `${title} · ${byId('site').textContent}`;
   /** @type {HTMLElement} */ (view.querySelector('[data-first]') ?? heading).focus();
 }
 
@@ -113,9 +138,10 @@ export function textForm(label, autocomplete, action) {
  */
 export function pinForm({ name, digits, submit, isNew }, action, ...more) {
   const autocomplete = isNew ? 'new-password' : 'current-password';
-  const input = h('input', { ...FIRST, type: 'password', inputmode: 'numeric', autocomplete });
+  const inputmode = matchMedia('(pointer: coarse)').matches ? 'none' : 'numeric';
+  const input = h('input', { ...FIRST, type: 'password', inputmode, autocomplete });
   const keys = [...'1234567890⌫'].map((sign) => {
-    const key = h('span', {}, sign);
+    const key = h('button', { type: 'button', 'aria-label': sign === '⌫' ? t('pin.delete') : sign }, sign);
     key.onclick = () => (input.value = sign === '⌫' ? input.value.slice(0, -1) : (input.value + sign).slice(0, digits));
     return key;
   });
@@ -126,8 +152,13 @@ export function pinForm({ name, digits, submit, isNew }, action, ...more) {
     return action(pin);
   };
   const owner = h('input', { hidden: '', autocomplete: 'username', value: name });
-  const pad = h('div', { class: 'pad', 'aria-hidden': 'true' }, ...keys);
+  const pad = h('div', { class: 'pad' }, ...keys);
   return form(submit, take, owner, h('label', {}, t('pin.label', { digits }), input), message(), pad, ...more);
+}
+
+/** Leaves the page by a POST. @param {string} action @param {string} name @param {string} value */
+export function post(action, name, value) {
+  document.body.appendChild(h('form', { method: 'post', action }, h('input', { type: 'hidden', name, value }))).submit();
 }
 
 /** @param {string[]} rows `#` is a dark module. */

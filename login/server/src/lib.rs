@@ -5,3 +5,4 @@
 pub mod link;
 pub mod portal;
 pub mod verifier;
+pub mod web;

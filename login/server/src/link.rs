@@ -9,12 +9,15 @@ use service::link::Health;
 
 /// Answered with [`Site`]. No portal forwards it.
 pub(crate) const SITE_PATH: &str = "/site";
+/// Takes the `Host` of a request that a portal has refused. No portal forwards it.
+pub(crate) const WRONG_HOST_PATH: &str = "/wrong-host";
 /// Where MIRACL's client fetches its shares.
 pub(crate) const SHARE_PATH: &str = "/registration/share";
 /// The caller's address, from the portal.
 pub(crate) const PEER: HeaderName = HeaderName::from_static("dta-peer");
 /// The code of a [`Refusal`], which the portal turns into a page.
 pub(crate) const REFUSAL: HeaderName = HeaderName::from_static("dta-refusal");
+pub const HTML: &str = "text/html; charset=utf-8";
 /// The body limit for a public request, in bytes.
 pub(crate) const LONGEST_BODY: usize = 64 * 1024;
 
@@ -60,6 +63,7 @@ impl Part {
             | "/jwks"
             | "/token"
             | "/userinfo"
+            | "/revoke"
             | "/verification"
             | "/otp/radius" => Some(Self::Applications),
             _ if path.starts_with("/api/") => Some(Self::Api),

@@ -36,7 +36,7 @@ impl Visit<'_> {
                 }
             });
             self.certificates(
-                listener::certificate(chain, key, host.as_deref())
+                listener::certificate(chain, key, host.as_deref(), config.oldest_tls())
                     .map(|tls| tls.certificates())
                     .map_err(Into::into),
             );

@@ -5,8 +5,8 @@ use libfuzzer_sys::fuzz_target;
 use login::api::{Begin, Enrol, Finish};
 
 fuzz_target!(|text: &str| {
-    match login::roster::parse(text) {
-        Ok(people) => assert!(people.iter().all(|person| person.check().is_ok())),
+    match login::roster::read(text.as_bytes(), None) {
+        Ok(list) => assert!(list.people.iter().all(|person| person.check().is_ok())),
         Err(mistakes) => assert!(!mistakes.is_empty()),
     }
     let form = login::oidc::Form::parse(text.as_bytes());
@@ -23,6 +23,8 @@ fuzz_target!(|text: &str| {
     if let Ok(maker) = text.parse::<login::ids::Maker>() {
         assert_eq!(maker.to_string(), text);
     }
+    let _ = serde_json::from_str::<login::words::Words>(text);
+    let _ = login::mail::Sender::try_from(text.to_owned());
     let _ = text.parse::<sql::Address>();
     let _ = page::answer(text.as_bytes());
 });

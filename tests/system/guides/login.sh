@@ -18,8 +18,12 @@ start() { # ROLE, and the command that succeeds once it is up
 }
 
 systemctl() {
-  case $1 in
-    enable) systemctl start; start portal curl -f "https://localhost:$PORT/jwks" ;;
+  case $1${3:-} in
+    enabledta-console@*)
+      # The sample, with this site's addresses, and without TLS.
+      sed "/^tls_/d; s|^listen.*|listen = '127.0.0.1:$CONSOLE_PORT'|; s|^# ca_file.*|ca_file = '$PWD/ca.pem'|; s|https://login.example|https://localhost:$PORT|" "$SAMPLE" >"$etc/console.toml"
+      start console curl -f "http://localhost:$CONSOLE_PORT/" ;;
+    enable*) systemctl start; start portal curl -f "https://localhost:$PORT/jwks" ;;
     start) start verifier dta user status ;;
     stop) kill "${pid[verifier]}"; wait "${pid[verifier]}" ;;
   esac

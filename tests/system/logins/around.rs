@@ -32,11 +32,16 @@ fn an_import_invites_a_thousand_people_and_disables_those_who_left() {
     )
     .unwrap();
     assert_eq!(
-        site.json("user import users.csv --dry-run")["disabled"],
+        site.json("user import users.csv --dry-run --force")["disabled"],
         json!(["leaver"])
     );
+    assert!(
+        site.run("user import users.csv --dry-run")
+            .failed(4)
+            .contains("--force")
+    );
     site.log_in("leaver", "pin").ok();
-    let by_hand = site.run("user import users.csv").ok();
+    let by_hand = site.run("user import users.csv --force").ok();
     assert!(
         by_hand.lines().count() == 2 && by_hand.contains("\n\"'=cmd()\",\"\",\"https://"),
         "{by_hand}"
@@ -46,7 +51,7 @@ fn an_import_invites_a_thousand_people_and_disables_those_who_left() {
     assert!(
         sent.len() == 999
             && sent[0].contains("Guten Tag Jörg 1,")
-            && sent[0].contains("Subject: =?UTF-8?B?")
+            && sent[0].contains("Subject: =?utf-8?")
     );
     site.enrol("phone", &sent[0]).ok();
     wait_for("the announcement", || {
@@ -66,12 +71,23 @@ fn an_import_invites_a_thousand_people_and_disables_those_who_left() {
             .failed(4)
             .contains("999 of 1000")
     );
-    site.configure("verifier", "mail_command = ['false']");
+    site.configure(
+        "verifier",
+        "mail_command = ['sh', '-c', 'cat >&2; echo no account is set >&2; exit 78']",
+    );
     site.start_verifier();
     let unsent = site.run("user add late --email late@example.com");
     assert!(
         unsent.code == 1 && unsent.stdout.contains("#code="),
         "{unsent:?}"
+    );
+    let (log, code) = (
+        site.read("verifier.log"),
+        unsent.stdout.trim().rsplit('=').next().unwrap(),
+    );
+    assert!(
+        log.contains("no account is set") && !log.contains(code),
+        "{log}"
     );
 }
 
@@ -248,5 +264,39 @@ fn no_pin_token_share_mpin_id_or_code_is_logged_or_stored() {
     for dta in &site.dtas {
         search.assert_in_none(&files_of(dta));
         Search::new(&["alice@example.com"]).assert_in_none(&files_of(dta));
+    }
+}
+
+#[test]
+fn a_renamed_user_keeps_sub_and_devices_and_a_removed_one_leaves_nothing_to_inherit() {
+    let site = LoginSite::start();
+    site.enrolled("alice");
+    let sub = site.json("user show alice")["id"].take();
+    assert_eq!(site.json("user rename alice alicia")["id"], sub);
+    let accepted = Visitor::of(&site).prove("alice", &json!({ "to": "sign-in" }));
+    assert_eq!(accepted["name"], "alicia");
+
+    let twin = site.run("user add alice --email ALICE@example.com");
+    assert!(
+        twin.code == 0 && twin.stderr.contains("same mail address as alicia"),
+        "{twin:?}"
+    );
+    assert!(
+        site.run("user rename alice Alicia")
+            .failed(4)
+            .contains("already exists")
+    );
+    site.run("user remove alicia").ok();
+    assert_ne!(site.json("user rename alice alicia")["id"], sub);
+    assert!(site.log_in("alice", "pin").failed(4).contains("removed"));
+
+    site.write("users.csv", "name,email,grups\nalicia,new@example.com,x\n");
+    let said = site.run("user import users.csv --dry-run").stderr;
+    for line in [
+        "columns used: \"name\" as name",
+        "columns ignored: grups",
+        "alicia: email \"ALICE@example.com\" to \"new@example.com\"",
+    ] {
+        assert!(said.contains(line), "{said}");
     }
 }

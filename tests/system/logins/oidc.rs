@@ -411,7 +411,17 @@ fn only_an_id_token_of_this_session_logs_out_without_asking() {
         "/logout?id_token_hint={}&state=s&post_logout_redirect_uri=https://app.example/bye",
         text(&tokens["id_token"])
     );
-    assert_eq!(scene.browser.get(&format!("{target}/")).status, 400);
+    for doubtful in [
+        format!("{target}/"),
+        target.replace("hint=", "hint=x"),
+        target.replace("id_token_hint", "x"),
+    ] {
+        let page = scene.browser.get(&doubtful);
+        assert!(
+            page.header("location").unwrap().contains("#logout=") && scene.browser.is_signed_in(),
+            "{doubtful}"
+        );
+    }
     for fields in [
         &["content-type: text/plain"][..],
         &[
@@ -442,4 +452,81 @@ fn only_an_id_token_of_this_session_logs_out_without_asking() {
         "https://app.example/bye?state=s"
     );
     assert!(!scene.browser.is_signed_in());
+}
+
+#[test]
+fn a_server_or_a_frame_ends_the_session_that_it_names_or_is_told_that_it_has_not() {
+    let mut scene = Scene::new();
+    for (method, fields) in [
+        ("GET", &[][..]),
+        ("POST", &[]),
+        ("GET", &["sec-fetch-dest: iframe"]),
+    ] {
+        scene.browser.sign_in("alice");
+        let hint = format!("id_token_hint={}", text(&scene.tokens("")["id_token"]));
+        let mut call = |form: &str| {
+            scene
+                .server
+                .send(&format!("{method} /logout?{form}"), fields, form)
+                .status
+        };
+        assert_eq!(
+            [call("client_id=app"), call(&format!("{hint}x"))],
+            [400, 400]
+        );
+        assert!(scene.browser.is_signed_in());
+        assert_eq!(call(&hint), 303);
+        assert!(!scene.browser.is_signed_in(), "{method} {fields:?}");
+    }
+}
+
+#[test]
+fn answers_go_back_in_the_mode_that_was_asked_for_with_the_persons_names() {
+    let mut scene = Scene::new();
+    scene
+        .site
+        .run("user set alice --given-name Alice --family-name Abel")
+        .ok();
+    let back = scene.browser.get(&format!(
+        "/authorize?{BACK}&{ASK}+profile&response_mode=fragment"
+    ));
+    let back = back.header("location").unwrap();
+    assert!(back.starts_with("https://app.example/cb#code="), "{back}");
+    let tokens = scene.redeem(&parameters(back), BACK);
+    let claims = scene.claims(&tokens, "app");
+    let discovery = scene.server.get("/.well-known/openid-configuration").json();
+    assert_eq!(
+        [
+            &claims["name"],
+            &claims["given_name"],
+            &claims["family_name"]
+        ],
+        ["Alice Abel", "Alice", "Abel"]
+    );
+    assert_eq!(json!([claims["acr"]]), discovery["acr_values_supported"]);
+
+    // The second has the mode in a request object: {"response_mode":"form_post"}.
+    for (more, field) in [
+        ("response_mode=form_post", "code"),
+        (
+            "request=e30.eyJyZXNwb25zZV9tb2RlIjoiZm9ybV9wb3N0In0.",
+            "error",
+        ),
+    ] {
+        let page = scene.browser.get(&format!(
+            "/authorize?{BACK}&{ASK}&{more}&state=%22%3E%3Cb%3E"
+        ));
+        let page = String::from_utf8_lossy(&page.body);
+        for part in [
+            "action=\"https://app.example/cb\"",
+            &format!("name=\"{field}\""),
+            "value=\"&quot;&gt;&lt;b&gt;\"",
+        ] {
+            assert!(page.contains(part), "{page}");
+        }
+    }
+    assert_eq!(
+        scene.server.get("/userinfo").header("www-authenticate"),
+        Some("Bearer")
+    );
 }

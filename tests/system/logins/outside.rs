@@ -1,4 +1,4 @@
-//! Other people's software: Chromium on the page, and four OpenID clients.
+//! Other people's software: Chromium on the page and the console, and five OpenID clients.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -9,14 +9,18 @@ use crate::common::process::{Ran, Server, chromium, dta, free_port};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Runs a story from `login/page/tests`. Its screenshots go to `target/screenshots`.
-fn in_chromium(site: &LoginSite, story: &str) {
+fn in_chromium(site: &LoginSite, name: &str) {
+    Ran::from(story(site, name).output().unwrap()).ok();
+}
+
+fn story(site: &LoginSite, story: &str) -> Command {
     let mut node = site.command("node", "");
     node.arg(format!("{ROOT}/login/page/tests/{story}.js"))
         .env("DTA", dta())
         .env("CHROMIUM", chromium())
         .env("ISSUER", &site.issuer)
         .env("PORT", free_port().to_string());
-    Ran::from(node.output().unwrap()).ok();
+    node
 }
 
 #[test]
@@ -28,6 +32,29 @@ fn a_person_enrols_logs_in_and_manages_devices_in_chromium() {
     );
     site.start_verifier();
     in_chromium(&site, "person");
+}
+
+#[test]
+fn a_person_changes_the_pin_on_a_page_with_the_sites_own_look() {
+    let mut site = LoginSite::start();
+    site.write(&format!("{ETC}/logo.svg"), "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 2 1'><ellipse cx='1' cy='.5' rx='1' ry='.5' fill='#c60'/></svg>");
+    site.configure(
+        "verifier",
+        "site_name = '<Acme>'\nlogo = 'logo.svg'\nhelp_contact = 'desk@acme.example'\n\
+         [words.en]\ncode.label = 'Badge code'\n[words.fr]\n'pin.title' = '{name}, votre <b>PIN</b>'",
+    );
+    site.start_verifier();
+    in_chromium(&site, "pins");
+}
+
+#[test]
+fn oidc_client_ts_stays_signed_in_and_forms_are_posted() {
+    in_chromium(&LoginSite::start(), "applications");
+}
+
+#[test]
+fn a_help_desk_works_in_the_console() {
+    in_chromium(&LoginSite::start(), "console");
 }
 
 #[test]
@@ -44,25 +71,32 @@ fn after_a_clean_up_a_browser_runs_nothing_that_a_false_portal_left_in_its_cache
     in_chromium(&site, "forged-cache");
 }
 
+fn started(site: &LoginSite, port: u16, mut application: Command) -> Server {
+    let ca = site.path(ETC).join("ca.pem");
+    application
+        .env("ISSUER", &site.issuer)
+        .env("PORT", port.to_string())
+        .envs(
+            ["NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "SSL_CERT_FILE"].map(|name| (name, &ca)),
+        );
+    let mut server = Server::start(application, &site.path("application.log"));
+    server.wait_until("listening", || {
+        TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    server
+}
+
 /// Starts an application whose page shows the user's address, and logs in to it: with RS256, and with ES256.
 fn logs_in(path: &str, application: impl Fn(&LoginSite, u16, &str) -> Command) {
     let site = LoginSite::start();
     site.enrolled("alice");
     for algorithm in ["", "--es256"] {
-        let (port, ca) = (free_port(), site.path(ETC).join("ca.pem"));
+        let port = free_port();
         let secret = site.app(&format!(
             "my-app {algorithm} --redirect http://localhost:{port}/oauth2/callback"
         ));
         site.write("secret", &secret);
-        let mut command = application(&site, port, &secret);
-        command
-            .env("ISSUER", &site.issuer)
-            .env("PORT", port.to_string())
-            .envs(["NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"].map(|name| (name, &ca)));
-        let mut server = Server::start(command, &site.path("application.log"));
-        server.wait_until("listening", || {
-            TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
+        let server = started(&site, port, application(&site, port, &secret));
         let ran = site.log_in("alice", &format!("pin --at http://localhost:{port}{path}"));
         assert!(
             ran.code == 0 && ran.stdout.contains("alice@example.com"),
@@ -92,48 +126,74 @@ fn authlib() {
     });
 }
 
+fn proxy_of_the_guide(site: &LoginSite, port: u16, _: &str) -> Command {
+    let guide = std::fs::read_to_string("docs/guides/oauth2-proxy.md").unwrap();
+    let config = guide
+        .split("```")
+        .find_map(|block| block.strip_prefix("toml"))
+        .unwrap();
+    site.write(
+        "proxy.cfg",
+        &config
+            .replace("https://login.example", &site.issuer)
+            .replace("https://wiki.example", &format!("http://localhost:{port}"))
+            .replace("COOKIE", &"c".repeat(32)),
+    );
+    site.command(
+        "oauth2-proxy",
+        &format!(
+            "--config proxy.cfg --client-id my-app --client-secret-file secret \
+             --http-address 127.0.0.1:{port} --provider-ca-file {ETC}/ca.pem"
+        ),
+    )
+}
+
 #[test]
 #[ignore = "needs oauth2-proxy"]
 fn oauth2_proxy() {
-    logs_in("/oauth2/start?rd=/oauth2/userinfo", |site, port, _| {
-        let guide = std::fs::read_to_string("docs/guides/oauth2-proxy.md").unwrap();
-        let config = guide
-            .split("```toml")
-            .nth(1)
-            .unwrap()
-            .split("```")
-            .next()
-            .unwrap();
-        site.write(
-            "proxy.cfg",
-            &config
-                .replace("https://login.example", &site.issuer)
-                .replace("https://wiki.example", &format!("http://localhost:{port}"))
-                .replace("COOKIE", &"c".repeat(32)),
-        );
-        site.command(
-            "oauth2-proxy",
-            &format!(
-                "--config proxy.cfg --client-id my-app --client-secret-file secret \
-                 --http-address 127.0.0.1:{port} --provider-ca-file {ETC}/ca.pem"
-            ),
-        )
-    });
+    logs_in("/oauth2/start?rd=/oauth2/userinfo", proxy_of_the_guide);
+    with_application("proxy-logout", proxy_of_the_guide);
+}
+
+/// Runs a story beside an application whose back channel is where mod_auth_openidc has it.
+fn with_application(name: &str, application: impl Fn(&LoginSite, u16, &str) -> Command) {
+    let (site, port) = (LoginSite::start(), free_port());
+    let back = format!("http://localhost:{port}/oauth2/callback");
+    let secret = site.app(&format!(
+        "my-app --redirect {back} --backchannel-logout {back}?logout=backchannel"
+    ));
+    site.write("secret", &secret);
+    let server = started(&site, port, application(&site, port, &secret));
+    let ran = Ran::from(
+        story(&site, name)
+            .env("PORT", port.to_string())
+            .output()
+            .unwrap(),
+    );
+    assert!(ran.code == 0, "{}\n{}", server.log(), ran.stderr);
+}
+
+fn apache(site: &LoginSite, _: u16, secret: &str) -> Command {
+    site.write(
+        "apache.conf",
+        &include_str!("apache.conf").replace("SECRET", secret),
+    );
+    // Apache drops root privileges.
+    site.command("chmod", "755 .").status().unwrap();
+    site.command(
+        "/usr/sbin/apache2",
+        &format!("-X -d {} -f apache.conf", site.customer.arg("")),
+    )
 }
 
 #[test]
 #[ignore = "needs Apache"]
 fn mod_auth_openidc() {
-    logs_in("/", |site, _, secret| {
-        site.write(
-            "apache.conf",
-            &include_str!("apache.conf").replace("SECRET", secret),
-        );
-        // Apache drops root privileges.
-        site.command("chmod", "755 .").status().unwrap();
-        site.command(
-            "/usr/sbin/apache2",
-            &format!("-X -d {} -f apache.conf", site.customer.arg("")),
-        )
-    });
+    logs_in("/", apache);
+}
+
+#[test]
+#[ignore = "needs Apache"]
+fn mod_auth_openidc_ends_its_session_when_the_back_channel_says_so() {
+    with_application("back-channel", apache);
 }

@@ -3,11 +3,14 @@
 //! The checked request is packed with the browser's mark and given to the page. So two tabs do not disturb each other, and no other
 //! browser can finish it.
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::{Form, Hint, invalid, with_query};
+use super::response::Mode;
+use super::{Form, Hint, OFFLINE, Response, invalid};
 use crate::api::Asked;
-use crate::ids::{SessionId, UserId};
+use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Grant, Session, Terms, User};
 use crate::settings::{App, SCOPES};
 use crate::{
@@ -24,6 +27,8 @@ const LONGEST_REQUEST: usize = 8 * 1024;
 pub(crate) struct Request {
     terms: Terms,
     state: Option<String>,
+    #[serde(default)]
+    mode: Mode,
     /// The only acceptable user, from an `id_token_hint`.
     user: Option<UserId>,
     hint: Option<String>,
@@ -40,53 +45,77 @@ impl Request {
 }
 
 impl Login<'_> {
-    /// Where to redirect the browser: back to the application, or to the PIN page. The browser must have a mark.
+    /// Where to send the browser: back to the application, or to the PIN page. The browser must have a mark.
     ///
     /// # Errors
     /// A [`Refusal`] if the application or its redirect URL is unknown. There is no redirect in that case.
-    pub fn authorize(&self, form: &Form, browser: &Browser) -> Result<Secret> {
+    pub fn authorize(&self, form: &Form, browser: &Browser) -> Result<Response> {
+        let Some(app) = form.get("client_id").and_then(|id| self.settings.app(id)) else {
+            self.complain_of_id(form.get("client_id"))?;
+            return Err(Refusal::UnknownApplication.into());
+        };
         let redirect = form.get("redirect_uri").unwrap_or_default();
-        let app = self.registered(form.get("client_id").unwrap_or_default(), redirect)?;
-        match self
-            .check_request(form, app, redirect)
-            .and_then(|request| self.decide(form, request, browser))
-        {
-            Err(Error::OAuth(error, description)) => Ok(with_query(
-                redirect,
-                &[
-                    ("error", Some(error)),
-                    ("error_description", Some(description)),
-                    ("state", form.get("state")),
-                    ("iss", Some(self.settings.issuer.as_str())),
-                ],
-            )),
-            decided => decided,
+        if !app.has_among(&app.redirect, redirect) {
+            self.complain(
+                "unknown-redirect",
+                Some(app),
+                &format!("redirect_uri: {redirect}"),
+            )?;
+            return Err(Refusal::UnknownRedirect.into());
         }
+        let (error, description) = match self.check_request(form, app, redirect) {
+            Err(Error::OAuth(error, description)) => {
+                self.complain("request-refused", Some(app), description)?;
+                (error, description)
+            }
+            request => match self.decide(form, app, &request?, browser) {
+                Err(Error::OAuth(error, description)) => (error, description),
+                decided => return decided,
+            },
+        };
+        let object = request_object(form).unwrap_or_default();
+        let given = |name| form.get(name).or(object[name].as_str());
+        Ok(Response::new(
+            redirect,
+            given("response_mode")
+                .and_then(Mode::named)
+                .unwrap_or_default(),
+            &[
+                ("error", Some(error)),
+                ("error_description", Some(description)),
+                ("state", given("state")),
+                ("iss", Some(self.settings.issuer.as_str())),
+            ],
+        ))
     }
 
     pub fn asked(&self, request: &str, browser: &Browser) -> Result<Asked> {
-        let Request {
-            terms,
-            user,
-            hint,
-            languages,
-            ..
-        } = self.held_request(request, browser)?;
+        let (app, request) = self.held_request(request, browser)?;
+        let signed_in = self.session(browser)?;
         Ok(Asked {
-            application: terms.client,
-            hint: user.map(|user| user.to_string()).or(hint),
-            languages,
+            application: request.terms.client,
+            name: app.name.clone(),
+            hint: request.user.map(|user| user.to_string()).or(request.hint),
+            languages: request.languages,
+            posts: request.mode == Mode::FormPost,
+            refuses: signed_in.is_some_and(|(user, _)| !app.admits(&user)),
         })
     }
 
-    pub(crate) fn held_request(&self, packed: &str, browser: &Browser) -> Result<Request> {
+    pub(crate) fn held_request(&self, packed: &str, browser: &Browser) -> Result<(&App, Request)> {
         let request: Request = browser
             .marks
             .iter()
             .find_map(|mark| self.settings.key.unpack(&held_by(mark), packed, self.now))
             .ok_or(Refusal::StaleRequest)?;
-        self.registered(&request.terms.client, &request.terms.redirect)?;
-        Ok(request)
+        let app = self
+            .settings
+            .app(&request.terms.client)
+            .ok_or(Refusal::UnknownApplication)?;
+        match app.has_among(&app.redirect, &request.terms.redirect) {
+            true => Ok((app, request)),
+            false => Err(Refusal::UnknownRedirect.into()),
+        }
     }
 
     /// Proof that the PIN was typed for `request`. The page may need to show news before it continues.
@@ -101,25 +130,34 @@ impl Login<'_> {
 
     /// Redirects back to the application. Works once, and only in the browser that made the request and is still signed
     /// in.
-    pub fn onward(&self, packed: &str, browser: &Browser) -> Result<Secret> {
+    pub fn onward(&self, packed: &str, browser: &Browser) -> Result<Response> {
         let (id, expires, request, sid): (_, _, String, SessionId) = self
             .fleeting()
             .unpack("onward", packed, self.now)
             .ok_or(Refusal::StaleRequest)?;
-        let request = self.held_request(&request, browser)?;
+        let (app, request) = self.held_request(&request, browser)?;
         let back = self.with_session(
             browser,
             |_, session| session.sid == sid,
-            |session| {
+            |user, session| {
                 self.store.answer_once(id, expires)?;
-                self.grant(&request, session)
+                self.grant(app, &request, user, session)
             },
         )?;
-        Ok(back.ok_or(Refusal::SignedOut)?)
+        Ok(back.ok_or(Refusal::SignedOut)?.ok_or(Refusal::NotAllowed)?)
     }
 
-    /// The application's redirect URL with a new code.
-    fn grant(&self, request: &Request, session: &Session) -> Result<Secret> {
+    /// The way back to the application with a new code. `None` if it does not let this user in.
+    fn grant(
+        &self,
+        app: &App,
+        request: &Request,
+        user: &User,
+        session: &Session,
+    ) -> Result<Option<Response>> {
+        if !self.lets_in(app, user, session.device)? {
+            return Ok(None);
+        }
         let code = Secret::long();
         let grant = Grant {
             hash: self.settings.key.tag(&["code", &code.0]),
@@ -133,27 +171,28 @@ impl Login<'_> {
                 ..request.terms.clone()
             },
             expires: self.now + CODE_LIFE,
+            refresh_hash: None,
+            token_until: None,
+            offline: None,
         };
         self.store.save_grant(&grant, budgets::OPEN_CODES)?;
-        Ok(with_query(
+        Ok(Some(Response::new(
             &request.terms.redirect,
+            request.mode,
             &[
                 ("code", Some(&code.0)),
                 ("state", request.state.as_deref()),
                 ("iss", Some(self.settings.issuer.as_str())),
             ],
-        ))
+        )))
     }
 
-    fn registered(&self, client: &str, redirect: &str) -> Result<&App> {
-        let app = self
-            .settings
-            .app(client)
-            .ok_or(Refusal::UnknownApplication)?;
-        match app.redirect.iter().any(|known| known == redirect) {
-            true => Ok(app),
-            false => Err(Refusal::UnknownRedirect.into()),
+    /// Whether the user is in one of the application's groups. If not, that is an event.
+    pub(crate) fn lets_in(&self, app: &App, user: &User, device: DeviceId) -> Result<bool> {
+        if !app.admits(user) {
+            self.note_routine("not-allowed", user.id, Some(device), Some(&app.id))?;
         }
+        Ok(app.admits(user))
     }
 
     fn check_request(&self, form: &Form, app: &App, redirect: &str) -> Result<Request> {
@@ -177,12 +216,12 @@ impl Login<'_> {
                 "response_type must be code",
             ));
         }
-        if form
+        let mode = form
             .get("response_mode")
-            .is_some_and(|mode| mode != "query")
-        {
-            return Err(invalid("response_mode must be query"));
-        }
+            .map_or(Some(Mode::Query), Mode::named);
+        let mode = mode.ok_or(invalid(
+            "response_mode must be query, fragment or form_post",
+        ))?;
         let asked = form.words("scope");
         if !asked.contains(&"openid") {
             return Err(Error::OAuth("invalid_scope", "scope must include openid"));
@@ -197,7 +236,9 @@ impl Login<'_> {
         }
         let scopes = SCOPES
             .into_iter()
-            .filter(|scope| asked.contains(scope) && app.may_see(scope))
+            .filter(|scope| app.may_see(scope))
+            .chain(app.refresh_tokens.then_some(OFFLINE))
+            .filter(|scope| asked.contains(scope))
             .map(str::to_owned)
             .collect();
         let request = Request {
@@ -210,6 +251,7 @@ impl Login<'_> {
                 era: None,
             },
             state: form.owned("state"),
+            mode,
             user: Hint::of(form, self.settings)?.map(|hint| hint.sub),
             hint: form.owned("login_hint"),
             languages: form.owned("ui_locales"),
@@ -220,7 +262,13 @@ impl Login<'_> {
         }
     }
 
-    fn decide(&self, form: &Form, request: Request, browser: &Browser) -> Result<Secret> {
+    fn decide(
+        &self,
+        form: &Form,
+        app: &App,
+        request: &Request,
+        browser: &Browser,
+    ) -> Result<Response> {
         let prompt = form.words("prompt");
         let is_silent = prompt.contains(&"none");
         if is_silent && prompt.len() > 1 {
@@ -231,10 +279,12 @@ impl Login<'_> {
             .map(str::parse::<u64>)
             .transpose()
             .map_err(|_| invalid("max_age must be a number of seconds"))?;
+        let needs_a_person = app.can_be_posed_as(&request.terms.redirect);
         let will_do = |user: &User, session: &Session| {
-            !prompt
-                .iter()
-                .any(|word| ["login", "select_account"].contains(word))
+            !needs_a_person
+                && !prompt
+                    .iter()
+                    .any(|word| ["login", "select_account"].contains(word))
                 && max_age.is_none_or(|most| self.now.abs_diff(session.began) < most)
                 && request.expect_user(user.id).is_ok()
                 && request
@@ -242,25 +292,40 @@ impl Login<'_> {
                     .as_ref()
                     .is_none_or(|hint| user.answers_to(hint))
         };
-        let granted = self.with_session(browser, will_do, |session| {
+        let granted = self.with_session(browser, will_do, |user, session| {
             self.keep_awake(session)?;
-            self.grant(&request, session)
+            self.grant(app, request, user, session)
         })?;
-        if let Some(back) = granted {
-            return Ok(back);
-        }
-        if is_silent {
-            return Err(Error::OAuth("login_required", "the user must enter a PIN"));
+        match granted {
+            Some(Some(back)) => return Ok(back),
+            _ if !is_silent => {}
+            Some(None) => {
+                return Err(Error::OAuth(
+                    "access_denied",
+                    "the user is in none of this application's groups",
+                ));
+            }
+            None => return Err(Error::OAuth("login_required", "the user must enter a PIN")),
         }
         let mark = browser.marks.first().ok_or(Refusal::Malformed)?;
         let packed = self
             .settings
             .key
-            .pack(&held_by(mark), &request, self.now + REQUEST_LIFE);
-        Ok(Secret(format!("{}#request={packed}", self.page())))
+            .pack(&held_by(mark), request, self.now + REQUEST_LIFE);
+        Ok(Response::new(
+            &self.page(),
+            Mode::Fragment,
+            &[("request", Some(&packed))],
+        ))
     }
 }
 
 fn held_by(mark: &Secret) -> String {
     format!("request of {}", mark.0)
+}
+
+/// What a request object says, unverified. It is refused, and the refusal must go back the way that it asks for.
+fn request_object(form: &Form) -> Option<Value> {
+    let claims = form.get("request")?.split('.').nth(1)?;
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
 }

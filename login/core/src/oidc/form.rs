@@ -7,7 +7,7 @@ use url::form_urlencoded;
 use crate::{Result, Secret};
 
 /// A parameter without a value counts as absent. A repeated parameter has no value and is an error.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Form(HashMap<String, Option<Secret>>);
 
 impl Form {
@@ -24,6 +24,10 @@ impl Form {
 
     pub fn get(&self, name: &str) -> Option<&str> {
         Some(&self.0.get(name)?.as_ref()?.0)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(super) fn owned(&self, name: &str) -> Option<String> {

@@ -1,19 +1,29 @@
 //! OpenID Connect for applications. Only the code flow is supported.
 
 mod authorize;
+mod backchannel;
+mod callers;
 mod form;
 mod logout;
+mod response;
 mod token;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use url::form_urlencoded;
 
+pub use self::backchannel::Logout;
+pub(crate) use self::callers::presented;
+pub use self::callers::{caller, caller_with_secret};
 pub use self::form::Form;
-pub use self::token::{caller, caller_with_secret};
+pub use self::response::Response;
+pub use self::token::NO_TOKEN;
 use crate::ids::{SessionId, UserId};
 use crate::settings::{SCOPES, Settings};
-use crate::{Error, Result, Secret};
+use crate::{Error, Result};
+
+/// The one way to log in: a device's key and its PIN.
+const ACR: &str = "urn:dta:pin";
+const OFFLINE: &str = "offline_access";
 
 pub fn discovery(settings: &Settings) -> Value {
     let Settings { issuer, page, .. } = settings;
@@ -23,20 +33,25 @@ pub fn discovery(settings: &Settings) -> Value {
         "end_session_endpoint": format!("{page}/logout"),
         "token_endpoint": format!("{issuer}/token"),
         "userinfo_endpoint": format!("{issuer}/userinfo"),
+        "revocation_endpoint": format!("{issuer}/revoke"),
         "jwks_uri": format!("{issuer}/jwks"),
-        "scopes_supported": SCOPES,
+        "scopes_supported": ([&SCOPES[..], &[OFFLINE]].concat()),
         "response_types_supported": ["code"],
-        "response_modes_supported": ["query"],
-        "grant_types_supported": ["authorization_code"],
+        "response_modes_supported": ["query", "fragment", "form_post"],
+        "grant_types_supported": ["authorization_code", "refresh_token"],
+        "acr_values_supported": [ACR],
         "subject_types_supported": ["public"],
         "id_token_signing_alg_values_supported": settings.id_tokens.algorithms(),
         "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post", "none"],
+        "revocation_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post", "none"],
         "code_challenge_methods_supported": ["S256"],
         "claims_supported": [
-            "iss", "sub", "aud", "exp", "iat", "auth_time", "nonce", "sid", "amr", "dtas",
-            "preferred_username", "email", "email_verified", "groups",
+            "iss", "sub", "aud", "exp", "iat", "auth_time", "nonce", "sid", "acr", "amr", "dtas",
+            "preferred_username", "name", "given_name", "family_name", "email", "email_verified", "groups",
         ],
-        "ui_locales_supported": crate::mail::LANGUAGES.map(|(name, _)| name),
+        "ui_locales_supported": settings.words.languages(),
+        "backchannel_logout_supported": true,
+        "backchannel_logout_session_supported": true,
         "authorization_response_iss_parameter_supported": true,
         "claims_parameter_supported": false,
         "request_parameter_supported": false,
@@ -51,6 +66,9 @@ struct Hint {
     sub: UserId,
     aud: String,
     sid: SessionId,
+    /// A logout token has the same key and the claims above, but not this one.
+    #[serde(rename = "auth_time")]
+    _began: i64,
 }
 
 impl Hint {
@@ -68,21 +86,4 @@ impl Hint {
 
 fn invalid(description: &'static str) -> Error {
     Error::OAuth("invalid_request", description)
-}
-
-/// Appends `pairs` to the query of a registered URL, skipping pairs without a value.
-fn with_query(address: &str, pairs: &[(&str, Option<&str>)]) -> Secret {
-    let query = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(
-            pairs
-                .iter()
-                .filter_map(|(name, value)| Some((name, (*value)?))),
-        )
-        .finish();
-    let joint = match (query.is_empty(), address.contains('?')) {
-        (true, _) => "",
-        (_, true) => "&",
-        _ => "?",
-    };
-    Secret(format!("{address}{joint}{query}"))
 }

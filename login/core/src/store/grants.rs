@@ -100,18 +100,36 @@ impl Store<'_> {
         self.column(sql, &[&user, &kept])
     }
 
-    /// The one way to end sessions. Their codes and access tokens end with them, also where the session has gone idle.
+    /// The device of a session of which something is left, even if it has run out.
+    pub(crate) fn device_of_session(
+        &self,
+        user: UserId,
+        sid: SessionId,
+    ) -> Result<Option<DeviceId>> {
+        let sql = "SELECT device FROM session WHERE user = ?1 AND sid = ?2
+                   UNION SELECT device FROM visit WHERE user = ?1 AND sid = ?2 AND due IS NULL
+                   UNION SELECT device FROM code WHERE user = ?1 AND sid = ?2 AND offline IS NULL";
+        Ok(self.column(sql, &[&user, &sid])?.pop())
+    }
+
+    /// The one way to end sessions. Their codes and tokens end with them, and their applications are told, also where the
+    /// session has gone idle. Offline access outlasts one session, but not its device.
     pub(crate) fn end_sessions(&self, which: Sessions) -> Result<()> {
         let end = |scope: &str, filter: &str, values: Values<'_>| {
-            let theirs = format!("SELECT sid FROM session WHERE {scope} AND {filter}");
-            self.run(
-                &format!("DELETE FROM code WHERE {scope} AND ({filter} OR sid IN ({theirs}))"),
-                values,
-            )?;
-            self.run(
-                &format!("DELETE FROM session WHERE {scope} AND {filter}"),
-                values,
-            )
+            let own = format!("{scope} AND {filter}");
+            let theirs =
+                format!("{scope} AND ({filter} OR sid IN (SELECT sid FROM session WHERE {own}))");
+            let unless_offline = match which {
+                Sessions::One(..) => "AND offline IS NULL",
+                _ => "",
+            };
+            [
+                format!("DELETE FROM code WHERE {theirs} {unless_offline}"),
+                format!("UPDATE visit SET due = 0 WHERE {theirs} AND due IS NULL"),
+                format!("DELETE FROM session WHERE {own}"),
+            ]
+            .iter()
+            .try_for_each(|sql| self.run(sql, values))
         };
         self.atomically(|| match which {
             Sessions::One(user, sid) => end("user = ?1", "sid = ?2", &[&user, &sid]),

@@ -10,11 +10,13 @@ use crate::records::{Batch, Event, Letter};
 use crate::{Result, Seconds, random};
 
 /// An event to record.
+#[derive(Default)]
 pub(crate) struct Note<'a> {
     pub(crate) what: &'a str,
-    pub(crate) user: UserId,
+    pub(crate) user: Option<UserId>,
     pub(crate) device: Option<DeviceId>,
     pub(crate) client: Option<&'a str>,
+    pub(crate) detail: Option<&'a str>,
 }
 
 /// How often something may happen to one user, device or network.
@@ -27,16 +29,18 @@ pub(crate) struct Budget {
 
 impl Store<'_> {
     pub(crate) fn record(&self, note: &Note<'_>, at: Seconds, address: &str) -> Result<()> {
-        let sql = "INSERT INTO event (at, what, user, device, client, address) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+        let sql = "INSERT INTO event (at, what, user, device, client, address, detail) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
+        let user = note.user.map(|user| user.to_string()).unwrap_or_default();
         self.run(
             sql,
             &[
                 &at,
                 &note.what,
-                &note.user,
+                &user,
                 &note.device,
                 &note.client,
                 &address,
+                &note.detail,
             ],
         )
     }
@@ -48,8 +52,8 @@ impl Store<'_> {
             None => ("", &[&most]),
         };
         let sql = format!(
-            "SELECT at, what, (SELECT name FROM user WHERE id = event.user), device, client, address FROM event {filter}
-             ORDER BY at DESC, rowid DESC LIMIT ?1"
+            "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail
+             FROM event {filter} ORDER BY at DESC, rowid DESC LIMIT ?1"
         );
         let mut events = self.rows(&sql, values, |row| {
             // Events have no MAC, and they go to an operator's terminal.
@@ -62,10 +66,22 @@ impl Store<'_> {
                 device: text(3)?,
                 client: text(4)?,
                 address: text(5)?.unwrap_or_default(),
+                detail: text(6)?,
             })
         })?;
         events.reverse();
         Ok(events)
+    }
+
+    /// The right and the wrong PINs of a period.
+    pub(crate) fn count_pins(&self, from: Seconds, until: Seconds) -> Result<(u32, u32)> {
+        let sql = "SELECT count(*) FILTER (WHERE what = 'login'), count(*) FILTER (WHERE what IN ('wrong-pin', 'locked'))
+                   FROM event WHERE at >= ?1 AND at < ?2";
+        let read = |row: &[sql::Value]| Ok((column(row, 0)?, column(row, 1)?));
+        Ok(self
+            .rows(sql, &[&from, &until], read)?
+            .pop()
+            .unwrap_or_default())
     }
 
     pub(crate) fn count_events(&self, user: UserId, since: Seconds) -> Result<u32> {

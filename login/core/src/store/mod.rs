@@ -7,7 +7,7 @@
 //! | file | its job |
 //! |---|---|
 //! | this one | one decision's transactions and locks |
-//! | `people`, `grants`, `ledger`, `pending`, `crew`, `sweep` | the queries |
+//! | `people`, `grants`, `visits`, `ledger`, `pending`, `crew`, `sweep` | the queries |
 //! | `sealed`, `columns`, `row_key` | rows and their MACs |
 //! | `database`, `home` | what a verifier keeps while it runs |
 //! | `file`, `schema`, `upgrade` | opening `login.db` |
@@ -30,6 +30,7 @@ mod schema;
 mod sealed;
 mod sweep;
 mod upgrade;
+mod visits;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -44,6 +45,7 @@ pub use self::database::{Database, Found, Past, Place};
 pub(crate) use self::grants::{Codes, Sessions};
 pub(crate) use self::ledger::{Budget, Note};
 use self::row_key::RowKey;
+pub(crate) use self::visits::Visit;
 use crate::ids::{Epoch, Era, UserId};
 use crate::{Error, Result, Seconds};
 

@@ -4,8 +4,9 @@ use base::Hex;
 
 use super::{AT_ONCE, Store};
 use crate::ids::{DeviceId, MasterId, UserId};
+use crate::names::folded;
 use crate::records::{Device, State, User};
-use crate::{Error, Result, Seconds};
+use crate::{Refusal, Result, Seconds};
 
 /// The devices that may log in, apart from their tries.
 const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
@@ -26,28 +27,35 @@ impl Store<'_> {
         self.one_with("id", &id)
     }
 
-    /// The user that a genuine row refers to.
+    /// The user that a row refers to, who may have been removed since it was read.
     pub(crate) fn user(&self, id: UserId) -> Result<User> {
-        self.find_user(id)?
-            .ok_or_else(|| Error::Forged(format!("the user {id}")))
+        Ok(self.find_user(id)?.ok_or(Refusal::Removed)?)
     }
 
     pub(crate) fn user_named(&self, folded: &str) -> Result<Option<User>> {
         self.one_with("folded", &folded)
     }
 
-    /// `None` unless exactly one user has this address, ASCII case aside.
-    pub(crate) fn user_at(&self, address: &str) -> Result<Option<User>> {
+    /// A few of the users who have this address, ASCII case aside.
+    pub(crate) fn users_at(&self, address: &str) -> Result<Vec<User>> {
         let mut found: Vec<User> = self.select(
-            "WHERE lower(email) = ?1 LIMIT 2",
+            "WHERE lower(email) = ?1 LIMIT 10",
             &[&address.to_ascii_lowercase()],
         )?;
-        let has_it = |user: &User| {
-            user.email
-                .as_ref()
-                .is_some_and(|own| own.eq_ignore_ascii_case(address))
-        };
-        Ok(found.pop().filter(|user| found.is_empty() && has_it(user)))
+        found.retain(|user| user.has_address(address));
+        Ok(found)
+    }
+
+    /// The first `most` by name that have this text in a name or their address.
+    pub(crate) fn users_like(&self, text: &str, most: u32) -> Result<Vec<User>> {
+        let escaped = text
+            .replace('!', "!!")
+            .replace('%', "!%")
+            .replace('_', "!_");
+        let filter = "WHERE folded LIKE ?1 ESCAPE '!' OR lower(coalesce(email, '') || ' ' || coalesce(full_name, '') || ' '
+                      || coalesce(given_name, '') || ' ' || coalesce(family_name, '')) LIKE lower(?2) ESCAPE '!' ORDER BY folded LIMIT ?3";
+        let [folded, typed] = [folded(&escaped), escaped].map(|text| format!("%{text}%"));
+        self.select(filter, &[&folded, &typed, &most])
     }
 
     /// By name.
@@ -64,6 +72,15 @@ impl Store<'_> {
     pub(crate) fn save_user(&self, user: &User) -> Result<()> {
         self.expect_lock(user.id);
         self.put(user)
+    }
+
+    /// With the devices, whose identities nobody can have again: they contain the user's id.
+    pub(crate) fn forget_user(&self, user: UserId) -> Result<()> {
+        self.expect_lock(user);
+        for table in ["invitation", "outbox", "device"] {
+            self.run(&format!("DELETE FROM {table} WHERE user = ?1"), &[&user])?;
+        }
+        self.run("DELETE FROM user WHERE id = ?1", &[&user])
     }
 
     pub(crate) fn count_enabled_users(&self) -> Result<u32> {

@@ -22,3 +22,30 @@ CREATE TABLE verifier (name TEXT PRIMARY KEY, release TEXT NOT NULL, settings TE
 
 -- Work that one verifier does for all.
 CREATE TABLE lease (work TEXT PRIMARY KEY, verifier TEXT NOT NULL, ticket TEXT NOT NULL, expires INTEGER NOT NULL) STRICT;
+
+-- A MAC covers these columns too, unless they and all after them are null.
+ALTER TABLE user ADD COLUMN full_name TEXT;
+ALTER TABLE user ADD COLUMN given_name TEXT;
+ALTER TABLE user ADD COLUMN family_name TEXT;
+ALTER TABLE user ADD COLUMN stable_id TEXT;
+ALTER TABLE user ADD COLUMN unlisted_at INTEGER;
+ALTER TABLE code ADD COLUMN refresh_hash TEXT;
+ALTER TABLE code ADD COLUMN token_until INTEGER;
+ALTER TABLE code ADD COLUMN offline INTEGER;
+
+ALTER TABLE event ADD COLUMN detail TEXT;
+
+-- The applications that must hear of a session's end. Once it has ended, `due` is set, and the row waits to be sent.
+CREATE TABLE visit (
+    sid TEXT NOT NULL,
+    client TEXT NOT NULL,
+    user TEXT NOT NULL,
+    device TEXT NOT NULL,
+    began INTEGER NOT NULL,
+    expires INTEGER NOT NULL,
+    due INTEGER,
+    tries INTEGER NOT NULL,
+    PRIMARY KEY (sid, client)
+) STRICT;
+CREATE INDEX visit_by_user ON visit (user);
+CREATE INDEX visit_by_turn ON visit (client, due) WHERE due IS NOT NULL;

@@ -15,7 +15,12 @@ CREATE TABLE "user" (
     groups TEXT NOT NULL,
     language TEXT,
     disabled_at BIGINT,
-    mac TEXT NOT NULL
+    mac TEXT NOT NULL,
+    full_name TEXT,
+    given_name TEXT,
+    family_name TEXT,
+    stable_id TEXT,
+    unlisted_at BIGINT
 );
 CREATE INDEX user_by_address ON "user" (lower(email));
 
@@ -93,7 +98,10 @@ CREATE TABLE code (
     began BIGINT NOT NULL,
     terms TEXT NOT NULL,
     expires BIGINT NOT NULL,
-    mac TEXT NOT NULL
+    mac TEXT NOT NULL,
+    refresh_hash TEXT,
+    token_until BIGINT,
+    offline BIGINT
 );
 CREATE INDEX code_by_user ON code ("user", expires, token_hash);
 
@@ -110,7 +118,7 @@ CREATE TABLE outbox (
 CREATE INDEX outbox_by_turn ON outbox ((device IS NULL), due);
 
 CREATE TABLE event (at BIGINT NOT NULL, what TEXT NOT NULL, "user" TEXT NOT NULL, device TEXT, client TEXT, address TEXT NOT NULL,
-    rowid BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY);
+    detail TEXT, rowid BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY);
 CREATE INDEX event_by_time ON event (at, rowid);
 CREATE INDEX event_by_user ON event ("user", at, rowid);
 
@@ -124,3 +132,17 @@ CREATE TABLE import (number BIGINT PRIMARY KEY, steps TEXT NOT NULL, mac TEXT NO
 CREATE TABLE verifier (name TEXT PRIMARY KEY, release TEXT NOT NULL, settings TEXT NOT NULL, seen_at BIGINT NOT NULL);
 
 CREATE TABLE lease (work TEXT PRIMARY KEY, verifier TEXT NOT NULL, ticket TEXT NOT NULL, expires BIGINT NOT NULL);
+
+CREATE TABLE visit (
+    sid TEXT NOT NULL,
+    client TEXT NOT NULL,
+    "user" TEXT NOT NULL,
+    device TEXT NOT NULL,
+    began BIGINT NOT NULL,
+    expires BIGINT NOT NULL,
+    due BIGINT,
+    tries BIGINT NOT NULL,
+    PRIMARY KEY (sid, client)
+);
+CREATE INDEX visit_by_user ON visit ("user");
+CREATE INDEX visit_by_turn ON visit (client, due) WHERE due IS NOT NULL;

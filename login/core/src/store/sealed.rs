@@ -14,6 +14,8 @@ pub(super) struct Table {
     name: &'static str,
     /// The first is the primary key. `mac` follows the last.
     columns: &'static [&'static str],
+    /// How many of them it had when it got its MACs.
+    original: usize,
     select: &'static str,
     /// Each column but the first, set to the value that an `INSERT` brought.
     replace: &'static str,
@@ -26,13 +28,14 @@ pub(super) trait Sealed: Sized {
 }
 
 macro_rules! sealed {
-    ($($record:ident in $table:literal: $key:ident $($field:ident)+;)+) => {
+    ($($record:ident in $table:literal ($original:literal): $key:ident $($field:ident)+;)+) => {
         const TABLES: &[Table] = &[$($record::TABLE),+];
 
         $(impl Sealed for $record {
             const TABLE: Table = Table {
                 name: $table,
                 columns: &[stringify!($key), $(stringify!($field)),+],
+                original: $original,
                 select: concat!("SELECT ", stringify!($key, $($field,)+), " mac FROM ", $table),
                 replace: concat!($(stringify!($field), " = excluded.", stringify!($field), ", ",)+ "mac = excluded.mac"),
             };
@@ -50,22 +53,26 @@ macro_rules! sealed {
 }
 
 sealed! {
-    User in "user": id name folded email groups language disabled_at;
-    Device in "device": identity user number label master added_by invited_at enrolled_at last_login wrong_in_a_row
+    User in "user" (7): id name folded email groups language disabled_at
+        full_name given_name family_name stable_id unlisted_at;
+    Device in "device" (15): identity user number label master added_by invited_at enrolled_at last_login wrong_in_a_row
         state owed withheld listed_by proves;
-    Pass in "invitation": hash user purpose made_by made_at expires label redirect device attempts made_with;
-    Session in "session": hash sid user device began idle_until expires;
-    Grant in "code": hash token_hash sid user device began terms expires;
-    Letter in "outbox": id user device language made_at due tries;
-    Batch in "import": number steps;
+    Pass in "invitation" (11): hash user purpose made_by made_at expires label redirect device attempts made_with;
+    Session in "session" (7): hash sid user device began idle_until expires;
+    Grant in "code" (8): hash token_hash sid user device began terms expires refresh_hash token_until offline;
+    Letter in "outbox" (7): id user device language made_at due tries;
+    Batch in "import" (2): number steps;
 }
 
 impl Table {
-    /// Covers the table's name, and the type and content of each column.
+    /// Covers the table's name, and the type and content of each column. Later columns count only up to the last that
+    /// has a value, so that adding one leaves the rows' MACs valid.
     fn mac(&self, key: &RowKey, values: &[Value]) -> String {
         let mut tagger = key.macs.tagger();
         tagger.part(self.name.as_bytes());
-        for value in &values[..self.columns.len()] {
+        let later = &values[self.original..self.columns.len()];
+        let filled = later.iter().rposition(|value| *value != Value::Null);
+        for value in &values[..self.original + filled.map_or(0, |at| at + 1)] {
             let (kind, content) = match value {
                 Value::Null => (b"n", &[][..]),
                 Value::Integer(number) => (b"i", &number.to_be_bytes()[..]),

@@ -18,6 +18,7 @@ impl Store<'_> {
             ("invitation", "hash", "expires <= ?1", now),
             ("session", "hash", "expires <= ?1 OR idle_until <= ?1", now),
             ("code", "hash", "expires <= ?1", now),
+            ("visit", "sid", "expires <= ?1", now),
             ("spent", "rowid", "expires <= ?1", now),
             ("pending", "hash", "expires <= ?1", now),
             // They stay beyond their expiry, in case the clock is set back.

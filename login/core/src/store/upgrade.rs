@@ -64,7 +64,6 @@ impl Store<'_> {
             self.sql.script(include_str!("upgrade_aside.sql"))?;
             self.sql.script(schema::VERSION_2)?;
             self.begin_meta()?;
-            self.carry_over_sessions(&settings.key, now)?;
             self.drop_forged_invitations(&settings.key)?;
             self.sql.script(include_str!("upgrade_copy.sql"))?;
         }
@@ -75,6 +74,9 @@ impl Store<'_> {
                        WHERE EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = ?1)";
             self.run(sql, &[&(now / DAY)])?;
             self.stamp()?;
+        }
+        if version == 1 {
+            self.carry_over_sessions(&settings.key, now)?;
         }
         Ok(())
     }
@@ -124,10 +126,15 @@ impl Store<'_> {
                     began: old.auth_time,
                     terms,
                     expires,
+                    refresh_hash: None,
+                    token_until: None,
+                    offline: None,
                 })
             },
         )?;
-        Ok(())
+        Ok(self
+            .sql
+            .script("DROP TABLE old_session; DROP TABLE old_code")?)
     }
 
     fn drop_forged_invitations(&self, key: &Key) -> Result<()> {

@@ -22,8 +22,6 @@ DROP TABLE wrong_pin;
 DROP TABLE old_news;
 DROP TABLE old_permit;
 DROP TABLE old_invitation;
-DROP TABLE old_session;
-DROP TABLE old_code;
 DROP TABLE old_event;
 DROP TABLE old_device;
 DROP TABLE old_user;

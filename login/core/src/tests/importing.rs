@@ -1,11 +1,11 @@
 //! An import is many transactions, and still all or nothing.
 
-use super::world::{World, code_in, refused, says};
+use super::world::{RIGHT, SIGN_IN, World, code_in, refused, says};
 use crate::imports::{Changes, Delivery};
 use crate::invitations::Invitation;
 use crate::records::{Batch, Handout, Step};
 use crate::users::Person;
-use crate::{HOUR, MINUTE, Refusal, Result};
+use crate::{Ending, HOUR, MINUTE, Refusal, Result, roster};
 
 const PRINTED: Delivery = Delivery {
     life: HOUR,
@@ -33,10 +33,19 @@ fn import(world: &World, people: &[Person]) -> Result<(Changes, Vec<Invitation>)
 fn it_does_what_its_dry_run_said_and_nothing_after_a_mistake() {
     let (world, mut list) = (World::new(), people(450));
     let gone = world.user("gone");
-    let foretold = format!("{:?}", world.login().changes_by(&list).unwrap());
+    says(
+        world.login().changes_by(&list, false),
+        "would disable 1 of 1",
+    );
+    world.login().add(&list[0]).unwrap();
+    let mut foretold = world.login().changes_by(&list, false).unwrap();
+    assert_eq!(
+        std::mem::take(&mut foretold.details)[1],
+        "u001: add and invite"
+    );
     let (changes, invitations) = import(&world, &list).unwrap();
-    assert_eq!(format!("{changes:?}"), foretold);
-    assert_eq!((changes.added.len(), invitations.len()), (450, 450));
+    assert_eq!(format!("{changes:?}"), format!("{foretold:?}"));
+    assert_eq!((changes.added.len(), invitations.len()), (449, 450));
     assert!(world.login().named("gone").unwrap().is_disabled());
 
     list[0].groups = Some(vec!["staff".to_owned()]);
@@ -45,6 +54,7 @@ fn it_does_what_its_dry_run_said_and_nothing_after_a_mistake() {
     says(import(&world, &list[..100]), "would disable 350 of 450");
     assert!(world.login().named("u000").unwrap().groups.is_empty());
     list[449].name = "gone".to_owned();
+    world.login().disable(gone.id).unwrap();
     let (changes, invitations) = import(&world, &list).unwrap();
     assert_eq!(
         [changes.changed, changes.disabled, changes.still_disabled],
@@ -64,7 +74,7 @@ fn a_killed_one_is_dropped_or_finished_by_another_verifier_once_its_lease_is_ove
             expires: 0,
             by_mail: false,
         });
-        let steps = (1..).zip(people(3).into_iter().map(Step::Save));
+        let steps = (1..).zip(people(3).into_iter().map(Step::Add));
         for (number, step) in steps.chain(is_binding.then_some((0, handout))) {
             let steps = vec![step];
             login.store.save_batch(&Batch { number, steps }).unwrap();
@@ -91,4 +101,102 @@ fn invitations_that_never_reached_the_operator_are_made_again() {
     assert!(changes.added.is_empty() && again.len() == 3);
     refused(world.claim(&code_in(&unseen[0].url)), Refusal::UnknownCode);
     world.enrol(&code_in(&again[0].url));
+}
+
+fn load(world: &World, list: &str) -> Result<Changes> {
+    let roster = roster::read(list.replace(' ', "\n").as_bytes(), None).unwrap();
+    import(world, &roster.people).map(|(changes, _)| changes)
+}
+
+#[test]
+fn whom_one_import_disabled_the_next_enables_unless_the_name_may_have_passed_on() {
+    let world = World::new();
+    let phone = world.enrol(&world.invite("jo"));
+    load(&world, "name jo kim").unwrap();
+    load(&world, "name kim").unwrap();
+    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Disabled);
+    says(
+        load(&world, "name,email kim, jo,jack@example.com"),
+        "may be another person than the user jo",
+    );
+    assert_eq!(
+        load(&world, "name,email kim, jo,JO@example.com")
+            .unwrap()
+            .enabled,
+        ["jo"]
+    );
+    world.sign_in(&phone);
+
+    let leaver = world.login().named("jo").unwrap().id;
+    world.login().remove(leaver).unwrap();
+    assert_eq!(
+        load(&world, "name,email kim, jo,jack@example.com")
+            .unwrap()
+            .added,
+        ["jo"]
+    );
+    assert_ne!(world.login().named("jo").unwrap().id, leaver);
+    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Removed);
+    let last = world.login().events(Some(leaver), 1).unwrap().remove(0);
+    assert_eq!(
+        (&*last.what, last.user, last.detail),
+        ("user-removed", leaver.to_string(), Some("jo".to_owned()))
+    );
+}
+
+#[test]
+fn stable_ids_follow_renames_and_tell_a_newcomer_from_a_leaver() {
+    let world = World::new();
+    let phone = world.enrol(&world.invite("ann"));
+    load(&world, "name,stable_id ann,1 ben,2 cat,3").unwrap();
+    let sub = |name| world.login().named(name).unwrap().id;
+    let before = ["ann", "ben", "cat"].map(sub);
+
+    let changes = load(
+        &world,
+        "name,stable_id,email ben,1,one@example.com ann,2, cat,4,ONE@example.com",
+    )
+    .unwrap();
+    assert_eq!(
+        [
+            changes.changed.join(" "),
+            changes.added.concat(),
+            changes.disabled.concat()
+        ],
+        ["ben ann", "cat", "cat"]
+    );
+    assert_eq!([sub("ben"), sub("ann")], before[..2]);
+    assert_ne!(sub("cat"), before[2]);
+    assert_eq!(
+        world
+            .type_pin(&phone, RIGHT, SIGN_IN)
+            .unwrap()
+            .accepted
+            .name,
+        "ben"
+    );
+    let warnings = changes.warnings.join("\n");
+    assert!(
+        warnings.contains("the earlier user is cat~")
+            && warnings.contains("cat has the same mail address as ben"),
+        "{warnings}"
+    );
+
+    load(&world, "name,stable_id ben,1 ann,2 cat,4 catherine,3").unwrap();
+    assert_eq!(sub("catherine"), before[2]);
+    says(
+        world.login().update(sub("ann"), &Person::named("BEN")),
+        "ben already exists",
+    );
+}
+
+#[test]
+fn a_user_whose_revocation_is_owed_is_not_removed() {
+    let world = World::new();
+    let device = world.enrol(&world.invite("ann")).name;
+    world.login().end(device.id(), Ending::Lost).unwrap();
+    says(world.login().remove(device.user()), "has not confirmed");
+    world.login().settle(&[device.id()]).unwrap();
+    world.login().remove(device.user()).unwrap();
+    assert_eq!(world.count("user") + world.count("device"), 0);
 }

@@ -1,4 +1,4 @@
-use super::world::{RIGHT, SIGN_IN, World, code_in, refused};
+use super::world::{RIGHT, SIGN_IN, World, code_in, refused, text_of};
 use crate::api::Purpose;
 use crate::outbox::Duty;
 use crate::{HOUR, MINUTE, Refusal, Secret};
@@ -86,8 +86,8 @@ fn mail_enrols_only_a_first_device_unless_recovery_is_on() {
     let mailed = |world: &World| loop {
         let (letter, mail) = world.login().next_mail(Duty::All).unwrap().unwrap();
         world.login().mailed(&[letter]).unwrap();
-        if mail.message("").0.contains("code=") {
-            break code_in(&mail.message(""));
+        if text_of(&mail).0.contains("code=") {
+            break code_in(&text_of(&mail));
         }
     };
     let phone = world.claim(&world.invite("alice")).unwrap();

@@ -1,41 +1,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mail::LANGUAGES;
-use crate::roster::parse;
+use serde_json::json;
+
+use super::world::World;
+use crate::Secret;
+use crate::mail::{Mail, Sender};
 use crate::settings::{App, Origin};
-
-#[test]
-fn a_list_is_read_as_spreadsheets_save_it() {
-    let clean = parse("name,email,groups\nann,ann@example.com,a;b\n").unwrap();
-    assert_eq!(clean[0].groups, Some(vec!["a".to_owned(), "b".to_owned()]));
-    for text in [
-        "sep=;\nName;E-Mail;Groups;\n ann ;ann@example.com;\"a;b\";\n;;;\n",
-        "\ngroups\tName\tUser name\tmail\na, b\tAnn Lee\tann\tann@example.com",
-        "name,email,groups\nann,ann@example.com,\"a,b\",\nann,ann@example.com,a|b\n",
-    ] {
-        assert_eq!(parse(text).unwrap(), clean, "{text}");
-    }
-}
-
-#[test]
-fn a_bad_list_is_refused_by_line() {
-    for (text, mistake) in [
-        ("", "must name the columns"),
-        ("ann,ann@example.com\n", "must name the columns"),
-        ("name\n", "contains no users"),
-        (
-            "name,email\nann,a@b\nAnn,c@d\n",
-            "line 3: Ann also appears on line 2",
-        ),
-        ("name,email\nann,\"a@b\nBcc: c@d\"\n", "not a mail address"),
-        ("name,groups\nann,a,b\n", "line 2: this line has more cells"),
-        ("name,note\nann,\"open\nbob,\n", "not closed"),
-        ("name\nan\x1bn\n", "is not a valid name"),
-    ] {
-        let said = parse(text).unwrap_err().concat();
-        assert!(said.contains(mistake), "{text}: {said}");
-    }
-}
+use crate::users::Person;
+use crate::words::{LANGUAGES, Words};
 
 #[test]
 fn only_whole_and_safe_addresses_are_registered() {
@@ -52,7 +24,8 @@ fn only_whole_and_safe_addresses_are_registered() {
         [
             "https://a.example/cb?x=1",
             "http://localhost:1/",
-            "com.example.app:/cb"
+            "com.example.app:/cb",
+            "notes://signed-in"
         ]
         .into_iter()
         .all(is_good)
@@ -60,6 +33,8 @@ fn only_whole_and_safe_addresses_are_registered() {
     assert!(
         ![
             "javascript:alert(1)",
+            "data:text/html,x",
+            "localhost:8080/cb",
             "http://a.example/",
             "https://*.example/",
             "https://a.example/#x",
@@ -104,10 +79,10 @@ fn every_language_has_every_text_with_the_same_blanks() {
     let codes = between(&unknown, " `", '`')
         .skip(1)
         .chain(between(scripts, "Refusal('", '\''))
-        .chain(["offline"]);
+        .chain(["offline", "used-code"]);
     let mut needed: BTreeSet<_> = codes.map(|code| format!("error.{code}")).collect();
     needed.extend(
-        [" t('", "(t('"]
+        [" t('", "(t('", "{t('"]
             .into_iter()
             .flat_map(|start| between(scripts, start, '\''))
             .chain([
@@ -131,5 +106,86 @@ fn every_language_has_every_text_with_the_same_blanks() {
                 [words, &all[0]].map(|words| BTreeSet::from_iter(between(&words[key], "{", '}')));
             assert_eq!(own, first, "{key}");
         }
+    }
+}
+
+fn words(json: serde_json::Value) -> Result<Words, String> {
+    serde_json::from_value(json).map_err(|error| error.to_string())
+}
+
+#[test]
+fn an_operators_texts_need_known_keys_and_blanks() {
+    let own = words(json!({ "fr": { "pin": { "title": "{name}, votre PIN" }, "error.wrong-pin.few": "{count}" } })).unwrap();
+    assert_eq!(own.languages(), ["en", "de", "fr"]);
+    assert_eq!(
+        own.say(Some("fr"), "pin.title", &[("name", "{name}")]),
+        "{name}, votre PIN"
+    );
+    assert_eq!(own.say(Some("fr"), "back", &[]), "Back");
+    for (bad, said) in [
+        (json!({ "French": {} }), "not a language"),
+        (
+            json!({ "en": { "pin.titel": "x" } }),
+            "no text \"pin.titel\"",
+        ),
+        (
+            json!({ "en": { "pin.title": "{user}" } }),
+            "only the blanks",
+        ),
+        (json!({ "en": { "pin.title": "{name" } }), "only the blanks"),
+        (json!({ "en": { "back": 1 } }), "must be text"),
+        (
+            json!({ "en": { "mail.invitation.body": "Hello" } }),
+            "needs its {url}",
+        ),
+        (
+            json!({ "en": { "mail.device.subject": "a\nBcc: b@c" } }),
+            "plain text",
+        ),
+    ] {
+        assert!(words(bad).unwrap_err().contains(said), "{said}");
+    }
+}
+
+#[test]
+fn a_mail_has_the_head_that_strict_servers_want() {
+    let mut world = World::new();
+    world.settings.site_name = Some("Bücherei".to_owned());
+    let person = Person {
+        email: Some("ben@bücher.example".to_owned()),
+        ..Person::named("Jörg")
+    };
+    let user = world.login().save(&person).unwrap();
+    let mail = Mail::invitation(
+        &user,
+        &Secret("https://x/#code=A".to_owned()),
+        0,
+        &world.settings,
+    )
+    .unwrap();
+    let from = Sender::try_from("Bücherei, Süd <login@süd.example>".to_owned()).unwrap();
+    let message = mail.message(&from, 86_400);
+    let (head, body) = message.0.split_once("\n\n").unwrap();
+    assert!(
+        head.is_ascii() && body.contains("Hello Jörg,\n") && body.contains("\nhttps://x/#code=A\n"),
+        "{head}\n\n{body}"
+    );
+    for field in [
+        "To: <ben@xn--bcher-kva.example>",
+        "<login@xn--sd-xka.example>",
+        "Jan 1970 00:00:00 +0000",
+        "Message-ID: <",
+        "Subject: =?utf-8?",
+        "MIME-Version: 1.0",
+    ] {
+        assert!(head.contains(field), "{field}: {head}");
+    }
+    for bad in [
+        "login",
+        "a..b@example.com",
+        "a@example.",
+        "A\nB <a@example.com>",
+    ] {
+        assert!(Sender::try_from(bad.to_owned()).is_err(), "{bad}");
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! With `DTA_TEST_DATABASE=postgres` they run on PostgreSQL, except those about the file `login.db` itself.
 
+mod applications;
 mod believing;
 mod endings;
 mod groups;
@@ -10,6 +11,7 @@ mod inviting;
 mod lists;
 mod proofs;
 mod restoring;
+mod rosters;
 mod sharing;
 mod spending;
 mod tries;

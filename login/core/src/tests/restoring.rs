@@ -271,13 +271,14 @@ fn version_2_is_upgraded_with_its_sessions_and_permits() {
             .unwrap();
     }
     world.store = None;
-    let tables = ["meta", "row_key", "user", "permit", "session"];
+    let tables = ["meta", "row_key", "permit", "session"];
     let copies = String::from_iter(
         tables.map(|table| format!("INSERT INTO {table} SELECT * FROM new.{table};")),
     );
     let old = rusqlite::Connection::open(world.path("old.db")).unwrap();
     old.execute_batch(&format!(
         "PRAGMA foreign_keys = OFF; {} PRAGMA application_id = 0x4454414c; PRAGMA user_version = 2; ATTACH {:?} AS new; {copies}
+         INSERT INTO user SELECT id, name, folded, email, groups, language, disabled_at, mac FROM new.user;
          CREATE TEMP TABLE wide AS SELECT * FROM new.device; ALTER TABLE wide DROP permits_until; INSERT INTO device SELECT * FROM wide",
         include_str!("../store/schema_2.sql"),
         world.path("login.db")

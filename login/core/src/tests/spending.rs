@@ -1,6 +1,6 @@
 //! Budgets and the outbox.
 
-use super::world::{RIGHT, SIGN_IN, World, code_in, refused};
+use super::world::{RIGHT, SIGN_IN, World, code_in, refused, text_of};
 use crate::api::Purpose;
 use crate::outbox::Duty;
 use crate::{DAY, Ending, HOUR, MINUTE, Refusal, budgets};
@@ -110,7 +110,7 @@ fn strangers_mail_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
             .login()
             .next_mail(duty)
             .unwrap()
-            .map(|(id, mail)| (id, mail.message("")))
+            .map(|(id, mail)| (id, text_of(&mail)))
     };
     let (letter, text) = next(&world, Duty::All).unwrap();
     assert!(text.0.contains("was added") && next(&world, Duty::Announcements).is_none());
@@ -139,5 +139,5 @@ fn an_invitation_that_a_killed_command_did_not_mail_goes_out_after_the_restart()
     assert!(world.login().next_mail(Duty::All).unwrap().is_none());
     world.login().tidy_up("one", true).unwrap();
     let (_, mail) = world.login().next_mail(Duty::All).unwrap().unwrap();
-    assert!(mail.message("").0.contains(&invitation.url.0));
+    assert!(text_of(&mail).0.contains(&invitation.url.0));
 }

@@ -3,7 +3,7 @@ use aws_lc_rs::signature::KeyPair;
 use super::world::{Phone, RIGHT, SIGN_IN, World, new_key, refused, says};
 use crate::api::DeviceName;
 use crate::records::Device;
-use crate::{Browser, Counted, DAY, Ending, HOUR, Key, MINUTE, Past, Refusal, random};
+use crate::{Browser, Counted, DAY, Ending, HOUR, Key, MINUTE, Past, Refusal};
 
 fn alice() -> (World, Phone) {
     let world = World::new();

@@ -12,16 +12,18 @@ use sql::harness::{self, Cluster};
 
 use crate::api::{Begin, DeviceName, Finish, Purpose, signed_text};
 use crate::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
+use crate::mail::{Mail, Sender};
 use crate::oidc::Form;
 use crate::settings::{App, Master, Settings};
 use crate::users::Person;
+use crate::words::Words;
 use crate::{
     Browser, DAY, Database, Finished, Found, HOUR, Key, Login, Past, Place, Refusal, Result,
     Seconds, Secret, User,
 };
 
 pub(super) const RIGHT: u32 = 471_108;
-const BACK: &str = "https://shop.example/";
+pub(super) const BACK: &str = "https://shop.example/";
 pub(super) const SIGN_IN: Purpose = Purpose::SignIn { request: None };
 
 pub(super) struct World {
@@ -93,6 +95,9 @@ impl World {
             pin_digits: 6,
             session_idle: HOUR,
             session_life: 12 * HOUR,
+            refresh_life: 30 * DAY,
+            site_name: None,
+            words: Words::default(),
             keep_events: 90 * DAY,
             sends_mail: true,
             mail_recovery: false,
@@ -192,7 +197,7 @@ impl World {
         let Some((name, _)) = &self.postgres else {
             return fs::write(self.path("login.db"), dump).unwrap();
         };
-        let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease";
+        let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease visit";
         let empty = String::from_iter(
             tables
                 .split(' ')
@@ -238,6 +243,7 @@ impl World {
         );
         self.try_login()?
             .authorize(&Form::parse(query.as_bytes()), browser)
+            .map(|response| response.url())
     }
 
     /// A new code for the browser's session, in the form that redeems it.
@@ -396,6 +402,10 @@ pub(super) fn says<T>(outcome: Result<T>, text: &str) {
         .map(|error| error.to_string())
         .unwrap_or_default();
     assert!(said.contains(text), "{said:?} lacks {text:?}");
+}
+
+pub(super) fn text_of(mail: &Mail) -> Secret {
+    mail.message(&Sender::at(&"https://login.example".parse().unwrap()), 0)
 }
 
 pub(super) fn new_key() -> EcdsaKeyPair {

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use http::HeaderMap;
 use serde::Deserialize;
 use service::config::{ConfigError, Loopback, UpTo, load};
+use service::tls::Oldest;
+use wire::address::IpRange;
 
 use crate::link::Audience;
 
@@ -17,6 +19,8 @@ pub struct Config {
     pub serves: Vec<Audience>,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
+    #[serde(default)]
+    allow_tls12: bool,
     pub verifier_socket: PathBuf,
     pub(super) behind: Option<Behind>,
     pub(super) monitor_listen: Option<Loopback>,
@@ -32,11 +36,19 @@ pub struct Config {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Behind {
-    proxies: Vec<IpAddr>,
+    proxies: Vec<IpRange>,
     header: String,
 }
 
 impl Config {
+    pub fn oldest_tls(&self) -> Oldest {
+        if self.allow_tls12 {
+            Oldest::Tls12
+        } else {
+            Oldest::Tls13
+        }
+    }
+
     /// Paths are relative to the file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let mut config: Self = load(path)?;
@@ -64,6 +76,10 @@ impl Config {
 }
 
 impl Behind {
+    pub(super) fn has(&self, address: IpAddr) -> bool {
+        self.proxies.iter().any(|range| range.contains(address))
+    }
+
     /// The last address that is not a proxy's. Earlier ones come from the caller and cannot be trusted.
     pub(super) fn caller(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         let named = headers
@@ -81,7 +97,7 @@ impl Behind {
             .into_iter()
             .chain(named)
             .map(|address| address.to_canonical())
-            .find(|address| !self.proxies.contains(address))
+            .find(|address| !self.has(*address))
             .unwrap_or(peer)
     }
 }

@@ -6,12 +6,11 @@ use std::sync::LazyLock;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use login::ids::Epoch;
-use login::mail::LANGUAGES;
+use login::words::LANGUAGES;
 
 pub const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; connect-src 'self'; style-src 'self'; \
-    img-src 'self'; manifest-src 'self'; worker-src 'none'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'; \
+    img-src 'self'; manifest-src 'self'; worker-src 'none'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
-pub(super) const HTML: &str = "text/html; charset=utf-8";
 pub(super) const SCRIPT: &str = "text/javascript; charset=utf-8";
 /// A service worker that removes itself.
 pub(super) const CURE: &str = include_str!("../../../page/web/cure.js");
@@ -49,6 +48,7 @@ pub static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
     web!("page.js", SCRIPT);
     web!("view.js", SCRIPT);
     web!("device.js", SCRIPT);
+    web!("guessable.js", SCRIPT);
     web!("page.css", "text/css; charset=utf-8");
     web!("icon.svg", "image/svg+xml");
     web!("manifest.json", "application/manifest+json");

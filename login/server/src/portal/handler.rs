@@ -1,33 +1,43 @@
 //! Handles one public request: checks the host and the address's limit, then returns a file or the verifier's reply.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use base::html::escape;
 use base::sync::lock;
 use base::time::unix_seconds;
 use bytes::Bytes;
-use http::header::{CACHE_CONTROL, CONNECTION, ETAG, HOST, IF_NONE_MATCH, RETRY_AFTER};
+use http::header::{
+    CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HOST,
+    IF_NONE_MATCH, LOCATION, RETRY_AFTER,
+};
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, Method, Request};
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use login::Refusal;
 use login::ids::Epoch;
+use login::settings::Origin;
 use service::http::{Reply, read_body, reply, with, without_body};
 use service::listener::{Host, Visitor};
 use service::party::Party;
 use tokio::time::timeout;
 
-use super::files::{self, CURE, FILES, File, HTML, POLICY, SCRIPT};
+use super::files::{self, CURE, FILES, File, POLICY, SCRIPT};
 use super::state::Portal;
 use crate::link::{
-    Audience, LONGEST_BODY, PEER, Part, REFUSAL, clearing_cache, fetches_shares, refusal_reply,
+    Audience, HTML, LONGEST_BODY, PEER, Part, REFUSAL, clearing_cache, fetches_shares,
+    refusal_reply,
 };
 
 const BODY_WITHIN: Duration = Duration::from_secs(15);
 const REPLY_WITHIN: Duration = Duration::from_secs(30);
+/// nginx has 4 KiB for all header fields of a reply.
+const LONGEST_LOCATION: usize = 2_500;
+
 /// The only header fields that the verifier sees.
-const FORWARDED: [&str; 6] = [
+const FORWARDED: [&str; 7] = [
+    "accept",
     "authorization",
     "content-type",
     "cookie",
@@ -35,11 +45,14 @@ const FORWARDED: [&str; 6] = [
     "sec-fetch-dest",
     "x-miracl-cid",
 ];
-const ALWAYS: [(&str, &str); 5] = [
-    ("content-security-policy", POLICY),
+const ALWAYS: [(&str, &str); 3] = [
     ("referrer-policy", "no-referrer"),
     ("strict-transport-security", "max-age=31536000"),
     ("x-content-type-options", "nosniff"),
+];
+/// Unless the verifier has sent a page with a policy of its own.
+const FOR_THE_PAGE: [(&str, &str); 2] = [
+    ("content-security-policy", POLICY),
     ("x-frame-options", "DENY"),
 ];
 
@@ -60,7 +73,11 @@ impl Host for Portal {
         if [429, 503].contains(&answer.status().as_u16()) {
             answer = with(answer, RETRY_AFTER, "60");
         }
-        for (name, value) in ALWAYS {
+        let has_policy = answer.headers().contains_key(CONTENT_SECURITY_POLICY);
+        for (name, value) in ALWAYS
+            .into_iter()
+            .chain(FOR_THE_PAGE.into_iter().filter(|_| !has_policy))
+        {
             answer
                 .headers_mut()
                 .insert(name, HeaderValue::from_static(value));
@@ -105,16 +122,35 @@ impl Portal {
                 None,
             ));
         }
+        let proxy = config
+            .behind
+            .as_ref()
+            .filter(|behind| behind.has(visitor.from));
+        let caller = proxy.map_or(visitor.from, |behind| {
+            behind.caller(visitor.from, &head.headers)
+        });
+        let is_admitted = || {
+            lock(&self.rates).admit(
+                caller,
+                audience,
+                config.requests_per_minute.get(),
+                unix_seconds(),
+            )
+        };
+        let host = host_of(head);
         // Until the verifier has reported the host name, skip the check so that the page can still report the outage.
         if let Some(site) = self.site().await
-            && !is_for(head, site.origin(audience).authority())
+            && !is_for(host, site.origin(audience))
+            && !(proxy.is_some() && is_upstream(host, config.listen))
         {
-            return Ok(reply(
-                421,
-                "text/plain",
-                format!("this is served at {}\n", site.origin(audience)).into(),
-                None,
-            ));
+            if is_admitted() {
+                self.report_host(host, caller).await;
+            }
+            let text = format!(
+                "this is served at {}, but the request's Host names something else\n",
+                site.origin(audience)
+            );
+            return Ok(reply(421, "text/plain", text.into(), None));
         }
         if head.headers.contains_key("service-worker") {
             return Ok(with(
@@ -131,15 +167,7 @@ impl Portal {
                 _ => Ok(file_reply(FILES.get(path).ok_or(Refusal::NotFound)?, head)),
             };
         }
-        let caller = config.behind.as_ref().map_or(visitor.from, |behind| {
-            behind.caller(visitor.from, &head.headers)
-        });
-        if !lock(&self.rates).admit(
-            caller,
-            audience,
-            config.requests_per_minute.get(),
-            unix_seconds(),
-        ) {
+        if !is_admitted() {
             return Err(Refusal::TooMany);
         }
         let queue = if fetches_shares(head.uri.path()) {
@@ -168,22 +196,56 @@ impl Portal {
             .flatten()
             .ok_or(Refusal::Unavailable)?;
         answer.headers_mut().remove(CONNECTION);
-        Ok(answer.map(Full::new))
+        let has_proxy = config.behind.is_some() || config.tls_cert.is_none();
+        Ok(if has_proxy { shortened(answer) } else { answer }.map(Full::new))
     }
 }
 
-fn is_for(head: &Parts, own: &str) -> bool {
-    let named = head
-        .uri
-        .authority()
-        .map(|named| named.as_str())
-        .or_else(|| head.headers.get(HOST)?.to_str().ok());
-    named.is_some_and(|named| {
-        named
-            .strip_suffix(":443")
-            .unwrap_or(named)
-            .eq_ignore_ascii_case(own)
-    })
+fn host_of(head: &Parts) -> &str {
+    let named = head.uri.authority().map(|named| named.as_str());
+    named
+        .or_else(|| head.headers.get(HOST)?.to_str().ok())
+        .unwrap_or_default()
+}
+
+/// nginx's `$host` and WordPress's plug-in leave the port out.
+fn is_for(host: &str, own: &Origin) -> bool {
+    let (host, own) = (host.strip_suffix(":443").unwrap_or(host), own.authority());
+    let without_port = own
+        .rsplit_once(':')
+        .filter(|_| !own.ends_with(']'))
+        .map(|(name, _)| name);
+    [own]
+        .into_iter()
+        .chain(without_port)
+        .any(|one| one.eq_ignore_ascii_case(host))
+}
+
+/// Unless it is told otherwise, a reverse proxy names the address that it connects to.
+fn is_upstream(host: &str, listen: SocketAddr) -> bool {
+    host.parse()
+        .is_ok_and(|named: SocketAddr| named.port() == listen.port())
+        || host == format!("localhost:{}", listen.port())
+}
+
+/// Moves a long redirect from the head into a page, where a reverse proxy has room for it.
+fn shortened(mut answer: Response<Bytes>) -> Response<Bytes> {
+    let address = answer
+        .headers()
+        .get(LOCATION)
+        .and_then(|address| address.to_str().ok());
+    let Some(address) = address
+        .filter(|address| address.len() > LONGEST_LOCATION)
+        .map(escape)
+    else {
+        return answer;
+    };
+    *answer.status_mut() = StatusCode::OK;
+    let headers = answer.headers_mut();
+    headers.remove(LOCATION);
+    headers.remove(CONTENT_LENGTH);
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(HTML));
+    answer.map(|_| format!("<!doctype html><meta http-equiv=\"refresh\" content=\"0; url={address}\"><title>PIN</title><a href=\"{address}\">→</a>").into())
 }
 
 fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>> {

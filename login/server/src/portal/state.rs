@@ -1,5 +1,6 @@
 //! The state of a running portal: its settings, and the verifier's latest report.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -23,7 +24,7 @@ use service::tls::PublicServer;
 use super::config::Config;
 use super::rates::Rates;
 use super::upstream::Upstream;
-use crate::link::{SITE_PATH, Site};
+use crate::link::{PEER, SITE_PATH, Site, WRONG_HOST_PATH};
 
 /// Limits on requests with bodies in memory, and on how many of them are at the verifier. Addresses take turns.
 const IN_WORK: Limits = Limits {
@@ -64,7 +65,9 @@ impl Settings {
         let host = site.map(|site| site.origin(config.serves[0]).host());
         let files = config.tls_cert.as_ref().zip(config.tls_key.as_ref());
         let tls = files
-            .map(|(chain, key)| listener::certificate(chain, key, host.as_deref()))
+            .map(|(chain, key)| {
+                listener::certificate(chain, key, host.as_deref(), config.oldest_tls())
+            })
             .transpose()?;
         Ok(Arc::new(Self { config, tls }))
     }
@@ -158,6 +161,20 @@ impl Portal {
                 last.insert((Instant::now(), is_ready)).1
             }
         }
+    }
+
+    /// The verifier makes an event of it.
+    pub(super) async fn report_host(&self, host: &str, caller: IpAddr) -> Option<()> {
+        let request = Request::post(WRONG_HOST_PATH).header(PEER, caller.to_string());
+        let (settings, request) = (
+            self.settings(),
+            request.body(Bytes::from(host.to_owned())).ok()?,
+        );
+        let asking = self.upstream.ask(&settings.config.verifier_socket, request);
+        tokio::time::timeout(SITE_WITHIN, asking)
+            .await
+            .ok()?
+            .map(drop)
     }
 
     pub(super) async fn ask_for_site(&self) -> Option<Arc<Site>> {

@@ -1,7 +1,8 @@
 //! The endpoints for applications' servers. Errors use the OAuth 2.0 format.
 
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, PRAGMA, WWW_AUTHENTICATE,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ALLOW, PRAGMA, WWW_AUTHENTICATE,
 };
 use login::ids::UserId;
 use login::invitations::{Verified, Who};
@@ -18,50 +19,67 @@ use super::call::Call;
 pub(super) fn answer(call: &Call) -> Reply {
     let (method, path) = call.route();
     let methods = match path {
-        "/token" | "/verification" | "/otp/radius" => "POST",
+        "/token" | "/revoke" | "/verification" | "/otp/radius" => "POST",
         "/userinfo" => "GET, POST",
         _ => "GET, HEAD",
     };
     let for_scripts = !matches!(path, "/verification" | "/otp/radius");
     let answer = if method == "OPTIONS" && for_scripts {
-        with(
+        // The star does not cover `authorization`.
+        let allowed = with(
             nothing(204),
             ACCESS_CONTROL_ALLOW_HEADERS,
-            "authorization, content-type",
+            "authorization, content-type, x-requested-with, *",
+        );
+        with(
+            with(allowed, ACCESS_CONTROL_ALLOW_METHODS, methods),
+            ACCESS_CONTROL_MAX_AGE,
+            "7200",
         )
     } else if methods.split(", ").any(|allowed| allowed == method) {
-        with(
-            route(call).unwrap_or_else(|error| failure(&error)),
-            PRAGMA,
-            "no-cache",
-        )
+        let form = Form::parse(&call.body);
+        let answer = route(call, &form).unwrap_or_else(|error| {
+            // Expired access tokens are routine. The store logs its own failures.
+            if path != "/userinfo" && matches!(error, Error::OAuth(..)) {
+                let _ = call.context.decide(|login| {
+                    login.complain_of_call(call.header("authorization"), &form, &error)
+                });
+            }
+            failure(&error)
+        });
+        with(answer, PRAGMA, "no-cache")
     } else {
         with(nothing(405), ALLOW, methods)
     };
     if for_scripts {
-        with(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*")
+        with(
+            with(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+            ACCESS_CONTROL_EXPOSE_HEADERS,
+            "www-authenticate",
+        )
     } else {
         answer
     }
 }
 
-fn route(call: &Call) -> Result<Reply> {
-    let (settings, authorization, form) = (
-        call.settings(),
-        call.header("authorization"),
-        Form::parse(&call.body),
-    );
+fn route(call: &Call, form: &Form) -> Result<Reply> {
+    let (settings, authorization) = (call.settings(), call.header("authorization"));
     let answer = match call.route().1 {
         "/jwks" => json!(settings.id_tokens.published()),
         "/token" => {
-            let app = oidc::caller(settings, authorization, &form)?;
-            call.context.decide(|login| login.token(app, &form))?
+            let app = oidc::caller(settings, authorization, form)?;
+            call.context.decide(|login| login.token(app, form))?
+        }
+        "/revoke" => {
+            let app = oidc::caller(settings, authorization, form)?;
+            call.context.decide(|login| login.revoke_token(app, form))?;
+            return Ok(nothing(200));
         }
         "/userinfo" => call
             .context
-            .decide(|login| login.userinfo(authorization, &form))?,
+            .decide(|login| login.userinfo(authorization, form))?,
         "/verification" => verification(call)?,
-        "/otp/radius" => return radius(call, &form),
+        "/otp/radius" => return radius(call, form),
         _ => oidc::discovery(settings),
     };
     Ok(json_reply(200, &answer))
@@ -127,7 +145,7 @@ fn radius(call: &Call, form: &Form) -> Result<Reply> {
         .context
         .decide(|login| login.redeem_password(app, name, &Secret(password.to_owned())))
     {
-        Err(Error::Refused(Refusal::UnknownCode)) => Ok(nothing(401)),
+        Err(Error::Refused(Refusal::UnknownCode | Refusal::NotAllowed)) => Ok(nothing(401)),
         redeemed => redeemed.map(|()| nothing(204)),
     }
 }
@@ -146,6 +164,10 @@ fn failure(error: &Error) -> Reply {
     };
     match code {
         "invalid_client" => with(say(401), WWW_AUTHENTICATE, "Basic realm=\"login\""),
+        // RFC 6750, section 3.1.
+        "invalid_token" if description == oidc::NO_TOKEN => {
+            with(say(401), WWW_AUTHENTICATE, "Bearer")
+        }
         "invalid_token" => with(say(401), WWW_AUTHENTICATE, "Bearer error=\"invalid_token\""),
         "unauthorized_client" => say(403),
         "temporarily_unavailable" => say(503),

@@ -8,7 +8,10 @@ use base::error::failed;
 use base::{Error, Exit, Result, files};
 use client::{Client, Group, Suite};
 use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
+use login::mail::Sender;
+use login::names::is_name;
 use login::settings::{App, Master, Origin, Settings, is_safe};
+use login::words::Words;
 use login::{DAY, HOUR, Key, MINUTE, Seconds};
 use mpin::ServerShare;
 use mpin::server::PermitPolicy;
@@ -16,8 +19,11 @@ use serde::Deserialize;
 use service::config::{ConfigError, Loopback, UpTo, load};
 use zeroize::Zeroizing;
 
+use crate::web::Agent;
+
 /// Short, because a user or the start-up waits for each call to a D-TA.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
+const LONGEST_LOGO: u64 = 256 << 10;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -42,12 +48,20 @@ pub struct Config {
     session_idle_minutes: UpTo<43_200>,
     #[serde(default = "UpTo::usual::<12>")]
     session_hours: UpTo<720>,
+    #[serde(default = "UpTo::usual::<30>")]
+    refresh_days: UpTo<365>,
+    application_ca_file: Option<PathBuf>,
+    site_name: Option<String>,
+    logo: Option<PathBuf>,
+    pub(super) help_contact: Option<String>,
+    #[serde(default)]
+    words: Words,
     #[serde(default = "UpTo::usual::<90>")]
     event_days: UpTo<3_650>,
     pub(super) verify_at: Option<String>,
     #[serde(default)]
     pub mail_command: Vec<String>,
-    pub(super) mail_from: Option<String>,
+    pub(super) mail_from: Option<Sender>,
     #[serde(default)]
     mail_recovery: bool,
     #[serde(default = "UpTo::usual::<200>")]
@@ -140,6 +154,8 @@ impl Config {
         for file in always
             .into_iter()
             .chain(&mut config.id_token_keys)
+            .chain(&mut config.logo)
+            .chain(&mut config.application_ca_file)
             .chain(&mut config.stock_customer)
             .chain(&mut config.stock_server_share)
             .chain(config.database.iter_mut().flat_map(|database| {
@@ -164,6 +180,8 @@ impl Config {
         [&self.customer, &self.server_share]
             .into_iter()
             .chain(&self.id_token_keys)
+            .chain(&self.logo)
+            .chain(&self.application_ca_file)
             .chain(&self.stock_customer)
             .chain(&self.stock_server_share)
             .chain(
@@ -219,10 +237,12 @@ impl Config {
                 "`verify_at` must be an https address",
             ),
             (
-                self.mail_from
-                    .as_ref()
-                    .is_some_and(|text| !text.contains('@') || text.contains(char::is_control)),
-                "`mail_from` must be a mail address",
+                !self
+                    .site_name
+                    .iter()
+                    .chain(&self.help_contact)
+                    .all(|text| is_name(text)),
+                "`site_name` and `help_contact` must each be one line of at most 254 bytes",
             ),
             (
                 self.stock_clients && self.stock_files().is_none(),
@@ -310,6 +330,10 @@ pub struct Loaded {
     pub(super) server: Option<sql::Server>,
     pub(super) client: Client,
     pub(super) stock_client: Option<Client>,
+    /// For calls to applications.
+    pub(super) agent: Agent,
+    /// With its media type.
+    pub(super) logo: Option<(&'static str, Vec<u8>)>,
 }
 
 impl Loaded {
@@ -337,6 +361,9 @@ impl Loaded {
             pin_digits: config.pin_digits.get(),
             session_idle: Seconds::from(config.session_idle_minutes.get()) * MINUTE,
             session_life: Seconds::from(config.session_hours.get()) * HOUR,
+            refresh_life: Seconds::from(config.refresh_days.get()) * DAY,
+            site_name: config.site_name.clone(),
+            words: config.words.clone(),
             keep_events: Seconds::from(config.event_days.get()) * DAY,
             sends_mail: !config.mail_command.is_empty(),
             mail_recovery: config.mail_recovery,
@@ -345,6 +372,8 @@ impl Loaded {
         };
         Ok(Self {
             server: config.database.as_ref().map(Database::server).transpose()?,
+            agent: Agent::new(config.application_ca_file.as_deref())?,
+            logo: config.logo.as_deref().map(read_logo).transpose()?,
             config,
             settings,
             client,
@@ -377,6 +406,23 @@ fn has_a_password(text: &str) -> bool {
                 .split_once('@')
                 .is_some_and(|(user, _)| user.contains(':'))
     })
+}
+
+fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
+    let bytes = files::read(path, LONGEST_LOGO)?.to_vec();
+    let media_type = match bytes[..] {
+        [0x89, b'P', b'N', b'G', ..] => "image/png",
+        [0xff, 0xd8, 0xff, ..] => "image/jpeg",
+        _ if bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP") => "image/webp",
+        _ if base::text::decode(&bytes).is_ok_and(|text| text.contains("<svg")) => "image/svg+xml",
+        _ => {
+            return Err(failed(format!(
+                "`logo`: {} is no PNG, JPEG, WebP or SVG",
+                path.display()
+            )));
+        }
+    };
+    Ok((media_type, bytes))
 }
 
 fn read_secret(path: &Path) -> Result<base::text::Text> {

@@ -6,16 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use login::Secret;
-use login::mail::Mail;
+use login::mail::{Mail, Sender};
+use login::names::visible;
 use login::outbox::Duty;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
-use super::state::{Context, Verifier};
+use super::state::{Context, Verifier, now};
 
 const SENT_WITHIN: Duration = Duration::from_secs(30);
 /// How often a mailer looks for a letter whose pause is over.
 const LOOK_EVERY: Duration = Duration::from_secs(20);
+/// How much of the command's complaint goes into the log, in bytes.
+const LONGEST_COMPLAINT: usize = 1_000;
+
 pub(super) const MAILERS: [Duty; 4] = [
     Duty::Announcements,
     Duty::Announcements,
@@ -49,10 +53,10 @@ impl Context {
         let from = config
             .mail_from
             .clone()
-            .unwrap_or_else(|| format!("login@{}", config.page().host()));
+            .unwrap_or_else(|| Sender::at(config.page()));
         let sent = tokio::time::timeout(
             SENT_WITHIN,
-            hand_over(program, arguments, mail.message(&from)),
+            hand_over(program, arguments, mail.message(&from, now())),
         )
         .await
         .unwrap_or_else(|late| Err(late.into()));
@@ -67,22 +71,56 @@ impl Context {
     }
 }
 
-/// Discards the command's output, since it may echo the mail and thus the invitation.
+/// A failure comes with what the command wrote to standard error.
 async fn hand_over(program: &str, arguments: &[String], message: Secret) -> io::Result<()> {
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
+        .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()?;
-    if let Some(mut input) = child.stdin.take() {
-        input.write_all(message.0.as_bytes()).await?;
-    }
+    let (mut input, mut errors) = child
+        .stdin
+        .take()
+        .zip(child.stderr.take())
+        .expect("both are pipes");
+    // A child of the command may keep the pipe open, so nothing waits long for its end.
+    let listening = tokio::spawn(async move {
+        let (mut said, mut part) = (Vec::new(), [0; LONGEST_COMPLAINT]);
+        while let Ok(Ok(length @ 1..)) =
+            tokio::time::timeout(SENT_WITHIN, errors.read(&mut part)).await
+        {
+            said.extend(&part[..length]);
+            said.drain(..said.len().saturating_sub(4 * LONGEST_COMPLAINT));
+        }
+        said
+    });
+    let written = input.write_all(message.0.as_bytes()).await;
+    drop(input);
     let status = child.wait().await?;
     if status.success() {
-        Ok(())
-    } else {
-        Err(io::Error::other(status.to_string()))
+        return written;
     }
+    let said = tokio::time::timeout(Duration::from_secs(5), listening).await;
+    let said = said.ok().and_then(Result::ok).unwrap_or_default();
+    Err(io::Error::other(format!(
+        "{status}: {}",
+        without_codes(&String::from_utf8_lossy(&said))
+    )))
+}
+
+/// The end of the text, on one line. The command may have echoed the mail, so whatever could be part of an invitation is
+/// left out.
+fn without_codes(text: &str) -> String {
+    let is_code = |part: &str| part.len() >= 10;
+    let has_code = |word: &&str| {
+        word.split(|c: char| !(c.is_ascii_uppercase() || c.is_ascii_digit()))
+            .any(is_code)
+    };
+    let words = text
+        .split_whitespace()
+        .map(|word| if has_code(&word) { "..." } else { word });
+    let line = visible(&Vec::from_iter(words).join(" "));
+    line[line.floor_char_boundary(line.len().saturating_sub(LONGEST_COMPLAINT))..].to_owned()
 }

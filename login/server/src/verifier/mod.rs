@@ -9,10 +9,12 @@ mod chores;
 mod config;
 pub mod database;
 mod dtas;
+mod logouts;
 mod mailer;
 mod miracl;
 pub mod operator;
 mod people;
+mod relay;
 mod revocations;
 mod state;
 mod troubles;
@@ -26,6 +28,7 @@ use base::error::failed;
 use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::Either;
+use login::oidc::Form;
 use login::{Error, Refusal};
 use service::config::Loopback;
 use service::http::{
@@ -43,7 +46,7 @@ use tokio::time::timeout;
 use self::call::Call;
 use self::operator::Answer;
 use self::state::Verifier;
-use crate::link::{LONGEST_BODY, PEER, Part, SITE_PATH, Site, refusal_reply};
+use crate::link::{LONGEST_BODY, PEER, Part, SITE_PATH, Site, WRONG_HOST_PATH, refusal_reply};
 
 pub use self::config::{Config, Database, Loaded};
 pub use self::state::{Cluster, Status, now};
@@ -85,6 +88,7 @@ async fn serve(
     for duty in mailer::MAILERS {
         tokio::spawn(mailer::work(Arc::clone(&verifier), duty));
     }
+    tokio::spawn(logouts::work(Arc::clone(&verifier)));
     process::notify_ready();
     tracing::info!("ready");
     let reloading = Arc::clone(&verifier);
@@ -155,9 +159,14 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shu
 
 async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
     if let Ok(uid) = AllowedUsers::own_and(&[]).admit(&stream) {
-        let context = &verifier.context(&format!("uid {uid}"));
-        serve_one(stream, operator::LONGEST_ORDER, |_, body| async move {
-            operator_reply(operator::answer(context, &body).await)
+        let verifier = &verifier;
+        serve_one(stream, operator::LONGEST_ORDER, |head, body| async move {
+            // A console names the person that it acts for.
+            let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
+            let by = query
+                .get("for")
+                .map_or_else(|| format!("uid {uid}"), |name| format!("console {name}"));
+            operator_reply(operator::answer(&verifier.context(&by), &body).await)
         })
         .await;
     }
@@ -207,6 +216,16 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
                 health: call.context.health(),
             },
         ),
+        None if path == WRONG_HOST_PATH => {
+            let host = String::from_utf8_lossy(&call.body);
+            json_reply(
+                200,
+                &call
+                    .context
+                    .decide(|login| login.complain_of_host(&host))
+                    .is_ok(),
+            )
+        }
         _ => refusal_reply(Refusal::NotFound),
     }
 }

@@ -5,12 +5,12 @@ use std::fs::File;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use login::api::DeviceView;
-use login::imports::Changes;
 pub use login::imports::Delivery;
+use login::imports::{Changes, shared_address};
 use login::invitations::Invitation;
 use login::mail::Mail;
 use login::users::Person;
-use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, User};
+use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, Tally, User};
 use serde::{Deserialize, Serialize};
 
 use super::state::{Context, Status};
@@ -32,7 +32,17 @@ pub enum Order {
     Backup,
     /// These return [`Owner`]s: all users, or the affected users with their affected devices.
     List,
+    Search {
+        text: String,
+        most: u32,
+    },
     Show(String),
+    Rename {
+        name: String,
+        to: String,
+    },
+    /// Returns the user as they were.
+    Remove(String),
     Change(Person),
     Disable(String),
     Enable(String),
@@ -60,6 +70,8 @@ pub enum Order {
         name: Option<String>,
         most: u32,
     },
+    /// Returns a [`Tally`] for each of the last days.
+    Days(u16),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,6 +79,19 @@ pub struct Owner {
     #[serde(flatten)]
     pub user: User,
     pub devices: Vec<DeviceView>,
+    /// Only for a single user: others who have the same address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares_address_with: Vec<String>,
+}
+
+impl From<(User, Vec<DeviceView>)> for Owner {
+    fn from((user, devices): (User, Vec<DeviceView>)) -> Self {
+        Self {
+            user,
+            devices,
+            shares_address_with: Vec::new(),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -95,6 +120,7 @@ pub(super) enum Answer {
     Owners(Vec<Owner>),
     Outcome(Outcome),
     Events(Vec<Event>),
+    Days(Vec<Tally>),
     /// With its length.
     #[serde(skip)]
     Backup(File, u64),
@@ -129,8 +155,25 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
         Order::List => list(context.clone())?,
         Order::Show(name) => change(context, &name, |_, _| Ok(()))?,
         Order::Change(person) => change(context, &person.name, |login, _| {
+            login.check_language(&person)?;
             login.save(&person).map(drop)
         })?,
+        Order::Search { text, most } => {
+            let found = context.on_store(|login| login.search(&text, most))?;
+            Answer::Owners(found.into_iter().map(Owner::from).collect())
+        }
+        Order::Rename { name, to } => Answer::Owner(context.on_store(|login| {
+            owner(
+                login,
+                login.update(login.named(&name)?.id, &Person::named(&to))?,
+            )
+        })?),
+        Order::Remove(name) => Answer::Owner(context.on_store(|login| {
+            let user = login.named(&name)?;
+            let devices = login.devices(user.id)?;
+            login.remove(user.id).map(|()| Owner::from((user, devices)))
+        })?),
+        Order::Days(count) => Answer::Days(context.on_store(|login| login.days(count.into()))?),
         Order::Disable(name) => change(context, &name, |login, user| login.disable(user.id))?,
         Order::Enable(name) => change(context, &name, |login, user| login.enable(user.id))?,
         Order::Revoke {
@@ -148,17 +191,21 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
         Order::Clean { from, to, dry_run } => {
             let ended = context.on_store(|login| login.clean(from, to, dry_run))?;
             context.verifier.wake_up();
-            let with_one = |(user, device)| Owner {
-                user,
-                devices: vec![device],
-            };
+            let with_one = |(user, device)| Owner::from((user, vec![device]));
             Answer::Owners(ended.into_iter().map(with_one).collect())
         }
         Order::Add(person, Delivery { life, by_mail }) => {
-            let made = context.on_store(|login| {
-                login.atomically(|| login.invite(login.add(&person)?.id, life, by_mail))
+            let (made, others) = context.on_store(|login| {
+                login.check_language(&person)?;
+                let made =
+                    login.atomically(|| login.invite(login.add(&person)?.id, life, by_mail))?;
+                login.sharing_with(&made.user).map(|others| (made, others))
             })?;
             let changes = Changes {
+                warnings: others
+                    .iter()
+                    .map(|other| shared_address(&person.name, other))
+                    .collect(),
                 added: vec![person.name],
                 ..Changes::default()
             };
@@ -171,10 +218,11 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
         }
         Order::Import {
             people,
+            force,
             dry_run: true,
             ..
         } => Answer::Outcome(Outcome {
-            changes: context.on_store(|login| login.changes_by(&people))?,
+            changes: context.on_store(|login| login.changes_by(&people, force))?,
             invitations: Vec::new(),
         }),
         Order::Import {
@@ -234,9 +282,9 @@ fn list(context: Context) -> Result<Answer> {
                 context.on_store(|login| login.owners(Some(last))).ok()?,
                 Vec::new(),
             );
-            for (user, devices) in page {
+            for owned in page {
                 text.push(std::mem::replace(&mut before, b','));
-                serde_json::to_writer(&mut text, &Owner { user, devices }).ok()?;
+                serde_json::to_writer(&mut text, &Owner::from(owned)).ok()?;
             }
             Some((text, Some((next, before))))
         };
@@ -248,6 +296,7 @@ fn list(context: Context) -> Result<Answer> {
 fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
     Ok(Owner {
         devices: login.devices(user.id)?,
+        shares_address_with: login.sharing_with(&user)?,
         user,
     })
 }
@@ -280,7 +329,7 @@ async fn deliver(
     {
         let mut is_sent = false;
         if let Some(letter) = letter {
-            let mail = Mail::invitation(&user, &url, expires, &context.loaded.settings.page);
+            let mail = Mail::invitation(&user, &url, expires, &context.loaded.settings);
             if let Some(mail) = mail.filter(|_| failures < MAIL_PATIENCE) {
                 is_sent = context.send(&mail).await;
                 failures = if is_sent { 0 } else { failures + 1 };

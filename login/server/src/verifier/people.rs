@@ -1,16 +1,23 @@
 //! The endpoints for browsers: `/authorize`, `/logout`, and the PIN page's `/api`.
 
 use base::sync::lock;
+use http::HeaderValue;
+use http::header::CACHE_CONTROL;
 use login::api::{Code, Finish};
-use login::{Refusal, Result, Secret};
+use login::oidc::Form;
+use login::{Error, Refusal, Result, Secret};
 use qrcode::QrCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use service::http::{Reply, json_reply, see_other};
+use service::http::{Reply, json_reply, reply, see_other};
 use service::party::Network;
 
 use super::call::{Call, MARK, SESSION};
+use super::relay::{posting, send_on};
 use crate::link::{Part, refusal_reply};
+
+/// Every proxy takes an address of this length.
+const LONGEST_GET: usize = 2_000;
 
 /// The members of the calls that only the page makes.
 #[derive(Default, Deserialize)]
@@ -26,6 +33,7 @@ struct Said {
 pub(super) async fn answer(call: &Call, part: Part) -> Reply {
     let reply = match part {
         Part::Navigation => navigate(call),
+        _ if call.route() == ("GET", "/api/logo") => logo(call),
         _ => api(call).await,
     };
     let reply = reply.unwrap_or_else(|error| refusal_reply(error.refusal()));
@@ -37,50 +45,77 @@ pub(super) async fn answer(call: &Call, part: Part) -> Reply {
 }
 
 fn navigate(call: &Call) -> Result<Reply> {
-    let (form, mut browser) = (call.query(), call.browser());
-    // A frame learns nothing about a session, and cannot end one.
-    if call
-        .header("sec-fetch-dest")
-        .is_some_and(|into| ["iframe", "frame", "embed", "object"].contains(&into))
-    {
+    let (mut browser, destination) = (call.browser(), call.header("sec-fetch-dest"));
+    // A frame learns nothing about a session.
+    if destination.is_some_and(|into| ["iframe", "frame", "embed", "object"].contains(&into)) {
         browser.session = None;
     }
-    match call.route() {
-        // Browsers omit the cookies from a cross-site POST, but send them with the GET that follows.
-        ("POST", path) => {
-            let mut address = call.settings().page.url();
-            address.set_path(path);
-            address
-                .query_pairs_mut()
-                .extend_pairs(url::form_urlencoded::parse(&call.body));
-            Ok(see_other(address.as_str()))
-        }
-        ("GET", "/logout") => Ok(see_other(
-            &call
-                .context
-                .decide(|login| login.logout(&form, &browser))?
-                .0,
-        )),
-        ("GET", _) => {
-            let new_mark = browser.marks.is_empty().then(Secret::long);
-            browser.marks.extend(new_mark.clone());
-            let reply = see_other(
+    let wants_a_page = call
+        .header("accept")
+        .is_some_and(|kinds| kinds.contains("text/html"));
+    let is_seen = destination.map_or(wants_a_page, |into| into == "document");
+    let form = match (call.route(), call.head.uri.query()) {
+        (("GET", _), _) => call.query(),
+        (("POST", "/authorize"), Some("onward")) => {
+            let form = Form::parse(&call.body);
+            let onward = form.get("onward").unwrap_or_default();
+            return Ok(send_on(
                 &call
                     .context
-                    .decide(|login| login.authorize(&form, &browser))?
-                    .0,
-            );
-            Ok(match new_mark {
-                Some(mark) => call.set_cookie(
-                    reply,
-                    &format!("{MARK}{}", login::random::<4>()),
-                    Some(&mark),
-                ),
-                None => reply,
-            })
+                    .decide(|login| login.onward(onward, &browser))?,
+            ));
         }
-        _ => Err(Refusal::Malformed.into()),
+        (("POST", _), Some("again")) => Form::parse(&call.body),
+        (("POST", "/logout"), _) if !is_seen => Form::parse(&call.body),
+        (("POST", path), _) => return Ok(from_this_site(call, path)),
+        _ => return Err(Refusal::Malformed.into()),
+    };
+    if call.route().1 == "/logout" {
+        return Ok(see_other(
+            &call
+                .context
+                .decide(|login| login.logout(&form, &browser, is_seen))?
+                .0,
+        ));
     }
+    let new_mark = browser.marks.is_empty().then(Secret::long);
+    browser.marks.extend(new_mark.clone());
+    let reply = send_on(
+        &call
+            .context
+            .decide(|login| login.authorize(&form, &browser))?,
+    );
+    Ok(match new_mark {
+        Some(mark) => call.set_cookie(
+            reply,
+            &format!("{MARK}{}", login::random::<4>()),
+            Some(&mark),
+        ),
+        None => reply,
+    })
+}
+
+/// Browsers omit the cookies from a cross-site POST. They send them with a GET that follows, or with a POST from here.
+fn from_this_site(call: &Call, path: &str) -> Reply {
+    let (mut address, fields) = (
+        call.settings().page.url(),
+        url::form_urlencoded::parse(&call.body),
+    );
+    address.set_path(path);
+    address.query_pairs_mut().extend_pairs(fields);
+    match address.as_str().len() <= LONGEST_GET {
+        true => see_other(address.as_str()),
+        false => posting(&format!("{path}?again"), fields),
+    }
+}
+
+fn logo(call: &Call) -> Result<Reply> {
+    let (media_type, bytes) = call.context.loaded.logo.clone().ok_or(Refusal::NotFound)?;
+    let mut reply = reply(200, media_type, bytes, None);
+    reply
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("max-age=3600"));
+    Ok(reply)
 }
 
 async fn api(call: &Call) -> Result<Reply> {
@@ -97,7 +132,17 @@ async fn api(call: &Call) -> Result<Reply> {
         "/api/context" => page_context(call)?,
         "/api/invitation" => {
             let Code { code } = call.json()?;
-            json!(context.decide(|login| login.invited(&code))?)
+            match context.decide(|login| login.invited(&code)) {
+                Err(Error::Refused(refusal))
+                    if context.decide(|login| login.was_used(&code))? =>
+                {
+                    return Ok(json_reply(
+                        refusal.status(),
+                        &json!({ "error": refusal.code(), "used": true }),
+                    ));
+                }
+                invited => json!(invited?),
+            }
         }
         "/api/enrol" => json!(context.enrol(&call.json()?).await?),
         "/api/permit" => json!(context.permit(&call.json()?).await?),
@@ -105,11 +150,11 @@ async fn api(call: &Call) -> Result<Reply> {
             let begin = call.json()?;
             json!(context.decide(|login| login.begin(begin, &browser))?)
         }
-        "/api/finish" => return finish(call, call.json()?).await,
+        "/api/finish" => return finish(call, &call.json()?).await,
         "/api/onward" => {
             let Said { onward, .. } = call.json()?;
             let next = context.decide(|login| login.onward(&onward, &browser))?;
-            json!({ "redirect": next })
+            json!({ "redirect": next.url() })
         }
         "/api/sign-out" => {
             let Said { logout, .. } = call.json()?;
@@ -150,13 +195,17 @@ fn page_context(call: &Call) -> Result<Value> {
         "mail": !config.mail_command.is_empty(),
         "radius": config.app.iter().any(|app| app.radius),
         "verify_at": config.verify_at,
+        "site": call.settings().site_name,
+        "logo": call.context.loaded.logo.is_some(),
+        "help": config.help_contact,
+        "words": call.settings().words,
     }))
 }
 
-async fn finish(call: &Call, finish: Finish) -> Result<Reply> {
+async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
     let (context, browser) = (&call.context, call.browser());
     let steps = async {
-        let counted = context.decide_in_task(|login| login.count(&finish, &browser));
+        let counted = context.decide_in_task(|login| login.count(finish, &browser));
         let tested = counted.await?.test(&context.loaded.settings);
         let finished = context.decide_in_task(|login| login.conclude(&tested, &browser));
         finished.await

@@ -395,6 +395,11 @@ impl Monitored for Verifier {
             "Mails that wait to be sent.",
             counts.mails,
         );
+        scrape.gauge(
+            "dta_login_logouts_waiting",
+            "Logouts that applications have not taken yet.",
+            counts.logouts,
+        );
         if let Some(until) = counts.covered_until {
             scrape.gauge(
                 "dta_login_permits_left_seconds",

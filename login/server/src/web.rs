@@ -1,4 +1,5 @@
-//! A small user agent: one request at a time, with cookies. For the test device, the example application and `check-page`.
+//! A small user agent: one request at a time, with cookies. For logouts at applications, and for the commands that
+//! call a portal.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,26 +8,28 @@ use std::time::Duration;
 use base::Result;
 use base::error::failed;
 use bytes::Bytes;
-use http::header::{ACCEPT, CONTENT_TYPE, COOKIE, HOST, LOCATION, SET_COOKIE};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, COOKIE, HOST, LOCATION, SET_COOKIE};
 use http::{Request, Response, request};
+use login::Secret;
 use login::settings::is_safe;
 use service::http::exchange;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
+pub const FORM: &str = "application/x-www-form-urlencoded";
 const REPLY_WITHIN: Duration = Duration::from_secs(45);
 const LONGEST_REPLY: usize = 8 << 20;
 const MOST_REDIRECTS: usize = 10;
 
 #[derive(Clone)]
-pub(crate) struct Agent {
+pub struct Agent {
     ca: Option<String>,
     /// By origin, then by name.
     cookies: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl Agent {
-    pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self> {
+    pub fn new(ca_file: Option<&Path>) -> Result<Self> {
         let ca = ca_file
             .map(|path| base::files::read_text(path, base::text::LONGEST_FILE))
             .transpose()?;
@@ -36,11 +39,17 @@ impl Agent {
         })
     }
 
-    pub(crate) async fn get(&mut self, url: &Url) -> Result<Response<Bytes>> {
+    /// Sends an access token.
+    pub async fn get_as(&mut self, url: &Url, token: &Secret) -> Result<Response<Bytes>> {
+        let request = Request::builder().header(AUTHORIZATION, format!("Bearer {}", token.0));
+        self.send(url, request, Vec::new()).await
+    }
+
+    pub async fn get(&mut self, url: &Url) -> Result<Response<Bytes>> {
         self.send(url, Request::builder(), Vec::new()).await
     }
 
-    pub(crate) async fn post(
+    pub async fn post(
         &mut self,
         url: &Url,
         media_type: &str,
@@ -57,7 +66,7 @@ impl Agent {
     }
 
     /// Follows redirects. Returns the final URL and its response.
-    pub(crate) async fn visit(&mut self, mut url: Url) -> Result<(Url, Response<Bytes>)> {
+    pub async fn visit(&mut self, mut url: Url) -> Result<(Url, Response<Bytes>)> {
         for _ in 0..MOST_REDIRECTS {
             let reply = self.get(&url).await?;
             match reply

@@ -1,0 +1,193 @@
+//! A registered application: where it may send people, whom it lets in, and what it may learn.
+
+use std::borrow::Cow;
+
+use base::Hash;
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
+use url::{Host, Url};
+
+use crate::id_tokens::Algorithm;
+use crate::names::is_name;
+use crate::records::User;
+use crate::settings::{SCOPES, is_safe};
+
+/// A browser handles these itself, so no application on the device can own them.
+const BROWSERS_SCHEMES: [&str; 13] = [
+    "about",
+    "blob",
+    "data",
+    "file",
+    "filesystem",
+    "ftp",
+    "http",
+    "intent",
+    "javascript",
+    "vbscript",
+    "view-source",
+    "ws",
+    "wss",
+];
+
+/// An `[[app]]` of `verifier.toml`; `docs/samples/verifier.toml` explains each key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct App {
+    pub id: String,
+    pub name: Option<String>,
+    pub secret_sha256: Option<Hash>,
+    #[serde(default)]
+    pub public: bool,
+    #[serde(default)]
+    pub redirect: Vec<String>,
+    #[serde(default)]
+    pub logout_redirect: Vec<String>,
+    pub backchannel_logout: Option<String>,
+    #[serde(default)]
+    pub groups: Vec<String>,
+    #[serde(default)]
+    pub refresh_tokens: bool,
+    pub scopes: Option<Vec<String>>,
+    #[serde(default)]
+    pub algorithm: Algorithm,
+    #[serde(default)]
+    pub may_enrol: bool,
+    #[serde(default)]
+    pub radius: bool,
+    #[serde(default)]
+    pub stock: bool,
+}
+
+impl App {
+    /// Reports the first mistake in `apps`.
+    pub fn check_all(apps: &[Self]) -> Result<(), String> {
+        for (at, app) in apps.iter().enumerate() {
+            let twice = apps[..at]
+                .iter()
+                .any(|other| other.id == app.id)
+                .then(|| "this id is already in use".to_owned());
+            if let Some(mistake) = twice.or_else(|| app.mistake()) {
+                return Err(format!("application {:?}: {mistake}", app.id));
+            }
+        }
+        Ok(())
+    }
+
+    fn mistake(&self) -> Option<String> {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if !(1..=64).contains(&self.id.len()) || !self.id.bytes().all(is_plain) {
+            return Some("its id must be 1 to 64 characters from a-z A-Z 0-9 . _ -".to_owned());
+        }
+        if self.public == self.secret_sha256.is_some() {
+            return Some("it needs either `secret_sha256` or `public = true`".to_owned());
+        }
+        if self.public && (self.may_enrol || self.radius) {
+            return Some("`may_enrol` and `radius` need a secret".to_owned());
+        }
+        if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
+            return Some(format!(
+                "{bad:?} must be a full https URL (http only on localhost) or have a native application's own scheme, without # or *"
+            ));
+        }
+        let is_reachable =
+            |text: &&String| is_address(text) && text.parse().is_ok_and(|url| is_safe(&url));
+        if let Some(bad) = self
+            .backchannel_logout
+            .as_ref()
+            .filter(|text| !is_reachable(text))
+        {
+            return Some(format!(
+                "{bad:?} must be a full https URL (http only on localhost), without #"
+            ));
+        }
+        if let Some(bad) = self
+            .name
+            .iter()
+            .chain(&self.groups)
+            .find(|text| !is_name(text))
+        {
+            return Some(format!("{bad:?} is not a valid name"));
+        }
+        let unknown = self
+            .scopes
+            .iter()
+            .flatten()
+            .find(|scope| !SCOPES.contains(&scope.as_str()))?;
+        Some(format!(
+            "unknown scope {unknown:?}; the scopes are {}",
+            SCOPES.join(", ")
+        ))
+    }
+
+    /// All of the application's registered URLs.
+    pub fn addresses(&self) -> impl Iterator<Item = &String> {
+        self.redirect.iter().chain(&self.logout_redirect)
+    }
+
+    /// Whether `address` is one of `registered`. A public application may listen on any port of loopback.
+    pub(crate) fn has_among(&self, registered: &[String], address: &str) -> bool {
+        let on_loopback = without_port(address).filter(|_| self.public);
+        registered.iter().any(|known| {
+            known == address || (on_loopback.is_some() && without_port(known) == on_loopback)
+        })
+    }
+
+    /// Whether any program on the person's device could have asked in its name, and get the code (RFC 8252, section 8.6).
+    pub(crate) fn can_be_posed_as(&self, redirect: &str) -> bool {
+        let Ok(url) = Url::parse(redirect) else {
+            return true;
+        };
+        match (url.scheme(), url.host()) {
+            ("https", _) => false,
+            // A web application on a developer's machine, unless it has taken another port.
+            ("http", Some(Host::Domain(_))) => self.redirect.iter().all(|known| known != redirect),
+            _ => self.public,
+        }
+    }
+
+    pub(crate) fn admits(&self, user: &User) -> bool {
+        self.groups.is_empty() || self.groups.iter().any(|group| user.groups.contains(group))
+    }
+
+    pub(crate) fn may_see(&self, scope: &str) -> bool {
+        scope == "openid"
+            || self
+                .scopes
+                .as_ref()
+                .is_none_or(|scopes| scopes.iter().any(|one| one == scope))
+    }
+
+    pub(crate) fn has_secret(&self, secret: &str) -> bool {
+        self.secret_sha256
+            .is_some_and(|hash| hash.0.ct_eq(&base::sha256(secret.as_bytes()).0).into())
+    }
+}
+
+fn is_address(text: &str) -> bool {
+    // `shop:8080/back` lacks its `https://`, and only looks like a scheme of its own.
+    let is_own = |url: &Url| {
+        url.scheme().contains('.')
+            || !(BROWSERS_SCHEMES.contains(&url.scheme())
+                || url.path().starts_with(|c: char| c.is_ascii_digit()))
+    };
+    text.bytes()
+        .all(|byte| byte.is_ascii_graphic() && !b"#*".contains(&byte))
+        && Url::parse(text).is_ok_and(|url| is_safe(&url) || is_own(&url))
+}
+
+/// An address on loopback, without its port (RFC 8252, section 7.3).
+fn without_port(address: &str) -> Option<Cow<'_, str>> {
+    let origin = ["http://127.0.0.1", "http://[::1]", "http://localhost"]
+        .into_iter()
+        .find(|origin| address.starts_with(origin))?;
+    let rest = &address[origin.len()..];
+    let (port, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    match port.strip_prefix(':') {
+        None => port.is_empty().then_some(address.into()),
+        Some(number) => {
+            let is_port =
+                number.bytes().all(|byte| byte.is_ascii_digit()) && number.parse::<u16>().is_ok();
+            is_port.then(|| format!("{origin}{path}").into())
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! What the columns of a list are for, by the titles that people and directories give them.
+
+use csv::StringRecord;
+
+use super::{Roster, Row, cells};
+use crate::names::shortened;
+use crate::users::Person;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Use {
+    Name,
+    Email,
+    Groups,
+    Language,
+    FullName,
+    GivenName,
+    FamilyName,
+    Id,
+    Enabled,
+    Disabled,
+    Status,
+    /// Active Directory's bits.
+    Flags,
+}
+
+/// Titles in lower case, with only their letters and digits. Of those for one value, the first that a list has counts.
+const TITLES: [(Use, &str, &str); 12] = [
+    (
+        Use::Name,
+        "name",
+        "username login user samaccountname userprincipalname upn loginname logonname benutzername name uid",
+    ),
+    (
+        Use::Email,
+        "email",
+        "email mail emailaddress primaryemail mailaddress primarysmtpaddress emailadresse mailadresse",
+    ),
+    (
+        Use::Groups,
+        "groups",
+        "groups group memberof gruppen gruppe",
+    ),
+    (
+        Use::Language,
+        "language",
+        "language preferredlanguage locale sprache",
+    ),
+    (
+        Use::FullName,
+        "full name",
+        "fullname displayname anzeigename person name",
+    ),
+    (Use::GivenName, "given name", "givenname firstname vorname"),
+    (
+        Use::FamilyName,
+        "family name",
+        "familyname lastname surname sn nachname",
+    ),
+    (
+        Use::Id,
+        "stable id",
+        "stableid objectid objectguid entryuuid id userid",
+    ),
+    (
+        Use::Enabled,
+        "enabled",
+        "enabled accountenabled isenabled active isactive aktiv",
+    ),
+    (
+        Use::Disabled,
+        "disabled",
+        "disabled accountdisabled isdisabled suspended archived blockcredential signinblocked",
+    ),
+    (Use::Status, "status", "status accountstatus"),
+    (Use::Flags, "enabled", "useraccountcontrol"),
+];
+/// A column `id` may hold the numbers of the lines, which would pass accounts from one person to the next.
+const SHORTEST_ID: usize = 16;
+/// Active Directory exports about 150.
+const MOST_COLUMNS: usize = 500;
+
+pub(super) struct Columns<'h> {
+    titles: Vec<&'h str>,
+    /// Each column that is read, by its place. Where several have one use, the best comes first.
+    used: Vec<(usize, Use, &'static str)>,
+}
+
+impl<'h> Columns<'h> {
+    pub(super) fn of(
+        heading: &'h StringRecord,
+        id_column: Option<&str>,
+        rows: &[Row],
+    ) -> Result<Self, String> {
+        let mut titles = Vec::from_iter(heading);
+        while titles.pop_if(|title| title.is_empty()).is_some() {}
+        if titles.len() > MOST_COLUMNS {
+            return Err(format!("a list can have at most {MOST_COLUMNS} columns"));
+        }
+        let keys = Vec::from_iter(titles.iter().map(|title| key_of(title)));
+        let mut columns = Self {
+            titles,
+            used: Vec::new(),
+        };
+        if let Some(title) = id_column {
+            let at = keys.iter().position(|key| *key == key_of(title));
+            let at = at.ok_or_else(|| {
+                format!(
+                    "there is no column {title:?} for --id-column, only {}",
+                    columns.found()
+                )
+            })?;
+            columns.used.push((at, Use::Id, "stable id"));
+        }
+        for (purpose, label, wanted) in TITLES {
+            for key in wanted.split(' ') {
+                let values = |at: usize| {
+                    rows.iter()
+                        .filter_map(move |(_, cells)| cells.get(at))
+                        .filter(|cell| !cell.is_empty())
+                };
+                let places = (0..keys.len()).filter(|at| {
+                    keys[*at] == key && columns.used.iter().all(|(taken, ..)| taken != at)
+                });
+                let places = Vec::from_iter(places.filter(|at| fits(purpose, key, values(*at))));
+                if takes_several(purpose) || (columns.place(purpose).is_none() && places.len() == 1)
+                {
+                    columns
+                        .used
+                        .extend(places.iter().map(|at| (*at, purpose, label)));
+                } else if columns.place(purpose).is_none() && places.len() > 1 {
+                    return Err(format!(
+                        "the first line has the column {:?} twice; remove one",
+                        shortened(columns.titles[places[0]])
+                    ));
+                }
+            }
+        }
+        match columns.place(Use::Name).or(columns.place(Use::Email)) {
+            Some(_) => Ok(columns),
+            None => Err(format!(
+                "the first line must name the columns, such as: name,email,groups. It has {}",
+                columns.found()
+            )),
+        }
+    }
+
+    pub(super) fn width(&self) -> usize {
+        self.titles.len()
+    }
+
+    /// Still without people.
+    pub(super) fn roster(&self) -> Roster {
+        let is_ignored = |at: &usize| {
+            self.used.iter().all(|(used, ..)| used != at) && !self.titles[*at].is_empty()
+        };
+        Roster {
+            people: Vec::new(),
+            columns: self
+                .used
+                .iter()
+                .map(|(at, _, label)| (shortened(self.titles[*at]), *label))
+                .collect(),
+            ignored_columns: (0..self.width())
+                .filter(is_ignored)
+                .map(|at| shortened(self.titles[at]))
+                .collect(),
+            notes: Vec::new(),
+        }
+    }
+
+    /// `None` for somebody who is marked as disabled.
+    pub(super) fn person(&self, row: &StringRecord) -> Result<Option<Person>, String> {
+        let cell = |at: usize| row.get(at).unwrap_or_default();
+        let is_title = |at: usize| {
+            self.used
+                .iter()
+                .any(|(other, ..)| self.titles[*other].eq_ignore_ascii_case(cell(at)))
+        };
+        if self.width() > 1
+            && self.used.iter().filter(|(at, ..)| is_title(*at)).count() >= self.used.len().max(2)
+        {
+            return Err(
+                "this looks like a second heading, with other columns; import one list".to_owned(),
+            );
+        }
+        let (mut groups, mut is_enabled) = (None::<Vec<_>>, true);
+        for &(at, purpose, _) in &self.used {
+            let unreadable = |expected| {
+                format!(
+                    "the column {:?} has {:?}; {expected}",
+                    shortened(self.titles[at]),
+                    shortened(cell(at))
+                )
+            };
+            let truth =
+                || cells::truth(cell(at)).ok_or_else(|| unreadable("expected true or false"));
+            match purpose {
+                Use::Groups => {
+                    let found = cells::groups(cell(at))
+                        .ok_or_else(|| unreadable("export the groups joined by semicolons"))?;
+                    groups.get_or_insert_default().extend(found);
+                }
+                _ if cell(at).is_empty() => {}
+                Use::Enabled => is_enabled &= truth()?,
+                Use::Disabled => is_enabled &= !truth()?,
+                Use::Status => {
+                    is_enabled &= cells::status(cell(at))
+                        .ok_or_else(|| unreadable("expected active or disabled"))?
+                }
+                Use::Flags => {
+                    is_enabled &= cell(at)
+                        .parse::<u32>()
+                        .map_err(|_| unreadable("expected a number"))?
+                        & 2
+                        == 0
+                }
+                _ if cell(at).contains('\u{fffd}') => {
+                    return Err(unreadable(
+                        "a letter was lost before; export the list again as UTF-8",
+                    ));
+                }
+                _ => {}
+            }
+        }
+        let text = |purpose| self.place(purpose).map(|at| cell(at).to_owned());
+        let named_by = self
+            .place(Use::Name)
+            .or(self.place(Use::Email))
+            .unwrap_or_default();
+        let person = Person {
+            name: cell(named_by).to_owned(),
+            email: text(Use::Email),
+            groups,
+            language: self.language(row),
+            full_name: text(Use::FullName),
+            given_name: text(Use::GivenName),
+            family_name: text(Use::FamilyName),
+            stable_id: text(Use::Id).filter(|id| !id.is_empty()),
+        };
+        match is_enabled {
+            false => Ok(None),
+            true if person.name.is_empty() => Err(format!(
+                "the column {:?} is empty, and it names the user",
+                shortened(self.titles[named_by])
+            )),
+            true => person.check().map(|()| Some(person)),
+        }
+    }
+
+    /// From the first such column that has one.
+    fn language(&self, row: &StringRecord) -> Option<String> {
+        self.place(Use::Language)?;
+        let mut places = self
+            .used
+            .iter()
+            .filter(|(_, purpose, _)| *purpose == Use::Language);
+        Some(
+            places
+                .find_map(|(at, ..)| cells::language(row.get(*at)?))
+                .unwrap_or_default(),
+        )
+    }
+
+    fn place(&self, wanted: Use) -> Option<usize> {
+        self.used
+            .iter()
+            .find(|(_, purpose, _)| *purpose == wanted)
+            .map(|(at, ..)| *at)
+    }
+
+    fn found(&self) -> String {
+        let shown = self
+            .titles
+            .iter()
+            .take(40)
+            .map(|title| format!("{:?}", shortened(title)));
+        shown
+            .reduce(|all, one| format!("{all}, {one}"))
+            .unwrap_or_else(|| "none".to_owned())
+    }
+}
+
+fn takes_several(purpose: Use) -> bool {
+    matches!(
+        purpose,
+        Use::Groups | Use::Language | Use::Enabled | Use::Disabled | Use::Status
+    )
+}
+
+/// Some titles also stand over columns of another kind, so their values decide.
+fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) -> bool {
+    match (purpose, key) {
+        (Use::Id, "id" | "userid") => values.all(|id| {
+            id.len() >= SHORTEST_ID
+                && !id.contains('@')
+                && id.contains(|c: char| c.is_ascii_digit())
+        }),
+        (Use::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
+        (Use::Status, _) => values.any(|word| cells::status(word).is_some()),
+        _ => true,
+    }
+}
+
+/// `Email Address [Required]` and `user.email` become `emailaddress` and `email`.
+fn key_of(title: &str) -> String {
+    let title = title.split('[').next().unwrap_or_default().to_lowercase();
+    let bare = ["user.", "profile.", "attributes."]
+        .iter()
+        .find_map(|prefix| title.strip_prefix(prefix));
+    bare.unwrap_or(&title)
+        .replace(|c: char| !c.is_alphanumeric(), "")
+}

@@ -1,0 +1,91 @@
+//! The queries about applications that must hear when a session ends. A row grants nothing, so it has no MAC.
+
+use super::Store;
+use super::columns::column;
+use crate::ids::{DeviceId, SessionId, UserId};
+use crate::records::Grant;
+use crate::{Result, Seconds};
+
+/// A session at one application.
+#[derive(Clone, Debug)]
+pub(crate) struct Visit {
+    pub(crate) sid: SessionId,
+    pub(crate) client: String,
+    pub(crate) user: UserId,
+    /// How often the application has been told of its end.
+    pub(crate) tries: u32,
+}
+
+impl Store<'_> {
+    /// Keeps at most `most` of the user's. The oldest ends, so that nobody escapes a logout by making many.
+    pub(crate) fn save_visit(&self, grant: &Grant, expires: Seconds, most: u32) -> Result<()> {
+        self.expect_lock(grant.user);
+        let sql = "INSERT INTO visit VALUES (?1, ?2, ?3, ?4, ?5, ?6, NULL, 0)
+                   ON CONFLICT (sid, client) DO UPDATE SET device = excluded.device, expires = excluded.expires";
+        let Grant {
+            sid,
+            user,
+            device,
+            began,
+            terms,
+            ..
+        } = grant;
+        self.run(sql, &[sid, &terms.client, user, device, began, &expires])?;
+        let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND due IS NULL AND sid IN
+                   (SELECT sid FROM visit WHERE user = ?1 AND due IS NULL ORDER BY expires DESC LIMIT ?2 OFFSET ?2)";
+        self.run(sql, &[user, &most])
+    }
+
+    /// Ends the user's tokens and sessions at one application.
+    pub(crate) fn end_access(&self, user: UserId, client: &str) -> Result<()> {
+        for grant in self.all_with::<Grant>("user", &user)? {
+            if grant.terms.client == client {
+                self.end_grant(&grant.hash)?;
+            }
+        }
+        let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND client = ?2 AND due IS NULL";
+        self.run(sql, &[&user, &client])
+    }
+
+    /// Those of this device's earlier sessions, which have run out here while the applications' go on.
+    pub(crate) fn end_stale_visits(
+        &self,
+        user: UserId,
+        device: DeviceId,
+        now: Seconds,
+    ) -> Result<()> {
+        let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND device = ?2 AND due IS NULL
+                   AND sid NOT IN (SELECT sid FROM session WHERE user = ?1 AND idle_until > ?3 AND expires > ?3)";
+        self.run(sql, &[&user, &device, &now])
+    }
+
+    /// The ended one that this application has waited for longest.
+    pub(crate) fn due_visit(&self, client: &str, now: Seconds) -> Result<Option<Visit>> {
+        let sql = "SELECT sid, user, tries FROM visit WHERE client = ?1 AND due IS NOT NULL AND due <= ?2 ORDER BY due LIMIT 1";
+        let read = |row: &[sql::Value]| {
+            Ok(Visit {
+                sid: column(row, 0)?,
+                client: client.to_owned(),
+                user: column(row, 1)?,
+                tries: column(row, 2)?,
+            })
+        };
+        Ok(self.rows(sql, &[&client, &now], read)?.pop())
+    }
+
+    /// Counts a try. Of several verifiers, one gets `true`.
+    pub(crate) fn put_off_visit(&self, visit: &Visit, due: Seconds) -> Result<bool> {
+        let sql = "UPDATE visit SET due = ?4, tries = tries + 1 WHERE sid = ?1 AND client = ?2 AND tries = ?3";
+        self.changes(sql, &[&visit.sid, &visit.client, &visit.tries, &due])
+    }
+
+    pub(crate) fn drop_visit(&self, visit: &Visit) -> Result<()> {
+        let sql = "DELETE FROM visit WHERE sid = ?1 AND client = ?2";
+        self.run(sql, &[&visit.sid, &visit.client])
+    }
+
+    pub(crate) fn count_ended_visits(&self, client: &str) -> Result<u32> {
+        let sql = "SELECT count(*) FROM visit WHERE client = ?1 AND due IS NOT NULL";
+        self.value(sql, &[&client])
+    }
+}

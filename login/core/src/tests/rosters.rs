@@ -1,0 +1,195 @@
+//! Lists of users, as people and directories write them.
+
+use crate::roster::read;
+
+/// `name|email|groups|language|real name|id` for each person.
+fn people(text: &str) -> String {
+    let roster =
+        read(text.as_bytes(), None).unwrap_or_else(|mistakes| panic!("{text}: {mistakes:?}"));
+    let line = |one: &crate::users::Person| {
+        let real = one.full_name.clone().or(one.given_name.clone());
+        let fields = [
+            Some(one.name.clone()),
+            one.email.clone(),
+            one.groups.as_ref().map(|all| all.join("+")),
+            one.language.clone(),
+            real,
+            one.stable_id.clone(),
+        ];
+        fields
+            .map(Option::unwrap_or_default)
+            .join("|")
+            .trim_end_matches('|')
+            .to_owned()
+    };
+    Vec::from_iter(roster.people.iter().map(line)).join(" ")
+}
+
+#[test]
+fn a_list_is_read_as_spreadsheets_and_shells_save_it() {
+    for text in [
+        "name,email,groups\nann,ann@example.com,a;b\n",
+        "sep=;\nName;E-Mail;Groups;\n ann ;ann@example.com;\"a;b\";\n;;;\n",
+        "\ngroups\tUser name\tmail\na, b\tann\tann@example.com",
+        "name,email,groups\rann,ann@example.com,\"a,b\",\rann,ann@example.com,a|b\r",
+        "name, email, group, group\nann, \"ann@example.com\", \"a\", b\n",
+        "name,email,groups,note\r\n\u{200b}ann,ann@example.com,\"a\nb\",a 27\" screen\r\n\u{feff}name,email,groups,note\r\n",
+        "name,email,groups\nann,ann@example.com,\"[\"\"a\"\", \"\"b\"\"]\"\n",
+        "name,email,groups\nann,ann@example.com,\"['a', 'b']\"\n",
+        " name |      email      | groups\n------+-----------------+-------\n ann  | ann@example.com | {a,b}\n(1 row)\n",
+        "id,name,email,groups,status\n1,ann,ann@example.com,a;b,full-time\n",
+    ] {
+        assert_eq!(people(text), "ann|ann@example.com|a+b", "{text}");
+    }
+    let persian = "\u{639}\u{644}\u{6cc}\u{200c}\u{631}\u{636}\u{627}";
+    assert_eq!(people(&format!("name\n{persian}\n")), persian);
+}
+
+#[test]
+fn a_directorys_export_is_read_as_it_comes_without_those_who_have_left() {
+    let id = "00000000-0000-0000-0000-000000000001";
+    for (text, wanted) in [
+        // Entra ID
+        (
+            "userPrincipalName,displayName,mail,id,accountEnabled\nann@x.example,Ann Abel,,ID,True\nleo@x.example,Leo,,,False\n",
+            "ann@x.example||||Ann Abel|ID",
+        ),
+        // Microsoft 365
+        (
+            "Block credential,Display name,Object Id,Preferred language,User principal name\nFALSE,Ann,ID,es-MX,ann@x.example\nTRUE,Leo,,,leo@x.example\n",
+            "ann@x.example|||es|Ann|ID",
+        ),
+        // Google Workspace
+        (
+            "First Name [Required],Email Address [Required],Status [READ ONLY]\nAnn,ann@x.example,Active\nLeo,leo@x.example,Suspended\n",
+            "ann@x.example|ann@x.example|||Ann",
+        ),
+        // Active Directory
+        (
+            "#TYPE Microsoft.ActiveDirectory.Management.ADUser\r\nName,SamAccountName,MemberOf,ObjectGUID,userAccountControl\r\n\
+             Ann Abel,aabel,\"CN=A,OU=B,DC=x;CN=C,CN=Users,DC=x CN=D,DC=x\",ID,512\r\nAnn Abel,aabel2,,,66048\r\nLeo,leo,,,514\r\n",
+            "aabel||CN=A,OU=B,DC=x+CN=C,CN=Users,DC=x+CN=D,DC=x||Ann Abel|ID aabel2||||Ann Abel",
+        ),
+        // Okta
+        (
+            "User Id,user.login,user.email,Status,preferredLanguage,locale\nID,ann,ann@x.example,LOCKED_OUT,,fr_FR\n,leo,,DEPROVISIONED,,\n",
+            "ann|ann@x.example||fr||ID",
+        ),
+        // Keycloak
+        (
+            "\"id\",\"username\",\"enabled\",\"firstName\"\n\"ID\",\"ann\",true,\"Ann\"\n,\"leo\",false,\n",
+            "ann||||Ann|ID",
+        ),
+    ] {
+        assert_eq!(
+            people(
+                &text
+                    .replace("ID", id)
+                    .replace(&format!("ObjectGU{id}"), "ObjectGUID")
+            ),
+            wanted.replace("ID", id)
+        );
+    }
+}
+
+#[test]
+fn what_was_assumed_or_left_out_is_said() {
+    let roster = read(
+        b"name;emial;Number;enabled\r\n\xa3ukasz;l@example.com;7;yes\r\nleo;;8;no\r\n",
+        Some("number"),
+    )
+    .unwrap();
+    assert_eq!(roster.ignored_columns, ["emial"]);
+    assert_eq!(roster.people[0].stable_id.as_deref(), Some("7"));
+    let notes = roster.notes.join("\n");
+    assert!(
+        notes.contains("Windows-1252; if \"£ukasz\" on line 2")
+            && notes.contains("disabled count as not listed: 1"),
+        "{notes}"
+    );
+}
+
+#[test]
+fn a_bad_list_is_refused_by_the_editors_line() {
+    for (text, mistake) in [
+        (&b""[..], "must name the columns"),
+        (
+            b"ann,ann@example.com\n",
+            "It has \"ann\", \"ann@example.com\"",
+        ),
+        (b"name\n", "contains no users"),
+        (b"name,email,email\n", "\"email\" twice"),
+        (
+            b"name,email\nann,a@b\nAnn,c@d\n",
+            "line 3: Ann also appears on line 2",
+        ),
+        (
+            b"name,site\nAnn Abel,north\nAnn Abel,south\n",
+            "line 3: Ann Abel also appears",
+        ),
+        (
+            b"name,objectid\nann,1\nben,1\n",
+            "line 3: the id of ben also",
+        ),
+        (
+            b"\r\nname,email\r\n\r\nann,a@b\r\n\r\nben,nothing\r\n",
+            "line 6: \"nothing\" is not a mail address",
+        ),
+        (b"name,email\nann,\"a@b\nBcc: c@d\"\n", "not a mail address"),
+        (b"name,email\nann,a..b@c\n", "not a mail address"),
+        (
+            b"name,email\n,a@b\n",
+            "line 2: the column \"name\" is empty",
+        ),
+        (
+            b"name,groups\nann,a,b\n",
+            "line 2: this line has more cells",
+        ),
+        (
+            b"name,groups\nann,System.Object[]\n",
+            "joined by semicolons",
+        ),
+        (
+            b"name,email,groups\nann,a@b,x\nben;b@c;x\n",
+            "line 3: this line is not divided by ','",
+        ),
+        (
+            b"name,email,groups\nann,a@b,x\nben,ben@exa",
+            "line 3: this line has 2 of 3 cells",
+        ),
+        (
+            b"name,email\nann,a@b\nTotal: 1\n",
+            "line 3: this line has 1 of 2 cells",
+        ),
+        (
+            b"name,groups\nann,x\ngroups,name\nx,ben\n",
+            "line 3: this looks like a second heading",
+        ),
+        (
+            b"name,note\nann,\nben,\"open\ncat,\n",
+            "line 3: a quotation mark is not closed",
+        ),
+        (
+            b"name,note\nann,\"open\nben,\ncat,27\"\n",
+            "line 2: a quotation mark is not closed",
+        ),
+        (b"name,enabled\nann,maybe\n", "\"enabled\" has \"maybe\""),
+        (
+            b"name,status\nann,active\nben,away\n",
+            "line 3: the column \"status\"",
+        ),
+        (b"name\nan\x1bn\n", "invisible character U+001B"),
+        (
+            "name\nbe\u{200c}n\n".as_bytes(),
+            "invisible character U+200C",
+        ),
+        ("name\nbj\u{fffd}rn\n".as_bytes(), "a letter was lost"),
+        (
+            b"name\nbj\xc3\xb6rn\nzo\xe9\n",
+            "line 3: it is not UTF-8, but other lines are",
+        ),
+    ] {
+        let said = read(text, None).unwrap_err().concat();
+        assert!(said.contains(mistake), "{}: {said}", text.escape_ascii());
+    }
+}

@@ -1,0 +1,69 @@
+// Hana at the help desk. Ivan is not of it, and Eve's name is markup.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { ISSUER, PORT, browser, click, device, dta, enrol, examine, sees, serve, type } from './stage.js';
+
+const [PIN, DESK, EVE] = ['904711', `http://localhost:${PORT}`, '<i>eve</i> & "co"'];
+const socket = readFileSync('etc/dta/login/verifier.toml', 'utf8').match(/^operator_socket = .*/m);
+writeFileSync('etc/dta/login/console.toml', `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\ngroup = "desk"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\n${socket}\n`);
+dta('app', 'add', 'console', '--public', '--redirect', `${DESK}/`);
+await serve(PORT, 'console', '--config', 'etc/dta/login/console.toml');
+const [hana, other] = [await device({ viewport: { width: 1100, height: 800 } }), await device()];
+await enrol(hana, dta('user', 'add', 'hana', '--group', 'desk'), PIN);
+await enrol(other, dta('user', 'add', 'ivan', '--email', 'ivan@example.com'), PIN);
+await other.goto(DESK);
+await sees(other, 'only for members of the group desk');
+
+await hana.goto(DESK);
+await examine(hana, 'console-overview', 'D-TA two');
+assert.match(await hana.locator('.chart').ariaSnapshot(), /[12] logins, 0 wrong PINs/);
+
+await click(hana, 'Add a user');
+await hana.getByLabel('User name').fill(EVE);
+await hana.getByLabel('Full name').fill('Eve Evans');
+await hana.getByLabel('Mail address').fill('IVAN@example.com');
+await click(hana, 'Add and invite');
+await examine(hana, 'console-add', 'ivan has this mail address already');
+await hana.getByLabel('Mail address').fill('eve@example.com');
+await click(hana, 'Add and invite');
+await examine(hana, 'console-invitation', `Show this only to ${EVE}`);
+await enrol(other, await hana.innerText('.link'), PIN);
+
+await click(hana, 'Users');
+await hana.getByRole('searchbox').fill('%');
+await click(hana, 'Search');
+await sees(hana, 'Nobody has this');
+await hana.getByRole('searchbox').fill('EVANS');
+await click(hana, 'Search');
+await examine(hana, 'console-users', 'eve@example.com');
+await click(hana, EVE);
+await click(hana, 'Disable');
+await click(hana, 'Enable');
+await click(hana, 'Revoke: Chrome on Linux');
+await examine(hana, 'console-revoke', 'can never sign in again');
+await click(hana, 'Revoke for good');
+await examine(hana, 'console-user', 'revoked');
+const token = await hana.locator('[name=token]').first().getAttribute('value');
+await click(hana, 'Invite with a QR code');
+await sees(hana, 'Show this only to');
+const done = JSON.parse(dta('user', 'events', EVE, '--json')).filter(({ address }) => address === 'console hana');
+assert.deepEqual(done.map(({ what }) => what), ['user-added', 'invited', 'user-disabled', 'user-enabled', 'revoked', 'invited']);
+
+// What the forms do not offer.
+const post = async (path, form) => (await hana.request.post(DESK + path, { form, maxRedirects: 0 })).status();
+assert.equal(await post('/disable', { name: 'ivan' }), 403);
+assert.equal(await post('/disable', { name: 'ivan', token: token.toLowerCase() }), 403);
+for (const path of ['/invite', '/disable']) assert.equal(await post(path, { name: 'HANA', token }), 409);
+assert.equal(await post('/add', { name: 'mole', groups: 'desk', token }), 200);
+assert.deepEqual(JSON.parse(dta('user', 'show', 'mole', '--json')).groups, []);
+dta('user', 'set', 'hana', '--group', '');
+assert.equal(await post('/disable', { name: 'ivan', token }), 403);
+dta('user', 'set', 'hana', '--group', 'desk');
+await click(hana, 'Sign out hana');
+await sees(hana, 'You are signed out');
+assert.equal(await post('/disable', { name: 'ivan', token }), 403);
+assert.equal(JSON.parse(dta('user', 'show', 'ivan', '--json')).disabled, false);
+await hana.goto(DESK);
+await type(hana, 'continue to console', PIN);
+await sees(hana, 'Overview');
+await browser.close();

@@ -1,0 +1,216 @@
+//! An application's side of OpenID Connect, as a public client with PKCE: for the example and the console.
+
+use std::path::Path;
+
+use base::Result;
+use base::error::failed;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use http::header::SET_COOKIE;
+use http::request::Parts;
+use jsonwebtoken::jwk::JwkSet;
+use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+use login::ids::UserId;
+use login::oidc::Form;
+use login::settings::Origin;
+use login::{Seconds, Secret};
+use login_server::web::{Agent, FORM};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use service::http::{Reply, cookies, see_other, with};
+use tokio::sync::OnceCell;
+use url::{Url, form_urlencoded};
+
+pub(super) struct Party {
+    issuer: Origin,
+    id: String,
+    /// Its root is the address to come back to.
+    own: Origin,
+    agent: Agent,
+    discovery: OnceCell<Value>,
+}
+
+/// Somebody who has come back from the login.
+pub(super) struct Entered {
+    pub(super) claims: Claims,
+    id_token: Secret,
+    access_token: Secret,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Claims {
+    pub(super) sub: UserId,
+    pub(super) preferred_username: String,
+    pub(super) auth_time: Seconds,
+    pub(super) dtas: Vec<String>,
+}
+
+impl Party {
+    pub(super) fn new(
+        issuer: Origin,
+        id: String,
+        own: Origin,
+        ca_file: Option<&Path>,
+    ) -> Result<Self> {
+        Ok(Self {
+            issuer,
+            id,
+            own,
+            agent: Agent::new(ca_file)?,
+            discovery: OnceCell::new(),
+        })
+    }
+
+    pub(super) fn address(&self) -> String {
+        format!("{}/", self.own)
+    }
+
+    /// `more` are further parameters of the request.
+    pub(super) async fn send_to_login(&self, more: &[(&str, &str)]) -> Result<Reply> {
+        let (state, verifier) = (login::random::<16>().to_string(), Secret::long());
+        let challenge = BASE64_URL_SAFE_NO_PAD.encode(base::sha256(verifier.0.as_bytes()).0);
+        let mut url = self.endpoint("authorization_endpoint").await?;
+        url.query_pairs_mut().extend_pairs(more).extend_pairs([
+            ("response_type", "code"),
+            ("scope", "openid profile"),
+            ("client_id", &self.id),
+            ("redirect_uri", &self.address()),
+            ("state", &state),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(self.set_cookie(see_other(url.as_str()), &state, &verifier.0, 3_600))
+    }
+
+    /// `None` if this browser did not start that login, or has finished it. The caller deletes the cookie `state`.
+    pub(super) async fn receive(
+        &self,
+        head: &Parts,
+        query: &Form,
+        state: &str,
+    ) -> Result<Option<Entered>> {
+        let Some(verifier) = self.cookie(head, state) else {
+            return Ok(None);
+        };
+        let code = query
+            .get("code")
+            .ok_or_else(|| failed(query.get("error").unwrap_or("no code was received")))?;
+        let form = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs([
+                ("grant_type", "authorization_code"),
+                ("client_id", &self.id),
+                ("redirect_uri", &self.address()),
+                ("code", code),
+                ("code_verifier", verifier),
+            ])
+            .finish();
+        let (mut agent, endpoint) = (self.agent.clone(), self.endpoint("token_endpoint").await?);
+        let answer: Value =
+            serde_json::from_slice(agent.post(&endpoint, FORM, form.into()).await?.body())
+                .map_err(failed)?;
+        let token = |name| {
+            answer[name]
+                .as_str()
+                .map(|token: &str| Secret(token.to_owned()))
+        };
+        let tokens = token("id_token").zip(token("access_token"));
+        let (id_token, access_token) =
+            tokens.ok_or_else(|| failed(answer["error_description"].to_string()))?;
+        Ok(Some(Entered {
+            claims: self.verify(&id_token).await?,
+            id_token,
+            access_token,
+        }))
+    }
+
+    /// Not after a logout, or once the device or the user is shut out.
+    pub(super) async fn still_holds(&self, entered: &Entered) -> Result<bool> {
+        let (mut agent, endpoint) = (
+            self.agent.clone(),
+            self.endpoint("userinfo_endpoint").await?,
+        );
+        match agent
+            .get_as(&endpoint, &entered.access_token)
+            .await?
+            .status()
+            .as_u16()
+        {
+            200 => Ok(true),
+            401 => Ok(false),
+            status => Err(failed(format!("the login answered with status {status}"))),
+        }
+    }
+
+    pub(super) async fn logout(&self, entered: &Entered) -> Result<Url> {
+        let mut url = self.endpoint("end_session_endpoint").await?;
+        url.query_pairs_mut()
+            .append_pair("id_token_hint", &entered.id_token.0);
+        Ok(url)
+    }
+
+    pub(super) fn cookie<'h>(&self, head: &'h Parts, name: &str) -> Option<&'h str> {
+        let name = self.cookie_name(name);
+        cookies(&head.headers).find_map(|(found, value)| (found == name).then_some(value))
+    }
+
+    /// A `life` of 0 deletes it.
+    pub(super) fn set_cookie(&self, reply: Reply, name: &str, value: &str, life: Seconds) -> Reply {
+        let (name, secure) = (
+            self.cookie_name(name),
+            if self.own.is_https() { "; Secure" } else { "" },
+        );
+        with(
+            reply,
+            SET_COOKIE,
+            &format!("{name}={value}; Path=/; HttpOnly; SameSite=Lax; Max-Age={life}{secure}"),
+        )
+    }
+
+    pub(super) async fn endpoint(&self, name: &str) -> Result<Url> {
+        let discover = || async {
+            self.fetch(
+                &self
+                    .issuer
+                    .url()
+                    .join(".well-known/openid-configuration")
+                    .map_err(failed)?,
+            )
+            .await
+        };
+        let address = self.discovery.get_or_try_init(discover).await?[name].as_str();
+        address
+            .and_then(|text| text.parse().ok())
+            .ok_or_else(|| failed(format!("the issuer does not publish a valid {name}")))
+    }
+
+    fn cookie_name(&self, name: &str) -> String {
+        format!(
+            "{}{}-{name}",
+            if self.own.is_https() { "__Host-" } else { "" },
+            self.id
+        )
+    }
+
+    async fn verify(&self, token: &Secret) -> Result<Claims> {
+        let keys: JwkSet = self.fetch(&self.endpoint("jwks_uri").await?).await?;
+        let key = jsonwebtoken::decode_header(&token.0)
+            .ok()
+            .and_then(|header| DecodingKey::from_jwk(keys.find(&header.kid?)?).ok())
+            .ok_or_else(|| failed("the ID token's key is not published"))?;
+        let mut rules = Validation::new(Algorithm::RS256);
+        rules.set_required_spec_claims(&["iss", "aud", "exp"]);
+        rules.set_issuer(&[&self.issuer]);
+        rules.set_audience(&[&self.id]);
+        Ok(jsonwebtoken::decode(&token.0, &key, &rules)
+            .map_err(failed)?
+            .claims)
+    }
+
+    async fn fetch<T: DeserializeOwned>(&self, url: &Url) -> Result<T> {
+        let reply = self.agent.clone().get(url).await?;
+        match reply.status().is_success() {
+            true => serde_json::from_slice(reply.body()).map_err(failed),
+            false => Err(failed(format!("{url} answered {}", reply.status()))),
+        }
+    }
+}
