@@ -148,13 +148,22 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
                 .is_some_and(|(_, body)| body.contains(wanted))
         });
     };
-    let login = words_in("docs/login.md", "dta_login_");
+    let login = words_in("docs/login.md", "dta_");
+    for target in targets
+        .clone()
+        .filter(|target| !target["expr"].to_string().contains("(result)"))
+    {
+        assert!(
+            target["legendFormat"].to_string().contains("{{instance}}"),
+            "{target}"
+        );
+    }
     let queries = targets.map(|target| target["expr"].as_str().unwrap());
     let (once_locked, at_work): (Vec<_>, Vec<_>) =
         queries.partition(|query| query.contains("dta_not_issuing"));
     for query in at_work {
         // No login runs here. Another test checks docs/login.md against what it serves.
-        let of_login = words(query, "dta_login_");
+        let of_login = &words(query, "dta_login") | &words(query, "dta_portal");
         assert!(login.is_superset(&of_login), "{query}");
         answers(
             query,
