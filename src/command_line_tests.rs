@@ -8,7 +8,7 @@ use clap::error::ErrorKind;
 use super::*;
 
 /// Commands without a JSON form: servers, and commands that print a file (a plan, a script), JSON or bare hex anyway.
-const WITHOUT_JSON: [&str; 10] = [
+const WITHOUT_JSON: [&str; 12] = [
     "dta demo",
     "dta manual",
     "dta hsm",
@@ -17,6 +17,8 @@ const WITHOUT_JSON: [&str; 10] = [
     "dta proxy",
     "dta verifier",
     "dta portal",
+    "dta console",
+    "dta tunnel",
     "dta ceremony plan",
     "dta ceremony script",
 ];

@@ -124,6 +124,14 @@ enum Command {
     /// Log in by hand with a test device and a test M-Pin server.
     #[command(subcommand)]
     Device(device::DeviceCommand),
+    Machine(request::machine::MachineCommand),
+    /// Run one end of a TLS tunnel between machines.
+    #[command(after_help = "Example: dta tunnel --config /etc/dta/tunnels/mqtt.toml")]
+    Tunnel {
+        /// The configuration file.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+    },
     /// Verify and read the audit log.
     #[command(subcommand)]
     Audit(audit_cli::AuditCommand),
@@ -177,7 +185,8 @@ impl Command {
             | Self::Proxy { .. }
             | Self::Verifier { .. }
             | Self::Portal { .. }
-            | Self::Console { .. } => true,
+            | Self::Console { .. }
+            | Self::Tunnel { .. } => true,
             _ => false,
         }
     }
@@ -241,6 +250,8 @@ fn run(command: Command) -> Result {
         Command::Backup(args) => operator_cli::run_backup(args),
         Command::Request(command) => request::run(command),
         Command::Device(command) => device::run(command),
+        Command::Machine(command) => request::machine::run(&command),
+        Command::Tunnel { config } => tunnel::run(config),
         Command::Audit(command) => audit_cli::run(command),
     }
 }

@@ -364,8 +364,10 @@ await portal listening port_is_open "$LOGIN_PORT"
 why "The application uses only OpenID Connect."
 APP_PORT=$(free_port)
 APP=http://localhost:$APP_PORT/
-run dta app add example --public --redirect "$APP" --logout-redirect "$APP"
-start example dta app example --issuer "$ISSUER" --port "$APP_PORT"
+EXAMPLE=(dta app add example --phone --may-sign --redirect "$APP" --logout-redirect "$APP" --json)
+show "${EXAMPLE[@]}"
+(umask 077; "${EXAMPLE[@]}" | sed -n 's/.*"client_secret": *"\([^"]*\)".*/\1/p' >"$DEMO/login/example.secret")
+start example dta app example --issuer "$ISSUER" --port "$APP_PORT" --secret-file "$DEMO/login/example.secret"
 await example listening port_is_open "$APP_PORT"
 why "Bob is invited. His device does what the page does, with the PIN 904711."
 printf 904711 >"$DEMO/login/pin"; printf 117409 >"$DEMO/login/wrong-pin"

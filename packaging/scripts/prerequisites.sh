@@ -22,7 +22,8 @@ fi
 if [ "${1:-}" = long-tests ]; then
   needs+=("apache2-bin:/usr/sbin/apache2" "libapache2-mod-auth-openidc:/usr/lib/apache2/modules/mod_auth_openidc.so"
     "debootstrap:/usr/sbin/debootstrap" "iproute2:ip" "qemu-user:qemu-x86_64" "podman:podman" "runc:runc"
-    "systemd-container:systemd-nspawn")
+    "systemd-container:systemd-nspawn" "mosquitto:/usr/sbin/mosquitto" "mosquitto-clients:mosquitto_pub"
+    "slapd:/usr/sbin/slapd" "ldap-utils:ldapwhoami" "sasl2-bin:/usr/sbin/saslauthd")
   # Other vendors' PKCS#11 modules, and Kryoptic's build dependencies.
   for package in opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd \
     libtss2-tcti-swtpm0 libtss2-tcti-tabrmd0 swtpm dbus libssl-dev pkg-config libclang-14-dev; do

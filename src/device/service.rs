@@ -9,8 +9,9 @@ use base::files::{self, Privacy};
 use base::hpke::PrivateKey;
 use base::{Error, Exit, Hex, Result};
 use login::api::{
-    Accepted, Begin, Begun, Code, DeviceName, Enrol, Finish, Invited, Purpose, signed_text,
+    Accepted, Begin, Begun, Code, DeviceName, Enrol, Finish, Invited, Moving, Purpose, signed_text,
 };
+use login::ids::UserId;
 use login::oidc::Form;
 use login::settings::Origin;
 use login::{Refusal, Secret};
@@ -59,40 +60,16 @@ pub(super) fn enrol(
     };
     let invited: Invited = portal.call("invitation", &Code { code: code.clone() })?;
     let pin = pin::choose(pin_file, Some(invited.pin_digits as usize))?;
-    let key = EcdsaKeyPair::generate(&P256).map_err(failed)?;
-    let device = DeviceName::new(invited.user, key.public_key().as_ref().to_vec());
-    let recipient = PrivateKey::derive(&Zeroizing::new(login::random().0));
     let label = invited
         .label
         .unwrap_or_else(|| out.file_stem().unwrap_or_default().display().to_string());
-    let shares: Shares = portal.call(
-        "enrol",
-        &Enrol {
-            code,
-            device: device.clone(),
-            label,
-            recipient: Hex(recipient.public()),
-        },
-    )?;
-    let enrolled = page::token(&recipient, &shares, &device.identity(), &pin)
-        .map_err(|error| Error::new(Exit::Refused, error))?;
-    let stored = Stored {
-        version: Version1,
-        portal: portal.origin.clone(),
-        ca_file: ca_file
-            .map(std::path::absolute)
-            .transpose()
-            .map_err(failed)?,
-        device,
-        key: Secret(hex::encode(key.to_pkcs8v1().map_err(failed)?)),
-        token: Secret(hex::encode(enrolled.token.to_compressed())),
-    };
-    base::files::create(
-        out,
-        &Zeroizing::new(serde_json::to_vec(&stored).map_err(failed)?),
-        Privacy::Secret,
-    )?;
-    portal.prove(&stored, &pin, None)?;
+    let ca_file = ca_file
+        .map(std::path::absolute)
+        .transpose()
+        .map_err(failed)?;
+    let (stored, enrolled) = portal.enrol((code, invited.user), label, &pin, ca_file)?;
+    stored.create(out)?;
+    portal.prove(&stored, &pin, Purpose::SignIn { request: None })?;
     println!(
         "enrolled {} in {}",
         invited.name.escape_debug(),
@@ -110,23 +87,13 @@ pub(super) fn enrol(
 
 /// With `application`, visits that URL like a browser and prints the final page.
 pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Path>) -> Result {
-    let stored: Stored =
-        serde_json::from_str(&files::read_text(file, LONGEST_FILE)?).map_err(|_| {
-            Error::new(
-                Exit::Usage,
-                format!(
-                    "{} is not a device file for a login service",
-                    file.display()
-                ),
-            )
-            .remedy_is("a device that was enrolled with --config needs --server")
-        })?;
+    let stored = Stored::read(file)?;
     let mut portal = Portal {
         origin: stored.portal.clone(),
         agent: Agent::new(stored.ca_file.as_deref())?,
     };
     let request = application.map(|url| portal.request_of(url)).transpose()?;
-    let accepted = portal.prove(&stored, &pin::read(pin_file)?, request)?;
+    let accepted = portal.sign_in((stored, file), &pin::read(pin_file)?, request)?;
     println!("accepted");
     if accepted.wrong > 0 {
         println!("wrong PINs since the last login: {}", accepted.wrong);
@@ -160,8 +127,107 @@ pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Pa
     }
 }
 
+impl Stored {
+    fn read(file: &Path) -> Result<Self> {
+        serde_json::from_str(&files::read_text(file, LONGEST_FILE)?).map_err(|_| {
+            Error::new(
+                Exit::Usage,
+                format!(
+                    "{} is not a device file for a login service",
+                    file.display()
+                ),
+            )
+            .remedy_is("a device that was enrolled with --config needs --server")
+        })
+    }
+
+    fn create(&self, file: &Path) -> Result {
+        let text = Zeroizing::new(serde_json::to_vec(self).map_err(failed)?);
+        Ok(files::create(file, &text, Privacy::Secret)?)
+    }
+}
+
 impl Portal {
-    fn prove(&mut self, stored: &Stored, pin: &Pin, request: Option<String>) -> Result<Accepted> {
+    fn enrol(
+        &mut self,
+        (code, user): (Secret, UserId),
+        label: String,
+        pin: &Pin,
+        ca_file: Option<PathBuf>,
+    ) -> Result<(Stored, page::Enrolled)> {
+        let key = EcdsaKeyPair::generate(&P256).map_err(failed)?;
+        let device = DeviceName::new(user, key.public_key().as_ref().to_vec());
+        let recipient = PrivateKey::derive(&Zeroizing::new(login::random().0));
+        let shares: Shares = self.call(
+            "enrol",
+            &Enrol {
+                code,
+                device: device.clone(),
+                label,
+                recipient: Hex(recipient.public()),
+            },
+        )?;
+        let enrolled = page::token(&recipient, &shares, &device.identity(), pin)
+            .map_err(|error| Error::new(Exit::Refused, error))?;
+        let stored = Stored {
+            version: Version1,
+            portal: self.origin.clone(),
+            ca_file,
+            device,
+            key: Secret(hex::encode(key.to_pkcs8v1().map_err(failed)?)),
+            token: Secret(hex::encode(enrolled.token.to_compressed())),
+        };
+        Ok((stored, enrolled))
+    }
+
+    /// After a rotation it first moves to the new key. The successor waits in `FILE.next` until it has logged in.
+    fn sign_in(
+        &mut self,
+        (stored, file): (Stored, &Path),
+        pin: &Pin,
+        request: Option<String>,
+    ) -> Result<Accepted> {
+        let (next, purpose) = (
+            file.with_added_extension("next"),
+            Purpose::SignIn { request },
+        );
+        let moving: Moving = self.call("key", &stored.device).unwrap_or_default();
+        let mut wrong = 0;
+        if moving.new_pin {
+            eprintln!(
+                "warning: the site has a new key and wants a new PIN; enrol this device again"
+            );
+        } else if moving.moves {
+            let accepted = self.prove(&stored, pin, Purpose::Move)?;
+            wrong = accepted.wrong;
+            // The old device still works, so no earlier successor has logged in.
+            let _ = std::fs::remove_file(&next);
+            let code = accepted
+                .code
+                .ok_or_else(|| failed("the portal sent no code"))?;
+            match self.enrol(
+                (code, stored.device.user()),
+                String::new(),
+                pin,
+                stored.ca_file.clone(),
+            ) {
+                Ok((successor, _)) => successor.create(&next)?,
+                Err(error) => eprintln!("warning: it moves to the new key another time: {error}"),
+            }
+        }
+        let successor = Stored::read(&next)
+            .ok()
+            .filter(|successor| self.call::<Moving>("key", &successor.device).is_ok());
+        let mut accepted = self.prove(successor.as_ref().unwrap_or(&stored), pin, purpose)?;
+        if successor.is_some() {
+            std::fs::rename(&next, file).map_err(failed)?;
+            println!("moved to the new key");
+        }
+        accepted.wrong += wrong;
+        Ok(accepted)
+    }
+
+    fn prove(&mut self, stored: &Stored, pin: &Pin, purpose: Purpose) -> Result<Accepted> {
         let bytes = |secret: &Secret| Zeroizing::new(hex::decode(&secret.0).unwrap_or_default());
         let key = EcdsaKeyPair::from_pkcs8(&P256, &bytes(&stored.key)).map_err(failed)?;
         let (token, identity) = (
@@ -180,7 +246,7 @@ impl Portal {
             "begin",
             &Begin {
                 device: stored.device.clone(),
-                purpose: Purpose::SignIn { request },
+                purpose,
                 day: permit.map(|permit| permit.day),
                 u,
             },

@@ -113,12 +113,21 @@ struct Terms {
     /// Let the application invite a device for any user. It can then impersonate anyone.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     may_enrol: Option<bool>,
-    /// The application is a RADIUS server that checks one-time passwords.
+    /// The application checks one-time passwords, for RADIUS or LDAP.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     radius: Option<bool>,
     /// Let MIRACL's client log in to it. Once one application has this, no other gets that client's tokens.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     stock: Option<bool>,
+    /// Let a phone sign people in on a screen that has no device.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    phone: Option<bool>,
+    /// Let the application ask people to sign a text with their PIN.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    may_sign: Option<bool>,
+    /// The page with form.js to which its one-time passwords go. It needs --radius.
+    #[arg(long, value_name = "URL")]
+    password_form: Option<String>,
 }
 
 impl Terms {
@@ -141,6 +150,9 @@ impl Terms {
             may_enrol: self.may_enrol.unwrap_or(old.may_enrol),
             radius: self.radius.unwrap_or(old.radius),
             stock: self.stock.unwrap_or(old.stock),
+            phone: self.phone.unwrap_or(old.phone),
+            may_sign: self.may_sign.unwrap_or(old.may_sign),
+            password_form: text(self.password_form, old.password_form),
             ..old
         }
     }
@@ -266,6 +278,8 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
         ("may_enrol", app.may_enrol),
         ("radius", app.radius),
         ("stock", app.stock),
+        ("phone", app.phone),
+        ("may_sign", app.may_sign),
         ("refresh_tokens", app.refresh_tokens),
         ("backchannel_logout", app.backchannel_logout.is_some()),
     ]

@@ -1,12 +1,13 @@
-//! `dta app example`: the smallest application that logs people in by OpenID Connect. It is a public client with PKCE.
+//! `dta app example`: the smallest application that logs people in by OpenID Connect.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use base::Result;
 use base::error::failed;
-use base::html::escape;
+use base::html::{escape, escape_lines};
 use http::request::Parts;
+use login::Secret;
 use login::oidc::Form;
 use login::settings::Origin;
 use login_server::link::HTML;
@@ -17,9 +18,11 @@ use tokio::net::TcpListener;
 use super::party::{Entered, Party};
 use crate::request::wait;
 
+const PAYMENT: &str = "Pay 25.00 EUR to Example Books\nOrder 1042";
+
 /// Run a small application on this machine to try out the login.
 ///
-/// Register it first, with --public, and with its address as --redirect and as --logout-redirect.
+/// Register it first, with its address as --redirect and as --logout-redirect. It needs --public, or a secret.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta app example --issuer https://login.example")]
 pub(super) struct ExampleArgs {
@@ -32,6 +35,9 @@ pub(super) struct ExampleArgs {
     /// The port to listen on, on localhost.
     #[arg(long, default_value_t = 8_000)]
     port: u16,
+    /// The file with its secret. It then also offers what --phone and --may-sign allow.
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
     /// The certificate of a private CA.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -41,12 +47,13 @@ pub(super) fn run(args: ExampleArgs) -> Result {
     let own = format!("http://localhost:{}", args.port)
         .parse()
         .map_err(failed)?;
-    let party = Arc::new(Party::new(
-        args.issuer,
-        args.id,
-        own,
-        args.ca_file.as_deref(),
-    )?);
+    let mut party = Party::new(args.issuer, args.id, own, args.ca_file.as_deref())?;
+    if let Some(file) = &args.secret_file {
+        party.secret = Some(Secret(
+            base::files::read_text(file, 1_024)?.trim().to_owned(),
+        ));
+    }
+    let party = Arc::new(party);
     wait(async {
         party.endpoint("authorization_endpoint").await?;
         let listener = TcpListener::bind(("127.0.0.1", args.port))
@@ -71,6 +78,13 @@ async fn answer(party: &Party, head: Parts) -> Reply {
                 FILES["/page.css"].content.to_vec(),
                 None,
             )),
+            ("/phone", _) => party.send_to_login(&[("prompt", "login")]).await,
+            ("/sign", _) => {
+                let details = serde_json::json!([{ "type": "sign", "text": PAYMENT }]).to_string();
+                party
+                    .send_to_login(&[("authorization_details", &details)])
+                    .await
+            }
             (_, None) => party.send_to_login(&[]).await,
             (_, Some(state)) => match party.receive(&head, &query, state).await? {
                 Some(entered) => {
@@ -93,6 +107,18 @@ async fn answer(party: &Party, head: Parts) -> Reply {
 
 async fn welcome(party: &Party, entered: &Entered) -> Result<Reply> {
     let (claims, mut logout) = (&entered.claims, party.logout(entered).await?);
+    if claims.device_signature.is_some() {
+        let [text, receipt] = [escape_lines(PAYMENT), escape(&entered.id_token.0)];
+        let content = format!(
+            "<h1>You have signed</h1>\n<p class=\"text\">{text}</p>\n<details><summary>The receipt</summary><small>{receipt}</small></details>\n\
+             <p><a href=\"/\">Back</a></p>"
+        );
+        return Ok(page(200, &content));
+    }
+    let offers = party.secret.as_ref().map_or(
+        "",
+        |_| "<p><a href=\"/phone\">Use my phone</a> · <a href=\"/sign\">Sign this</a></p>\n",
+    );
     let account = logout.origin().ascii_serialization();
     logout
         .query_pairs_mut()
@@ -110,7 +136,7 @@ async fn welcome(party: &Party, entered: &Entered) -> Result<Reply> {
         &format!(
             "<h1>You are logged in as {name}</h1>\n\
              <p>Your PIN never left your device. Your key comes from these authorities, and none of them knows your name:</p>\n\
-             <ul>\n{dtas}</ul>\n\
+             <ul>\n{dtas}</ul>\n{offers}\
              <p><a href=\"{account}\">Your devices</a> · <a href=\"{logout}\">Log out</a></p>"
         ),
     ))

@@ -1,4 +1,4 @@
-//! An application's side of OpenID Connect, as a public client with PKCE: for the example and the console.
+//! An application's side of OpenID Connect, with PKCE: for the example and the console.
 
 use std::path::Path;
 
@@ -26,6 +26,8 @@ pub(super) struct Party {
     id: String,
     /// Its root is the address to come back to.
     own: Origin,
+    /// A public client has none.
+    pub(super) secret: Option<Secret>,
     agent: Agent,
     discovery: OnceCell<Value>,
 }
@@ -33,7 +35,7 @@ pub(super) struct Party {
 /// Somebody who has come back from the login.
 pub(super) struct Entered {
     pub(super) claims: Claims,
-    id_token: Secret,
+    pub(super) id_token: Secret,
     access_token: Secret,
 }
 
@@ -43,6 +45,7 @@ pub(super) struct Claims {
     pub(super) preferred_username: String,
     pub(super) auth_time: Seconds,
     pub(super) dtas: Vec<String>,
+    pub(super) device_signature: Option<String>,
 }
 
 impl Party {
@@ -56,6 +59,7 @@ impl Party {
             issuer,
             id,
             own,
+            secret: None,
             agent: Agent::new(ca_file)?,
             discovery: OnceCell::new(),
         })
@@ -70,15 +74,30 @@ impl Party {
         let (state, verifier) = (login::random::<16>().to_string(), Secret::long());
         let challenge = BASE64_URL_SAFE_NO_PAD.encode(base::sha256(verifier.0.as_bytes()).0);
         let mut url = self.endpoint("authorization_endpoint").await?;
-        url.query_pairs_mut().extend_pairs(more).extend_pairs([
+        let address = self.address();
+        let own = [
             ("response_type", "code"),
             ("scope", "openid profile"),
-            ("client_id", &self.id),
-            ("redirect_uri", &self.address()),
+            ("redirect_uri", &address),
             ("state", &state),
+            ("nonce", &state),
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
-        ]);
+        ];
+        let request = [more, &own].concat();
+        url.query_pairs_mut().append_pair("client_id", &self.id);
+        if more
+            .iter()
+            .any(|(name, _)| *name == "authorization_details")
+        {
+            let pushed = self
+                .post("pushed_authorization_request_endpoint", &request)
+                .await?;
+            url.query_pairs_mut()
+                .append_pair("request_uri", &member(&pushed, "request_uri")?.0);
+        } else {
+            url.query_pairs_mut().extend_pairs(request);
+        }
         Ok(self.set_cookie(see_other(url.as_str()), &state, &verifier.0, 3_600))
     }
 
@@ -95,27 +114,18 @@ impl Party {
         let code = query
             .get("code")
             .ok_or_else(|| failed(query.get("error").unwrap_or("no code was received")))?;
-        let form = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs([
-                ("grant_type", "authorization_code"),
-                ("client_id", &self.id),
-                ("redirect_uri", &self.address()),
-                ("code", code),
-                ("code_verifier", verifier),
-            ])
-            .finish();
-        let (mut agent, endpoint) = (self.agent.clone(), self.endpoint("token_endpoint").await?);
-        let answer: Value =
-            serde_json::from_slice(agent.post(&endpoint, FORM, form.into()).await?.body())
-                .map_err(failed)?;
-        let token = |name| {
-            answer[name]
-                .as_str()
-                .map(|token: &str| Secret(token.to_owned()))
-        };
-        let tokens = token("id_token").zip(token("access_token"));
-        let (id_token, access_token) =
-            tokens.ok_or_else(|| failed(answer["error_description"].to_string()))?;
+        let address = self.address();
+        let form = [
+            ("grant_type", "authorization_code"),
+            ("redirect_uri", &address),
+            ("code", code),
+            ("code_verifier", verifier),
+        ];
+        let answer = self.post("token_endpoint", &form).await?;
+        let (id_token, access_token) = (
+            member(&answer, "id_token")?,
+            member(&answer, "access_token")?,
+        );
         Ok(Some(Entered {
             claims: self.verify(&id_token).await?,
             id_token,
@@ -183,6 +193,21 @@ impl Party {
             .ok_or_else(|| failed(format!("the issuer does not publish a valid {name}")))
     }
 
+    async fn post(&self, endpoint: &str, fields: &[(&str, &str)]) -> Result<Value> {
+        let form = form_urlencoded::Serializer::new(String::new())
+            .append_pair("client_id", &self.id)
+            .extend_pairs(
+                self.secret
+                    .iter()
+                    .map(|secret| ("client_secret", &secret.0)),
+            )
+            .extend_pairs(fields)
+            .finish();
+        let (mut agent, endpoint) = (self.agent.clone(), self.endpoint(endpoint).await?);
+        serde_json::from_slice(agent.post(&endpoint, FORM, form.into()).await?.body())
+            .map_err(failed)
+    }
+
     fn cookie_name(&self, name: &str) -> String {
         format!(
             "{}{}-{name}",
@@ -213,4 +238,11 @@ impl Party {
             false => Err(failed(format!("{url} answered {}", reply.status()))),
         }
     }
+}
+
+fn member(answer: &Value, name: &str) -> Result<Secret> {
+    let text = answer[name]
+        .as_str()
+        .ok_or_else(|| failed(answer["error_description"].to_string()))?;
+    Ok(Secret(text.to_owned()))
 }

@@ -25,6 +25,12 @@ pub(super) fn list(owners: &[Owner]) {
             .count()
         {
             _ if user.is_disabled() => "disabled".to_owned(),
+            _ if devices
+                .iter()
+                .any(|device| device.old_key && device.state == State::Active) =>
+            {
+                "old key".to_owned()
+            }
             1 => "1 device".to_owned(),
             count => format!("{count} devices"),
         };
@@ -72,6 +78,9 @@ pub(super) fn owner(
             "          last used {}",
             moment(device.last_login.unwrap_or_default())
         );
+        if device.old_key && device.state == State::Active {
+            println!("          under an earlier master key");
+        }
         if device.owed {
             println!("          a D-TA has not confirmed the revocation; retrying every minute");
         }
@@ -258,6 +267,16 @@ pub(super) fn status(
         println!(
             "logouts   {} wait for applications; see `dta user events`",
             counts.logouts
+        );
+    }
+    if counts.devices_to_move > 0 || counts.move_until.is_some() {
+        let outlook = counts.move_until.map_or_else(
+            || "they need an invitation".to_owned(),
+            |until| format!("they can move until {}", moment(until)),
+        );
+        println!(
+            "old key   {} devices of {} users; {outlook}",
+            counts.devices_to_move, counts.users_to_move
         );
     }
     if let Some(time) = counts.restored_at {

@@ -6,6 +6,7 @@ use base::error::failed;
 use base::files::{self, Draft, Privacy};
 use base::{Error, Exit, Result};
 use login::ids::Epoch;
+use login::mail::PhoneNumber;
 use login::roster::Roster;
 use login::settings::Origin;
 use login::users::Person;
@@ -51,6 +52,9 @@ enum Command {
         name: String,
         #[command(flatten)]
         how: InviteArgs,
+        /// Send it as a text message to this number, such as +491701234567.
+        #[arg(long, value_name = "NUMBER", value_parser = number, conflicts_with_all = ["qr", "no_mail"])]
+        sms: Option<PhoneNumber>,
     },
     /// Import a list of users: invite new users, and disable those who are not listed.
     ///
@@ -279,9 +283,14 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
         Command::Add { person, how } => invite(&common, &how, |delivery| {
             Order::Add(person.into(), delivery)
         }),
-        Command::Invite { name, how } => {
-            invite(&common, &how, |delivery| Order::Invite(name, delivery))
-        }
+        Command::Invite { name, how, sms } => invite(&common, &how, |delivery| match sms {
+            Some(number) => Order::InviteBySms {
+                name,
+                life: delivery.life,
+                number,
+            },
+            None => Order::Invite(name, delivery),
+        }),
         Command::Import {
             file,
             how,
@@ -398,11 +407,10 @@ fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Ord
 
 fn all_mailed(outcome: &Outcome) -> Result {
     match outcome.invitations.iter().any(|one| one.mail_failed) {
-        true => Err(
-            failed("`mail_command` failed, so invitations were printed instead").remedy_is(
-                "hand them out yourself; the verifier's log shows why the command failed",
-            ),
-        ),
+        true => Err(failed(
+            "`mail_command` or `sms_command` failed, so invitations were printed instead",
+        )
+        .remedy_is("hand them out yourself; the verifier's log shows why the command failed")),
         false => Ok(()),
     }
 }
@@ -461,4 +469,8 @@ fn time(text: &str) -> Result<Seconds, &'static str> {
             .map(OffsetDateTime::unix_timestamp)
             .map_err(|_| "expected now, or a time such as 2030-01-31T06:00:00Z"),
     }
+}
+
+fn number(text: &str) -> Result<PhoneNumber, &'static str> {
+    text.to_owned().try_into()
 }

@@ -9,6 +9,7 @@ pub(crate) mod failure;
 mod identity;
 mod key_pair;
 pub mod list;
+pub(crate) mod machine;
 mod output;
 mod revoke;
 mod shares;

@@ -66,6 +66,19 @@ pub(super) fn revoke(args: &RevokeArgs) -> Result {
     }
 }
 
+/// The first day on which no combined permit can be had. Fails if too few D-TAs have taken the revocation.
+pub(super) fn in_force(
+    client: &Client,
+    answers: Vec<Answered<RevocationInfo>>,
+) -> Result<Option<PermitDate>> {
+    let in_group = client.group().map(|group| group.in_force(&answers));
+    match (in_group, split(answers)) {
+        (Some(Some(day)), _) => Ok(Some(day)),
+        (_, (_, Some(error))) => Err(failure::client(error)),
+        (_, (done, None)) => Ok(done.iter().map(|(_, info)| info.effective_from).min()),
+    }
+}
+
 fn revoked(info: &RevocationInfo) -> String {
     format!("revoked from {} on{}", info.effective_from, except(info))
 }

@@ -370,6 +370,8 @@ fn every_command_of_the_logins_guides_works() {
         "guides/wordpress.md",
         "guides/oauth2-proxy.md",
         "guides/saml-radius.md",
+        "phone.md",
+        "signing.md",
     ];
     let filled = guides
         .map(commands)

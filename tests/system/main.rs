@@ -87,5 +87,6 @@ mod terminal;
 mod three_sets;
 mod tickets;
 mod tokens;
+mod tunnel;
 mod unlock;
 mod whole_path;

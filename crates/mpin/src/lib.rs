@@ -13,6 +13,7 @@
 //! | [`ClientShare`], [`TimePermit`], [`ServerShare`] | `s * A`, `s * A_T`, `s * Q`; combining |
 //! | [`group`] | any t of k parties: dealing parts of `s`, and interpolating their shares |
 //! | [`KnowledgeProof`], [`ShareProof`] | proofs that a D-TA knows `s` or a device `x`, and that shares match `C` |
+//! | [`pass`] | a share and a permit as a machine's pass |
 //! | [`device`], [`server`] | the login protocol, two-pass and one-pass, both sides |
 //!
 //! The crate refuses infinity and points outside the curve or the prime-order subgroup. It refuses scalars that are
@@ -30,6 +31,7 @@ pub mod group;
 mod identity;
 mod login;
 mod master;
+pub mod pass;
 mod pin;
 mod point;
 mod proof;

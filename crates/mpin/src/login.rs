@@ -135,6 +135,13 @@ impl<C: Curve> Challenge<C> {
         })
     }
 
+    /// The challenge that a one-pass login, or a signature, sets itself.
+    pub fn of_one_pass(time: u32, u: &LoginPoint<C>, message: &[u8]) -> Self {
+        Self {
+            scalar: one_pass_challenge(time, u, message),
+        }
+    }
+
     /// Reads 32 bytes, big endian. (Milagro puts 16 zero bytes before them.)
     pub fn from_be_bytes(bytes: &[u8; 32]) -> Result<Self, ScalarError> {
         Ok(Self {

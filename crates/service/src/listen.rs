@@ -8,6 +8,7 @@ use listenfd::ListenFd;
 use tokio::net::{TcpListener, TcpStream};
 
 /// The listeners of the service's socket unit. They stay open while the process restarts.
+#[derive(Default)]
 pub struct Inherited(Vec<std::net::TcpListener>);
 
 impl Inherited {

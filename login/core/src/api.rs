@@ -69,6 +69,9 @@ pub struct DeviceView {
     /// Some device before it in that chain is revoked.
     #[serde(default)]
     pub after_revoked: bool,
+    /// It is under an earlier master key.
+    #[serde(default)]
+    pub old_key: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -110,8 +113,23 @@ pub enum Purpose {
         devices: Vec<DeviceId>,
         lost: bool,
     },
-    /// A one-time password for RADIUS.
-    GetPassword,
+    /// A one-time password for this application, or else for the first that takes passwords. With a `state`, it goes to
+    /// the application's form.
+    GetPassword {
+        application: Option<String>,
+        state: Option<String>,
+    },
+    /// A code that enrols this device's successor under the new master key.
+    Move,
+    /// Lets another screen in, which shows `code`.
+    Approve {
+        code: Secret,
+    },
+    /// `signature` is the device's JWS over the text of `request`.
+    Sign {
+        request: String,
+        signature: String,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -164,9 +182,9 @@ pub struct Accepted {
     pub new_devices: Vec<DeviceView>,
     /// After a login for an application: the value to pass to `/api/onward`.
     pub onward: Option<String>,
-    /// After an enrolment: the redirect URL that the inviting site asked for.
+    /// Where to go next: the inviting site after an enrolment, or a form with its password.
     pub redirect: Option<Secret>,
-    /// The code or password that was asked for.
+    /// The code, password or digits that were asked for.
     pub code: Option<Secret>,
     /// The URL that enrols a device with that code.
     pub url: Option<Secret>,
@@ -184,6 +202,26 @@ pub struct Asked {
     pub posts: bool,
     /// It does not let in the user who is signed in.
     pub refuses: bool,
+    /// A phone may approve it.
+    pub phone: bool,
+    /// What to sign, all but `sub`.
+    pub signing: Option<serde_json::Value>,
+}
+
+/// Whether a device is under the previous master key.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Moving {
+    pub moves: bool,
+    pub new_pin: bool,
+}
+
+/// What a phone shows before it approves another screen.
+#[derive(Serialize)]
+pub struct Approval {
+    pub application: String,
+    /// As that screen describes itself.
+    pub browser: String,
+    pub same_address: bool,
 }
 
 #[derive(Serialize)]

@@ -54,8 +54,13 @@ pub struct App {
     pub may_enrol: bool,
     #[serde(default)]
     pub radius: bool,
+    pub password_form: Option<String>,
     #[serde(default)]
     pub stock: bool,
+    #[serde(default)]
+    pub phone: bool,
+    #[serde(default)]
+    pub may_sign: bool,
 }
 
 impl App {
@@ -81,8 +86,17 @@ impl App {
         if self.public == self.secret_sha256.is_some() {
             return Some("it needs either `secret_sha256` or `public = true`".to_owned());
         }
-        if self.public && (self.may_enrol || self.radius) {
-            return Some("`may_enrol` and `radius` need a secret".to_owned());
+        if self.public && (self.may_enrol || self.may_sign || self.radius) {
+            return Some("`may_enrol`, `may_sign` and `radius` need a secret".to_owned());
+        }
+        if self.may_sign && self.may_enrol {
+            return Some(
+                "with `may_enrol` it could forge signatures, so it cannot have `may_sign` too"
+                    .to_owned(),
+            );
+        }
+        if self.password_form.is_some() && !self.radius {
+            return Some("`password_form` needs `radius`, to check the passwords".to_owned());
         }
         if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
             return Some(format!(
@@ -93,8 +107,9 @@ impl App {
             |text: &&String| is_address(text) && text.parse().is_ok_and(|url| is_safe(&url));
         if let Some(bad) = self
             .backchannel_logout
-            .as_ref()
-            .filter(|text| !is_reachable(text))
+            .iter()
+            .chain(&self.password_form)
+            .find(|text| !is_reachable(text))
         {
             return Some(format!(
                 "{bad:?} must be a full https URL (http only on localhost), without #"

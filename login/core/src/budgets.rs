@@ -11,6 +11,9 @@ pub(crate) const SESSIONS: u32 = 100;
 pub(crate) const OPEN_CODES: u32 = 64;
 pub(crate) const TOKENS: u32 = 1_000;
 pub(crate) const VISITS: u32 = 1_000;
+/// Open at once: codes for a phone from one network, and pushed requests of one application.
+pub(crate) const PHONE_CODES: u32 = 5;
+pub(crate) const PUSHED: u32 = 2_000;
 /// In one day. After that, only events that have a budget of their own are recorded.
 pub(crate) const EVENTS: u32 = 1_000;
 
@@ -78,4 +81,9 @@ pub(crate) fn complaints(kind: &str, detail: &str) -> [Budget; 2] {
 /// Only a record: while it is spent, the page can say that this invitation was used.
 pub(crate) fn use_of(invitation: &str) -> Budget {
     budget("invitation", invitation, 1, MONTH)
+}
+
+/// Text messages that a site orders. Each costs money.
+pub(crate) fn text_messages(user: UserId) -> Budget {
+    budget("sms", user, 10, DAY)
 }

@@ -67,7 +67,11 @@ impl Login<'_> {
     /// Beyond its budget it only reads, so a flood costs no commit.
     pub(crate) fn complain(&self, what: &str, app: Option<&App>, detail: &str) -> Result<()> {
         let client = app.map(|app| app.id.as_str());
-        let detail = String::from_iter(visible(detail).chars().take(LONGEST_DETAIL));
+        // The query of an address may have a token.
+        let detail = detail
+            .split_once('?')
+            .map_or_else(|| detail.to_owned(), |(before, _)| format!("{before}?..."));
+        let detail = String::from_iter(visible(&detail).chars().take(LONGEST_DETAIL));
         let budgets =
             budgets::complaints(&format!("{what} {}", client.unwrap_or_default()), &detail);
         if !self.can_afford(&budgets)? {

@@ -23,7 +23,7 @@ pub struct Login<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) now: Seconds,
     pub(crate) began: Instant,
-    address: &'a str,
+    pub(crate) address: &'a str,
 }
 
 impl<'a> Login<'a> {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{DeviceName, DeviceView};
-use crate::ids::{DeviceId, UserId};
+use crate::ids::{DeviceId, MasterId, UserId};
 use crate::names::visible;
 use crate::records::{Device, State, User};
 use crate::settings::Master;
@@ -25,6 +25,14 @@ pub struct Counts {
     /// Logouts that applications have not taken yet.
     #[serde(default)]
     pub logouts: u32,
+    /// The devices in use under an earlier master key, and their users.
+    #[serde(default)]
+    pub devices_to_move: u32,
+    #[serde(default)]
+    pub users_to_move: u32,
+    /// Until when they can log in and move.
+    #[serde(default)]
+    pub move_until: Option<Seconds>,
     /// When the database was last put back.
     #[serde(default)]
     pub restored_at: Option<Seconds>,
@@ -36,7 +44,10 @@ pub struct Counts {
 impl Login<'_> {
     /// Every device that this user ever finished enrolling, oldest first.
     pub fn devices(&self, user: UserId) -> Result<Vec<DeviceView>> {
-        Ok(views(self.store.devices_of(&[user])?))
+        Ok(views(
+            self.store.devices_of(&[user])?,
+            self.current_masters(),
+        ))
     }
 
     /// The next few users by name, each with the same devices. Empty after the last.
@@ -61,7 +72,10 @@ impl Login<'_> {
             owned.entry(device.user).or_default().push(device);
         }
         let with_devices = |user: User| {
-            let devices = views(owned.remove(&user.id).unwrap_or_default());
+            let devices = views(
+                owned.remove(&user.id).unwrap_or_default(),
+                self.current_masters(),
+            );
             (user, devices)
         };
         Ok(users.into_iter().map(with_devices).collect())
@@ -72,7 +86,12 @@ impl Login<'_> {
         for master in self.settings.masters() {
             owed += self.owed(master)?.len();
         }
+        let (devices_to_move, users_to_move) =
+            self.store.count_under_others(self.current_masters())?;
         Ok(Counts {
+            devices_to_move,
+            users_to_move,
+            move_until: self.previous().map(|previous| previous.until),
             users: self.store.count_enabled_users()?,
             devices: self.store.count_devices(State::Active)?,
             locked: self.store.count_devices(State::Locked)?,
@@ -100,7 +119,7 @@ impl Login<'_> {
         let device = self
             .store
             .device(identity)?
-            .filter(|device| device.user == user && device.master == master.id)
+            .filter(|device| device.user == user && self.key_of(master, device.master).is_some())
             .ok_or(Refusal::Removed)?;
         Ok((self.admit(&device)?, device))
     }
@@ -113,6 +132,7 @@ impl Login<'_> {
             State::Removed => Refusal::Removed,
             State::Revoked => Refusal::Revoked,
             State::Active if user.is_disabled() => Refusal::Disabled,
+            State::Active if self.was_revoked_before_moving(device)? => Refusal::Revoked,
             State::Active
                 if device.last_login.is_none() && self.claimed_by(device, &user)?.is_none() =>
             {
@@ -132,13 +152,14 @@ impl Login<'_> {
 }
 
 /// One user's devices, without those that have not finished enrolling.
-fn views(all: Vec<Device>) -> Vec<DeviceView> {
+fn views(all: Vec<Device>, current: [MasterId; 2]) -> Vec<DeviceView> {
     let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
     let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
     let view = |device: Device| DeviceView {
         state: device.standing(),
         descends_from: kept.get(&device.identity).copied(),
         after_revoked: revoked.contains_key(&device.identity),
+        old_key: !current.contains(&device.master),
         identity: device.identity,
         user: device.user,
         label: device.label,

@@ -96,6 +96,14 @@ pub enum Refusal {
     NotAllowed,
     #[error("the logout names no session, and has ended none")]
     NoSession,
+    #[error("the code for the phone is unknown, used or expired")]
+    UnknownPhoneCode,
+    #[error("no phone has approved this code yet")]
+    NotApproved,
+    #[error("wrong digits; tries left: {left}")]
+    WrongDigits { left: u32 },
+    #[error("this application takes no passwords")]
+    NoPasswords,
     #[error("nobody is signed in")]
     SignedOut,
     #[error("the application is unknown")]

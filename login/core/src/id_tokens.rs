@@ -35,6 +35,8 @@ impl From<Algorithm> for jsonwebtoken::Algorithm {
 pub(crate) enum Kind {
     Identity,
     Logout,
+    /// That a device of MIRACL's client has signed a hash.
+    Certificate,
 }
 
 pub struct IdTokenKey {
@@ -100,9 +102,12 @@ impl IdTokenKey {
     /// A JWS in its compact form (RFC 7515, section 7.1).
     fn sign(&self, kind: Kind, claims: &impl Serialize) -> Option<String> {
         let mut header = Header::new(self.algorithm.into());
-        if kind == Kind::Logout {
-            header.typ = Some("logout+jwt".to_owned());
-        }
+        let typ = match kind {
+            Kind::Identity => "JWT",
+            Kind::Logout => "logout+jwt",
+            Kind::Certificate => "dvs+jwt",
+        };
+        header.typ = Some(typ.to_owned());
         header.kid.clone_from(&self.public.common.key_id);
         let parts = [
             serde_json::to_vec(&header).ok()?,

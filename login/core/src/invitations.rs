@@ -107,6 +107,27 @@ impl Login<'_> {
         })
     }
 
+    /// The text message for an invitation. One that a site has ordered counts against the user's budget.
+    pub fn text_message(&self, invitation: &Invitation, by_a_site: bool) -> Result<Secret> {
+        let (user, settings) = (&invitation.user, self.settings);
+        if by_a_site
+            && !self.as_user(user.id, || self.afford(&[budgets::text_messages(user.id)]))?
+        {
+            return Err(Error::Mistake(
+                "this user has had 10 text messages in a day".to_owned(),
+            ));
+        }
+        let values = [
+            ("site", settings.site()),
+            ("url", invitation.url.0.as_str()),
+        ];
+        Ok(Secret(settings.words.say(
+            user.language.as_deref(),
+            "sms.invitation",
+            &values,
+        )))
+    }
+
     /// Mails an invitation to someone whose name or address a visitor from `network` typed on the page. Returns whether
     /// it did, which the page must not learn.
     pub fn invite_by_mail(
@@ -157,9 +178,13 @@ impl Login<'_> {
             return Err(Refusal::Malformed.into());
         }
         self.with_code(
-            || self.open_code(code, Use::Enrol),
+            || match self.open_code(code, Use::Enrol) {
+                Err(Error::Refused(_)) => self.open_code(code, Use::Move),
+                open => open,
+            },
             |Open { pass, .. }| {
-                self.claim(&pass, &self.settings.master, device, label)?;
+                let kept = pass.label.as_deref().filter(|_| pass.purpose == Use::Move);
+                self.claim(&pass, &self.settings.master, device, kept.unwrap_or(label))?;
                 Ok(Claim {
                     is_repeated: pass.attempts > 0,
                     invitation: pass.hash,
@@ -171,28 +196,6 @@ impl Login<'_> {
     /// Counts a request for shares before it goes to the D-TAs.
     pub fn ask_for_shares(&self, user: UserId) -> Result<()> {
         self.spend_or_refuse(user, budgets::share_fetches(user))
-    }
-
-    /// Checks the user's one-time password, and uses it up.
-    pub fn redeem_password(&self, app: &App, name: &str, password: &Secret) -> Result<()> {
-        if !app.radius {
-            return Err(Error::OAuth(
-                "unauthorized_client",
-                "this application does not have radius",
-            ));
-        }
-        let open = || self.open_code_of(name, password, Use::Password);
-        let redeemed = self.with_code(open, |Open { pass, user }| {
-            self.store.end_codes(Codes::One(&pass))?;
-            let what = if app.admits(&user) {
-                "password-used"
-            } else {
-                "not-allowed"
-            };
-            self.note_routine(what, user.id, pass.made_by.device(), Some(&app.id))?;
-            Ok(app.admits(&user))
-        });
-        redeemed?.then_some(()).ok_or(Refusal::NotAllowed.into())
     }
 
     pub(crate) fn claim(
@@ -210,7 +213,8 @@ impl Login<'_> {
         let others = self.store.devices_of(&[pass.user])?;
         let is_in_use =
             |device: &&Device| device.standing() == State::Active && device.last_login.is_some();
-        if others.iter().filter(is_in_use).count() >= budgets::DEVICES {
+        let moved = (pass.purpose == Use::Move).then_some(true);
+        if moved.is_none() && others.iter().filter(is_in_use).count() >= budgets::DEVICES {
             return Err(Refusal::TooManyDevices.into());
         }
         if pass.made_by != Maker::Operator && !self.afford(&[budgets::enrolments(pass.user)])? {
@@ -240,6 +244,7 @@ impl Login<'_> {
             withheld: false,
             listed_by: Vec::new(),
             proves: false,
+            moved,
         })
     }
 
@@ -252,15 +257,17 @@ impl Login<'_> {
     }
 
     /// A code to type, which `device` makes for its user.
-    pub(crate) fn short_code(&self, device: &Device, purpose: Use) -> Result<Secret> {
-        let code = Secret::short();
-        self.keep(&self.pass(
-            &code,
-            purpose,
-            device.user,
-            Maker::Device(device.identity),
-            SHORT_LIFE,
-        ))?;
+    pub(crate) fn short_code(
+        &self,
+        device: &Device,
+        purpose: Use,
+        label: Option<&str>,
+    ) -> Result<Secret> {
+        let (code, maker) = (Secret::short(), Maker::Device(device.identity));
+        self.keep(&Pass {
+            label: label.map(str::to_owned),
+            ..self.pass(&code, purpose, device.user, maker, SHORT_LIFE)
+        })?;
         Ok(code)
     }
 

@@ -7,10 +7,11 @@
 //! |---|---|
 //! | [`users`], [`roster`], `plan`, [`imports`] | who the users are |
 //! | [`invitations`] | who may enrol a device |
-//! | [`devices`], `revocations`, `permits` | which devices are valid |
-//! | `pin` | whether the PIN is right, and how many tries are left |
+//! | [`devices`], `revocations`, `permits`, `moves` | which devices are valid |
+//! | `pin`, `purposes` | whether the PIN is right, how many tries are left, and what it gets the person |
 //! | `sessions` | who is logged in at a browser |
 //! | [`oidc`] | what applications learn about the user |
+//! | `passwords` | the same for applications that know only passwords |
 //! | [`miracl`] | the same for MIRACL's browser client |
 //! | `apps`, `complaints` | who may enter an application, and why its integration fails |
 //! | [`outbox`], [`words`] | which mail goes out next, and what it says |
@@ -33,12 +34,15 @@ pub mod imports;
 pub mod invitations;
 pub mod mail;
 pub mod miracl;
+mod moves;
 pub mod names;
 pub mod oidc;
 pub mod outbox;
+mod passwords;
 mod permits;
 mod pin;
 mod plan;
+mod purposes;
 mod records;
 mod revocations;
 pub mod roster;

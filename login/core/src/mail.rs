@@ -1,4 +1,4 @@
-//! The two kinds of mail.
+//! The two kinds of mail, and the addresses that messages go to and come from.
 
 use base::time::Timestamp;
 use mail_builder::MessageBuilder;
@@ -6,7 +6,7 @@ use mail_builder::headers::address::Address;
 use mail_builder::headers::date::Date;
 use mail_builder::headers::raw::Raw;
 use mail_builder::mime::MimePart;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::names::{for_mail, is_name};
 use crate::records::{Device, User};
@@ -90,11 +90,11 @@ impl Mail {
     }
 
     fn of(kind: &str, user: &User, settings: &Settings, more: &[(&str, &str)]) -> Option<Self> {
-        let site = settings
-            .site_name
-            .as_deref()
-            .unwrap_or(settings.page.authority());
-        let values = [&[("name", user.name.as_str()), ("site", site)], more].concat();
+        let values = [
+            &[("name", user.name.as_str()), ("site", settings.site())],
+            more,
+        ]
+        .concat();
         let text = |part| {
             settings.words.say(
                 user.language.as_deref(),
@@ -137,6 +137,33 @@ impl TryFrom<String> for Sender {
                 address,
             }),
             None => Err("`mail_from` must be a mail address, or a name and an address in <>"),
+        }
+    }
+}
+
+/// A number for a text message: `+` and up to 15 digits. Nothing stores it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct PhoneNumber(String);
+
+impl PhoneNumber {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for PhoneNumber {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let is_number = |digits: &str| {
+            (5..=15).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit())
+        };
+        match text.strip_prefix('+').is_some_and(is_number) {
+            true => Ok(Self(text)),
+            false => Err(
+                "a phone number must be + and its digits, with the country's code and without blanks",
+            ),
         }
     }
 }

@@ -31,6 +31,9 @@ use crate::{DAY, Error, Login, MINUTE, Refusal, Result, Seconds, Secret, random}
 
 /// The length of a public key on BN254CX.
 const FIRST_KEY_BYTES: usize = 128;
+const SIGNATURE_LIFE: Seconds = 5 * MINUTE;
+/// That of SHA-512, in hex.
+const LONGEST_HASH: usize = 128;
 
 pub struct Registration {
     pub mpin_id: Hex<32>,
@@ -49,6 +52,20 @@ struct StockLogin {
     #[serde(with = "hex::serde")]
     v: Vec<u8>,
     expires: Seconds,
+}
+
+/// What the client's `sign` returns.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Signature {
+    mpin_id: Hex<32>,
+    #[serde(with = "hex::serde")]
+    public_key: Vec<u8>,
+    hash: String,
+    #[serde(with = "hex::serde")]
+    u: Vec<u8>,
+    #[serde(with = "hex::serde")]
+    v: Vec<u8>,
 }
 
 pub enum Authenticated {
@@ -218,6 +235,79 @@ impl Login<'_> {
         ))
     }
 
+    /// A signature is a one-pass login over a hash, so each call tests a PIN. It works once, since a replay would clear
+    /// the wrong PINs in a row. Returns the certificate.
+    pub fn stock_verify(&self, app: &App, signature: Signature, time: u32) -> Result<Secret> {
+        if !app.may_sign || self.settings.stock_apps().all(|other| other.id != app.id) {
+            return Err(Error::OAuth(
+                "unauthorized_client",
+                "this application needs may_sign and stock",
+            ));
+        }
+        let Signature {
+            mpin_id,
+            public_key,
+            hash,
+            u,
+            v,
+        } = signature;
+        let message = hex::decode(&hash)
+            .ok()
+            .filter(|_| hash.len() <= LONGEST_HASH);
+        let message = message.ok_or_else(|| {
+            Error::Mistake("hash must be at most 128 hexadecimal digits".to_owned())
+        })?;
+        let expires = Seconds::from(time) + SIGNATURE_LIFE;
+        if !(Seconds::from(time) - MINUTE..expires).contains(&self.now) {
+            return Err(Error::Mistake(
+                "timestamp must be within the last five minutes, in seconds".to_owned(),
+            ));
+        }
+        let (master, name) = (
+            self.stock()?,
+            DeviceName {
+                mpin_id,
+                public_key,
+            },
+        );
+        let (key, u, v) = (device_key(&name)?, point(&u)?, point(&v)?);
+        let (user, device) = self.recognise(master, &name)?;
+        let (claim, y) = (
+            Claim::without_permit(Suite::Milagro, &name.identity()),
+            Challenge::of_one_pass(time, &u, &message),
+        );
+        let attempt = Try {
+            device: device.identity,
+            user: user.id,
+            receipt: base::sha256(&u.to_compressed()),
+            expires,
+            proof: Proof::NotNeeded,
+            displaces: None,
+        };
+        let login = master
+            .verifier
+            .open_with(&claim, Day::new(self.today()), u, y)
+            .map_err(|_| Refusal::Unavailable)?;
+        if !app.admits(&user) {
+            return Err(Refusal::NotAllowed.into());
+        }
+        let left = self.count_try(master, &attempt)?;
+        let verdict = master.verifier.finish_for(login, &v, &key);
+        self.judge(&attempt, (left, verdict), |_, _, _| {
+            self.note_routine("signed", user.id, Some(device.identity), Some(&app.id))
+        })?;
+        // Without a `sub`, no application can take it for a login.
+        let claims = json!({
+            "iss": self.settings.issuer, "aud": app.id, "signer": user.name, "hash": hash,
+            "cAt": self.now, "exp": self.now + MINUTE,
+        });
+        Ok(Secret(self.settings.id_tokens.sign(
+            app.algorithm,
+            Kind::Certificate,
+            &claims,
+        )?))
+    }
+
     /// A code for another device, and how long it is valid.
     pub fn stock_quick_code(&self, token: &Secret) -> Result<(Secret, Seconds)> {
         let (id, expires, identity, user) = self
@@ -227,7 +317,7 @@ impl Login<'_> {
         self.as_user(user, || {
             self.store.answer_once(id, expires)?;
             let (_, device) = self.usable(self.stock()?, identity, user)?;
-            Ok((self.short_code(&device, Use::QuickCode)?, SHORT_LIFE))
+            Ok((self.short_code(&device, Use::QuickCode, None)?, SHORT_LIFE))
         })
     }
 

@@ -52,7 +52,7 @@ pub(crate) fn is_address(text: &str) -> bool {
 }
 
 /// A single address with its domain in ASCII. `None` if a character is special to a mail header or `sendmail`.
-pub(crate) fn for_mail(text: &str) -> Option<String> {
+pub fn for_mail(text: &str) -> Option<String> {
     let is_part = |part: &str| {
         part.starts_with(|c: char| c.is_alphanumeric() || c == '_')
             && part

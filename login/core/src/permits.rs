@@ -5,14 +5,14 @@ use mpin::server::PermitPolicy;
 use sql::Access;
 
 use crate::api::DeviceName;
-use crate::ids::{DeviceId, UserId};
+use crate::ids::{DeviceId, MasterId, UserId};
 use crate::{DAY, Login, Result, Seconds, budgets};
 
 impl Login<'_> {
-    /// The permit of a device that may log in, if it is stored.
-    pub fn permit(&self, name: &DeviceName, day: u32) -> Result<Option<Hex<48>>> {
+    /// The key of a device that may log in, and its permit if that is stored.
+    pub fn permit(&self, name: &DeviceName, day: u32) -> Result<(MasterId, Option<Hex<48>>)> {
         let (_, device) = self.recognise(&self.settings.master, name)?;
-        self.store.permit(device.identity, day)
+        Ok((device.master, self.store.permit(device.identity, day)?))
     }
 
     /// Counts a request for a permit that is not stored, before it goes to the D-TAs.
@@ -21,14 +21,14 @@ impl Login<'_> {
     }
 
     /// Whether some device lacks a permit for one of so many days from today on.
-    pub fn are_permits_due(&self, days: u32) -> Result<bool> {
-        let until = self.store.permits_until(self.settings.master.id)?;
+    pub fn are_permits_due(&self, master: MasterId, days: u32) -> Result<bool> {
+        let until = self.store.permits_until(master)?;
         Ok(until.is_some_and(|day| day < (self.today() + days).into()))
     }
 
     /// The identities that need a permit for `day`.
-    pub fn lacking_permits(&self, day: u32) -> Result<Vec<DeviceId>> {
-        self.store.lacking_permits(self.settings.master.id, day)
+    pub fn lacking_permits(&self, master: MasterId, day: u32) -> Result<Vec<DeviceId>> {
+        self.store.lacking_permits(master, day)
     }
 
     /// Skips devices that are no longer active.

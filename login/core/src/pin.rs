@@ -13,8 +13,9 @@ use mpin::{Challenge, Claim, Day, KnowledgeProof, LoginPoint, Suite};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Accepted, Begin, Begun, Finish, Purpose, signed_text};
-use crate::ids::{DeviceId, UserId};
-use crate::records::{Device, State, Use, User};
+use crate::ids::{DeviceId, MasterId, UserId};
+use crate::moves::predecessor;
+use crate::records::{Device, State, User};
 use crate::settings::{Master, Settings};
 use crate::store::Codes;
 use crate::{Browser, Ending, Error, Login, Refusal, Result, Seconds, Secret, budgets};
@@ -25,12 +26,13 @@ pub(crate) const ANSWER_WITHIN: Seconds = 30;
 
 /// A login in progress. The device carries it as its login id.
 #[derive(Serialize, Deserialize)]
-struct Pending {
+pub(crate) struct Pending {
     identity: DeviceId,
-    user: UserId,
+    pub(crate) user: UserId,
+    pub(crate) master: MasterId,
     #[serde(with = "hex::serde")]
-    public_key: Vec<u8>,
-    purpose: Purpose,
+    pub(crate) public_key: Vec<u8>,
+    pub(crate) purpose: Purpose,
     day: Option<u32>,
     u: Hex<48>,
     y: Hex<32>,
@@ -64,6 +66,7 @@ pub struct Counted {
     /// The tries that the device has left after this one.
     left: u32,
     purpose: Purpose,
+    master: MasterId,
     opened: PendingLogin,
     v: LoginPoint,
 }
@@ -77,12 +80,16 @@ pub struct Tested {
 }
 
 impl Counted {
+    /// `settings` are those under which it was counted.
     pub fn test(self, settings: &Settings) -> Tested {
+        let master = settings.masters().find(|master| master.id == self.master);
         Tested {
             attempt: self.attempt,
             left: self.left,
             purpose: self.purpose,
-            verdict: settings.master.verifier.finish(self.opened, &self.v),
+            verdict: master.map_or(Verdict::BadPin, |master| {
+                master.verifier.finish(self.opened, &self.v)
+            }),
         }
     }
 }
@@ -100,7 +107,6 @@ pub struct Finished {
 impl Login<'_> {
     pub fn begin(&self, begin: Begin, browser: &Browser) -> Result<Begun> {
         let (user, device) = self.recognise(&self.settings.master, &begin.device)?;
-        self.check_purpose(&begin.purpose, user.id, browser)?;
         if begin.day.is_some_and(|day| day != self.today()) {
             return Err(Refusal::Expired.into());
         }
@@ -110,6 +116,7 @@ impl Login<'_> {
         let pending = Pending {
             identity: device.identity,
             user: user.id,
+            master: device.master,
             public_key: begin.device.public_key,
             purpose: begin.purpose,
             day: begin.day,
@@ -117,6 +124,7 @@ impl Login<'_> {
             y,
             expires: self.now + ANSWER_WITHIN,
         };
+        self.check_purpose(&pending, browser)?;
         Ok(Begun {
             login: self.fleeting().pack("login", &pending, pending.expires),
             y,
@@ -140,8 +148,13 @@ impl Login<'_> {
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &pending.public_key)
             .verify(signed.as_bytes(), &finish.signature.0)
             .map_err(|_| Refusal::BadSignature)?;
-        self.check_purpose(&pending.purpose, pending.user, browser)?;
-        let (opened, v) = self.reopen(&pending, &finish.v).ok_or(Refusal::Malformed)?;
+        self.check_purpose(&pending, browser)?;
+        let master = self
+            .key_of(&self.settings.master, pending.master)
+            .ok_or(Refusal::Removed)?;
+        let (opened, v) = self
+            .reopen(master, &pending, &finish.v)
+            .ok_or(Refusal::Malformed)?;
         let is_valid = |proof: Hex<64>| {
             KnowledgeProof::from_bytes(&proof.0)
                 .is_ok_and(|proof| opened.check_proof(&proof, finish.login.as_bytes()).is_ok())
@@ -158,7 +171,8 @@ impl Login<'_> {
             return self.refuse(&attempt, Refusal::BadProof);
         }
         Ok(Counted {
-            left: self.count_try(&self.settings.master, &attempt)?,
+            left: self.count_try(master, &attempt)?,
+            master: master.id,
             attempt,
             purpose: pending.purpose,
             opened,
@@ -229,9 +243,14 @@ impl Login<'_> {
             if !self.store.change_device(&before, &device)? {
                 return Err(Refusal::Expired.into());
             }
-            reward(&user, &device, &mut finished)?;
-            Ok(finished)
-        })
+            match reward(&user, &device, &mut finished) {
+                // Somebody else was quicker, and nothing was written. The PIN was right all the same.
+                Err(late @ Error::Refused(Refusal::UnknownPhoneCode | Refusal::StaleRequest)) => {
+                    Ok(Err(late))
+                }
+                rewarded => rewarded.map(|()| Ok(finished)),
+            }
+        })?
     }
 
     fn spend_try(&self, master: &Master, attempt: &Try) -> Result<u32> {
@@ -287,7 +306,12 @@ impl Login<'_> {
     }
 
     /// The server's side of the login, and `V`. `None` if a point is invalid or a required permit is missing.
-    fn reopen(&self, pending: &Pending, v: &Hex<48>) -> Option<(PendingLogin, LoginPoint)> {
+    fn reopen(
+        &self,
+        master: &Master,
+        pending: &Pending,
+        v: &Hex<48>,
+    ) -> Option<(PendingLogin, LoginPoint)> {
         let (u, v) = (
             LoginPoint::from_compressed(&pending.u.0).ok()?,
             LoginPoint::from_compressed(&v.0).ok()?,
@@ -300,14 +324,7 @@ impl Login<'_> {
         // Use the day on which the login began: midnight may have passed since.
         let day = Day::new(pending.day.unwrap_or(self.today()));
         let y = Challenge::from_be_bytes(&pending.y.0).ok()?;
-        Some((
-            self.settings
-                .master
-                .verifier
-                .open_with(&claim, day, u, y)
-                .ok()?,
-            v,
-        ))
+        Some((master.verifier.open_with(&claim, day, u, y).ok()?, v))
     }
 
     /// Records the login and collects the news. A first login completes the enrolment.
@@ -341,6 +358,11 @@ impl Login<'_> {
         self.store.end_codes(Codes::One(&pass))?;
         self.store
             .spend(&budgets::use_of(&pass.hash), self.now, None)?;
+        if let Some(before) = predecessor(device) {
+            self.end(before, Ending::Replaced)?;
+            self.note("moved", user.id, Some(device.identity), None)?;
+            return Ok(None);
+        }
         self.store.tell_other_devices(device)?;
         if let Some(letter) = self.letter(user, Some(device.identity)) {
             self.store.save_letter(&letter)?;
@@ -351,64 +373,5 @@ impl Login<'_> {
             .redirect
             .filter(|to| known.any(|one| one == to))
             .map(Secret))
-    }
-
-    /// Runs every check that could refuse a correct PIN, before a try is spent.
-    fn check_purpose(&self, purpose: &Purpose, user: UserId, browser: &Browser) -> Result<()> {
-        match purpose {
-            Purpose::SignIn {
-                request: Some(request),
-            } => self.held_request(request, browser)?.1.expect_user(user),
-            Purpose::Remove { devices, .. } => {
-                let own = self.store.devices_of(&[user])?;
-                match devices
-                    .iter()
-                    .all(|one| own.iter().any(|device| device.identity == *one))
-                {
-                    true => Ok(()),
-                    false => Err(Refusal::Malformed.into()),
-                }
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn fulfil(
-        &self,
-        purpose: &Purpose,
-        user: &User,
-        device: &Device,
-        browser: &Browser,
-        finished: &mut Finished,
-    ) -> Result<()> {
-        match purpose {
-            Purpose::SignIn { request } => {
-                let (cookie, session) = self.begin_session(device, browser)?;
-                finished.session = Some(cookie);
-                finished.accepted.onward = request
-                    .as_ref()
-                    .map(|request| self.pack_onward(request, session));
-            }
-            Purpose::AddDevice => {
-                let code = self.short_code(device, Use::Enrol)?;
-                finished.accepted.url = Some(self.address_of(&code, user));
-                finished.accepted.code = Some(code);
-            }
-            Purpose::GetPassword => {
-                finished.accepted.code = Some(self.short_code(device, Use::Password)?)
-            }
-            Purpose::Remove { devices, lost } => {
-                let ending = if *lost {
-                    Ending::ReportedLost
-                } else {
-                    Ending::Replaced
-                };
-                devices
-                    .iter()
-                    .try_for_each(|gone| self.end(*gone, ending))?;
-                finished.devices_changed = true;
-            }
-        }
-        Ok(())
     }
 }

@@ -43,7 +43,7 @@ impl Login<'_> {
         {
             users.extend(page);
         }
-        let known = recognise(people, &users).map_err(Error::Mistake)?;
+        let known = recognise(people, &users, force).map_err(Error::Mistake)?;
         let listed: HashSet<_> = known.iter().flatten().map(|user| user.id).collect();
         let (stay, gone): (Vec<_>, Vec<_>) = users
             .iter()
@@ -109,6 +109,11 @@ impl Login<'_> {
                     if folded(&person.name) != old.folded {
                         new.name = self.newcomer(&person.name)?.name;
                     }
+                    if new.name != old.name {
+                        changes
+                            .warnings
+                            .push(format!("{} is now called {}", old.name, new.name));
+                    }
                     what = old.changes_to(&new);
                     if new != *old {
                         steps.push(Step::Update(
@@ -142,7 +147,11 @@ impl Login<'_> {
 }
 
 /// For each person, the user that they are.
-fn recognise<'u>(people: &[Person], users: &'u [User]) -> Result<Vec<Option<&'u User>>, String> {
+fn recognise<'u>(
+    people: &[Person],
+    users: &'u [User],
+    force: bool,
+) -> Result<Vec<Option<&'u User>>, String> {
     let id_of = |person: &Person| person.stable_id.clone().filter(|id| !id.is_empty());
     let (mut names, mut ids) = (HashSet::new(), HashSet::new());
     for person in people {
@@ -183,6 +192,11 @@ fn recognise<'u>(people: &[Person], users: &'u [User]) -> Result<Vec<Option<&'u 
             (user.has_address(address?) && !user.is_disabled()).then_some(user)
         });
         match found.filter(|user| id.is_none() || user.stable_id.is_none()) {
+            Some(user) if user.folded != folded(&person.name) && !force => Err(format!(
+                "the list's {} has the address by which the user {} is named. If such users have only got new names, pass \
+                 --force. If not, `dta user remove` that user",
+                person.name, user.name
+            )),
             Some(user) if may_be_another(user, person) => Err(format!(
                 "the list's {0} may be another person than the user {0}: it changes {1}. If so, `dta user remove` that user. \
                  If not, make these changes with `dta user set`",
@@ -212,8 +226,10 @@ fn may_be_another(user: &User, person: &Person) -> bool {
     let is_called_otherwise = first_name(user)
         .zip(first_name(&new))
         .is_some_and(|(old, new)| old != new);
+    // The list may have had an id for the leaver too, on a line that was left out as disabled.
+    let has_other_id = user.is_unlisted() && user.stable_id != person.stable_id;
     match user.is_disabled() {
-        true => has_moved || is_called_otherwise,
+        true => has_moved || is_called_otherwise || has_other_id,
         false => has_moved && is_called_otherwise,
     }
 }

@@ -128,6 +128,8 @@ pub(crate) struct Device {
     pub(crate) listed_by: Vec<String>,
     /// It has sent a proof of `x`, so it must always send one.
     pub(crate) proves: bool,
+    /// Set if it is `added_by` itself, under a new master key.
+    pub(crate) moved: Option<bool>,
 }
 
 impl Device {
@@ -144,7 +146,9 @@ impl Device {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Use {
     Enrol,
-    /// A password for RADIUS.
+    /// A device under the previous master key enrols its successor.
+    Move,
+    /// A password for one application, which `label` names.
     Password,
     /// The steps of [`crate::miracl`], in their order. None of them enrols a PIN page device.
     QuickCode,
@@ -219,6 +223,40 @@ pub(crate) struct Terms {
     /// In PostgreSQL a code ends with its era, since a fail-over may have lost its use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) era: Option<Era>,
+    /// Only if the PIN was typed for this code alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) occasion: Option<Occasion>,
+}
+
+/// Why a code came without a session.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Occasion {
+    /// A phone has approved it for another screen.
+    Phone,
+    /// With the device's signature, a JWS.
+    Signed(Detail, String),
+}
+
+/// The one member of `authorization_details` (RFC 9396).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
+pub(crate) enum Detail {
+    Sign {
+        text: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        sha256: Option<String>,
+    },
+}
+
+/// A request that waits for a person.
+#[derive(Clone, Debug)]
+pub(crate) struct Errand {
+    /// Of its code or address, under the key of the era.
+    pub(crate) hash: String,
+    pub(crate) owner: String,
+    pub(crate) content: String,
+    pub(crate) expires: Seconds,
 }
 
 /// A mail that is still to be sent. Its text is made when it leaves, so the outbox holds no code.

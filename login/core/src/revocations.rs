@@ -271,8 +271,13 @@ impl Login<'_> {
                     ),
                     (Ending::Lost, _) => (State::Revoked, true),
                 };
+                // No D-TA that we still call knows a device under a key that is gone.
+                let has_dtas = self
+                    .settings
+                    .masters()
+                    .any(|master| master.id == device.master);
                 device.state = state;
-                device.owed = is_passed_on;
+                device.owed = is_passed_on && has_dtas;
                 device.withheld = state == State::Revoked && !is_passed_on;
                 device.listed_by.retain(|_| state != State::Revoked);
                 self.shut_out(&device)?;
@@ -281,7 +286,15 @@ impl Login<'_> {
                 } else {
                     state.as_str()
                 };
-                self.note(what, device.user, Some(identity), None)
+                self.note(what, device.user, Some(identity), None)?;
+                let (selves, ending) = match (state, is_passed_on) {
+                    (State::Revoked, true) => (self.other_selves(&device)?, Ending::Lost),
+                    (State::Revoked, false) => (self.other_selves(&device)?, ending),
+                    _ => return Ok(()),
+                };
+                selves
+                    .into_iter()
+                    .try_for_each(|other| self.end(other, ending))
             },
         )
     }

@@ -1,8 +1,11 @@
 //! Browser sessions. A session lasts from login until sign-out or idle timeout.
 
+use sql::Access;
+
 use crate::api::Account;
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Device, Session, User};
+use crate::settings::App;
 use crate::store::Sessions;
 use crate::{Login, Result, Secret, budgets, random};
 
@@ -116,6 +119,29 @@ impl Login<'_> {
                 ..session.clone()
             },
         )
+    }
+
+    /// Ends the tokens and sessions of those whom an application admitted `before`, and admits no more. That is
+    /// everybody, if it is gone.
+    pub fn follow_apps(&self, before: &[App]) -> Result<()> {
+        let is_narrowed = |old: &&App| {
+            self.settings
+                .app(&old.id)
+                .is_none_or(|new| new.groups != old.groups && !new.groups.is_empty())
+        };
+        let narrowed = Vec::from_iter(before.iter().filter(is_narrowed));
+        if narrowed.is_empty() {
+            return Ok(());
+        }
+        self.in_turns(Access::Exclusive, self.store.visitors()?, |id| {
+            let user = self.store.user(id)?;
+            let mut closed = narrowed.iter().filter(|old| {
+                self.settings
+                    .app(&old.id)
+                    .is_none_or(|new| !new.admits(&user))
+            });
+            closed.try_for_each(|app| self.store.end_access(id, &app.id))
+        })
     }
 
     /// For a logout without the cookie. It does nothing a second time.

@@ -26,6 +26,7 @@ pub struct Settings {
     pub key: Key,
     pub id_tokens: IdTokenKeys,
     pub master: Master,
+    pub previous: Option<Previous>,
     /// The master key for MIRACL's client, if that client is enabled.
     pub stock: Option<Master>,
     pub apps: Vec<App>,
@@ -52,6 +53,15 @@ impl Settings {
         self.apps.iter().find(|app| app.id == id)
     }
 
+    /// Some libraries push every request once they can, so all applications may.
+    pub fn takes_pushed_requests(&self) -> bool {
+        self.apps.iter().any(|app| app.may_sign)
+    }
+
+    pub(crate) fn site(&self) -> &str {
+        self.site_name.as_deref().unwrap_or(self.page.authority())
+    }
+
     /// The applications that MIRACL's client may name: those that opted in, or all while none has.
     pub fn stock_apps(&self) -> impl Iterator<Item = &App> {
         let is_chosen = self.apps.iter().any(|app| app.stock);
@@ -66,6 +76,7 @@ impl Settings {
             key,
             id_tokens,
             master: _,
+            previous,
             stock: _,
             apps,
             pin_digits,
@@ -88,6 +99,9 @@ impl Settings {
             page,
             id_tokens.published(),
             Vec::from_iter(masters),
+            previous
+                .as_ref()
+                .map(|previous| (previous.until, previous.new_pin)),
             apps,
             pin_digits,
             session_idle,
@@ -105,7 +119,11 @@ impl Settings {
     }
 
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Master> {
-        [&self.master].into_iter().chain(&self.stock)
+        let previous = self.previous.iter().map(|previous| &previous.master);
+        [&self.master]
+            .into_iter()
+            .chain(previous)
+            .chain(&self.stock)
     }
 
     /// The name of each list of revocations, with its D-TA.
@@ -113,6 +131,15 @@ impl Settings {
         self.masters()
             .flat_map(|master| master.dtas.iter().map(|dta| (master.list_of(dta), dta)))
     }
+}
+
+/// The master key before a rotation. Its devices move to the new one as they log in.
+pub struct Previous {
+    pub master: Master,
+    /// The end of its last day.
+    pub until: Seconds,
+    /// It may have leaked, and with it the PINs of stolen tokens.
+    pub new_pin: bool,
 }
 
 /// A server's view of one master key from each D-TA, or of a group's key.

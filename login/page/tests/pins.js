@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { isGuessable } from '../web/guessable.js';
 import { ISSUER, browser, click, device, dta, enrol, examine, sees, type } from './stage.js';
 
-for (const pin of ['0000', '1234', '4321', '1212', '2580', '1984', '000000', '123456', '654321', '123123', '112233', '123321', '696969', '159753', '12345678']) {
+for (const pin of ['963852', '987456', '1470', '0000', '1234', '4321', '1212', '2580', '1984', '000000', '123456', '654321', '123123', '112233', '123321', '696969', '159753', '12345678']) {
   assert.ok(isGuessable(pin), pin);
 }
 const refused = Array.from({ length: 10_000 }, (_, pin) => String(pin).padStart(4, '0')).filter(isGuessable);

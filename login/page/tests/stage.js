@@ -21,6 +21,8 @@ export async function serve(port, ...words) {
   while (!(await listens())) assert.equal(await setTimeout(50, server.exitCode), null);
 }
 
+export const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
+
 /** A browser profile of its own. */
 export async function device(options) {
   const context = await browser.newContext({ ignoreHTTPSErrors: true, locale: 'en-GB', ...options });

@@ -1,6 +1,9 @@
 // This browser as an M-Pin device: what it stores, and what it sends to the portal. The PIN and the token never leave it.
+import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
 
 /**
+ * @import { TokenKey, Wrapped } from './wrapping.js'
+ *
  * @typedef {object} Local What is stored for one user.
  * @property {string} user
  * @property {string} name
@@ -8,12 +11,12 @@
  * @property {number} digits
  * @property {{ mpin_id: string, public_key: string }} device
  * @property {CryptoKey} signer
- * @property {{ key: CryptoKey, iv: BufferSource, sealed: BufferSource }} token
+ * @property {Wrapped} token
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
  * @typedef {{ identity: string, label: string, state: string, descends_from: ?string, enrolled_at: number, last_login: number }} Device
  * @typedef {{ user: string, name: string, label: ?string, pin_digits: number }} Invited
- * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean }} Purpose
+ * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
  * @typedef {{ name: string, wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {{ memory: WebAssembly.Memory, reserve(length: number): number, run(): number, address(): number }} Library
  */
@@ -46,24 +49,40 @@ export const forget = (local) => store('readwrite', (all) => all.delete(local.us
 /** @param {Local} local */
 const keep = (local) => store('readwrite', (all) => all.put(local));
 
-/** @param {string} code @param {Invited} invited @param {string} label @param {string} pin @returns {Promise<Local>} */
-export async function enrol(code, invited, label, pin) {
+/**
+ * The locks that are open. A view reads its own `Local`, so it asks for a finger once, however many logins it needs.
+ * @type {WeakMap<Local, TokenKey>}
+ */
+const opened = new WeakMap();
+
+/** @param {Local} local @returns {Promise<TokenKey>} */
+async function open(local) {
+  const lock = await (opened.get(local) ?? lockOf(local.token).catch(() => Promise.reject(new Refusal('not-verified'))));
+  opened.set(local, lock);
+  return lock;
+}
+
+/** @param {string} name @param {boolean} isPersonal Whether it asks for a fingerprint or face. */
+export const newLock = (name, isPersonal) => (isPersonal ? personalLock(name).catch(() => Promise.reject(new Refusal('no-third-factor'))) : plainLock());
+
+/** Enrols the device that takes the place of `local`, and keeps its third factor. @param {Local} local @param {string} code @param {string} label @param {string} pin */
+export const succeed = async (local, code, label, pin) => enrol(code, local, label, pin, await (local.token.credential ? open(local) : plainLock()));
+
+/** @param {string} code @param {{ user: string, name: string }} invited @param {string} label @param {string} pin @param {TokenKey} lock @returns {Promise<Local>} */
+export async function enrol(code, invited, label, pin, lock) {
   const { subtle } = crypto;
   const pair = await subtle.generateKey({ name: 'ECDSA', namedCurve: 'P-256' }, false, ['sign']);
   const device = { mpin_id: invited.user + random(16), public_key: hex(await subtle.exportKey('raw', pair.publicKey)) };
   const identity = hex(await subtle.digest('SHA-256', bytes(device.mpin_id + device.public_key)));
   const seed = random(32);
   const shares = await call('enrol', { code, device, label, recipient: await compute({ recipient: { seed } }) });
-  const token = bytes(await compute({ token: { seed, shares, identity, pin } }));
-
-  const key = await subtle.generateKey({ name: 'AES-GCM', length: 256 }, false, ['encrypt', 'decrypt']);
-  const iv = bytes(random(12));
-  const sealed = await subtle.encrypt({ name: 'AES-GCM', iv }, key, token);
+  const token = await wrap(lock, bytes(await compute({ token: { seed, shares, identity, pin } })));
   const { user, name } = invited;
   const before = (await locals()).find((one) => one.user === user);
   // One that has never logged in is replaced by this enrolment, and the one before it still has to end.
   const previous = before?.previous ?? before;
-  const local = { user, name, identity, digits: pin.length, device, signer: pair.privateKey, token: { key, iv, sealed }, previous };
+  const local = { user, name, identity, digits: pin.length, device, signer: pair.privateKey, token, previous };
+  opened.set(local, lock);
   await keep(local);
   void navigator.storage?.persist?.();
   return local;
@@ -88,9 +107,10 @@ export async function logIn(local, pin, purpose) {
 }
 
 /** @param {Local} local @param {string} pin @param {Purpose} purpose @returns {Promise<Accepted>} */
-async function prove({ device, identity, signer, token: { key, iv, sealed } }, pin, purpose) {
+async function prove(local, pin, purpose) {
+  const { device, identity, signer } = local;
+  const token = hex(await unwrap(await open(local), local.token));
   const permit = await call('permit', device);
-  const token = hex(await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, key, sealed));
   const factors = { identity, token, pin, permit, x: random(64) };
   const u = await compute({ prove: factors });
   const { login, y, takes_proof } = await call('begin', { device, purpose, day: permit?.day, u });
@@ -99,6 +119,15 @@ async function prove({ device, identity, signer, token: { key, iv, sealed } }, p
   const signed = new TextEncoder().encode(['dta login v1', login, identity, u, y, v].join('\n'));
   const signature = hex(await crypto.subtle.sign({ name: 'ECDSA', hash: 'SHA-256' }, signer, signed));
   return call('finish', { login, v, signature, ...(takes_proof && { proof }) });
+}
+
+/** A compact JWS by this device's key. The verifier expects exactly this header. @param {Local} local @param {object} claims */
+export async function sign({ device, signer, user }, claims) {
+  const [x, y] = [2, 66].map((at) => base64(bytes(device.public_key.slice(at, at + 64))));
+  const header = { alg: 'ES256', typ: 'dta-sign+jwt', jwk: { crv: 'P-256', kty: 'EC', x, y } };
+  const signed = [header, { ...claims, sub: user }].map((part) => base64(new TextEncoder().encode(JSON.stringify(part)))).join('.');
+  const signature = await crypto.subtle.sign({ name: 'ECDSA', hash: 'SHA-256' }, signer, new TextEncoder().encode(signed));
+  return `${signed}.${base64(new Uint8Array(signature))}`;
 }
 
 /** @type {WebAssembly.Module | undefined} */
@@ -145,6 +174,9 @@ function store(mode, work) {
 
 /** @param {ArrayBuffer} buffer */
 const hex = (buffer) => Array.from(new Uint8Array(buffer), (byte) => byte.toString(16).padStart(2, '0')).join('');
+
+/** For URLs, without padding. @param {Uint8Array} data */
+const base64 = (data) => btoa(String.fromCharCode(...data)).replace(/=/g, '').replace(/\+/g, '-').replace(/\//g, '_');
 
 /** @param {string} digits */
 const bytes = (digits) => Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));

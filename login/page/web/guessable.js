@@ -1,8 +1,10 @@
 // The PINs that a thief would try first. The list is short, since each refused PIN makes the others easier to guess.
 
 const RUNS = ['01234567890', '02468', '13579'];
-/** Lines and crosses on a key pad, and a few favourites. Each also counts backwards. */
-const PATTERNS = ['2580', '1379', '1004', '5683', '147258', '147852', '123654', '159753', '159357', '789456', '456123', '741852', '258456', '102030', '147369', '010203', '14725836'];
+/** Two of these make a PIN of lines on a key pad. Each also counts backwards, as do the next. */
+const LINES = ['123', '456', '789', '147', '258', '369', '159', '357'];
+/** Other shapes, and a few favourites. */
+const PATTERNS = ['1470', '2580', '3690', '7410', '1379', '1004', '5683', '102030', '142536', '010203', '14725836'];
 
 /** @param {string} digits */
 const reversed = (digits) => [...digits].reverse().join('');
@@ -23,6 +25,7 @@ export function isGuessable(pin) {
     // 123321
     (pin === half + reversed(half) && isRun(half)) ||
     /^(19[3-9]|20[0-3])\d$/.test(pin) ||
+    (pin.length === 6 && [half, pin.slice(3)].every((part) => LINES.includes(part) || LINES.includes(reversed(part)))) ||
     PATTERNS.includes(pin) ||
     PATTERNS.includes(reversed(pin))
   );

@@ -1,14 +1,26 @@
 // The views of the PIN page, and the navigation between them. The URL's fragment selects what the page does.
-import { Refusal, call, enrol, fallBack, forget, locals, logIn, prepare } from './device.js';
+import { Refusal, call, enrol, fallBack, forget, locals, logIn, newLock, prepare, sign, succeed } from './device.js';
 import { isGuessable } from './guessable.js';
-import { brand, button, byId, explain, h, p, pinForm, post, qrCode, show, speak, t, textForm, when } from './view.js';
+import { askApproval, showDigits, usePhone } from './phone.js';
+import { brand, button, byId, describeBrowser, explain, h, p, pinForm, post, qrCode, show, showCode, speak, t, textForm, when } from './view.js';
+import { mayVerifyPeople } from './wrapping.js';
 
 /**
  * @import { Accepted, Device, Invited, Local, Purpose } from './device.js'
  * @typedef {{ name: string, device: string, devices: Device[] }} Account
- * @typedef {{ application: string, name: ?string, hint: ?string, languages: ?string, posts: boolean, refuses: boolean }} Asked
+ * @typedef {{ application: string, name: ?string, hint: ?string, languages: ?string, posts: boolean, refuses: boolean, phone: boolean, signing: ?Signing }} Asked
+ * @typedef {{ authorization_details: { text: string, sha256?: string }[] }} Signing
+ * @typedef {{ id: string, name: ?string, form: boolean }} Taker An application that takes one-time passwords.
  * @typedef {{ site: ?string, logo: boolean, help: ?string, words?: Record<string, Record<string, string>> }} Look
- * @typedef {Look & { asked: ?Asked, account: ?Account, dtas: string[], mail: boolean, radius: boolean, verify_at: ?string }} Context
+ * @typedef {Look & { asked: ?Asked, account: ?Account, dtas: string[], mail: boolean, verify_at: ?string } & Features} Context
+ * @typedef {{ passwords?: Taker[], phone?: boolean, moving?: boolean, third_factor?: boolean }} Features
+ *
+ * @typedef {object} Task What the PIN is asked for.
+ * @property {(Node | false)[]} why
+ * @property {string} submit
+ * @property {(local: Local) => Purpose | Promise<Purpose>} purpose
+ * @property {(accepted: Accepted) => unknown} then
+ * @property {(Node | false | undefined)[]} more
  */
 
 /** Refusals after which another PIN does not help. */
@@ -18,9 +30,12 @@ const [CODE_LIFE, LOOK_EVERY] = [300_000, 2_000];
 /** @type {Context} */
 let context;
 let chosenLanguage = '';
+/** The screen that this phone is about to sign in. @type {?{ code: string, application: string }} */
+let approving = null;
 
 const wish = () => new URLSearchParams(location.hash.slice(1));
-const signingIn = () => ({ to: 'sign-in', request: wish().get('request') });
+const signingIn = () => ({ to: 'sign-in', request: context.asked?.signing ? null : wish().get('request') });
+const isForSomethingElse = () => Boolean(approving || context.asked?.signing || wish().has('password'));
 const application = () => context.asked?.name ?? context.asked?.application ?? '';
 /** @param {unknown} error @param {string[]} codes */
 const is = (error, ...codes) => error instanceof Refusal && codes.includes(error.message);
@@ -48,10 +63,14 @@ async function start() {
 }
 
 function firstView() {
-  const [code, logout] = [wish().get('code'), wish().get('logout')];
+  const [code, logout, screen] = ['code', 'logout', 'approve'].map((name) => wish().get(name));
+  approving = null;
+  if (screen) return approve(screen);
   if (code) return invitation(code).catch((error) => (is(error, 'unknown-code', 'used-code') ? spentInvitation(error) : Promise.reject(error)));
   if (logout) return show(t('out.ask'), p(t('out.why')), button(t('out.do'), () => signOut(logout), 'main'), button(t('out.stay'), home));
   if (wish().has('signed-out') && !context.account) return signedOut();
+  if (wish().has('password') && !taker()?.form) throw new Refusal('no-passwords');
+  if (isForSomethingElse()) return welcome();
   if (context.asked?.refuses) return notAllowed();
   return context.account && !context.asked ? account(context.account) : welcome();
 }
@@ -87,7 +106,7 @@ async function welcome() {
 
 async function chooseUser() {
   const people = (await locals()).map((local) => button(local.name, () => signIn(local)));
-  show(t('who.title'), ...people, button(t('who.new'), askForCode, 'quiet'));
+  show(t('who.title'), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
 }
 
 /** @param {Local} local @returns {Promise<void>} */
@@ -96,13 +115,85 @@ async function signIn(local) {
   const previous = is(refusal, 'removed') && (await fallBack(local));
   if (previous) return signIn(previous);
   if (is(refusal, ...FINAL)) return deviceIsOut(local, refusal);
+  const { why, submit, purpose, then, more } = task();
+  const attempt = (/** @type {string} */ pin) => afterMoving(local, pin, (device, itsPin) => tryPin(device, itsPin, purpose, then));
   show(
     t('pin.title', { name: local.name }),
-    p(context.asked ? t('pin.for', { application: application() }) : t('pin.here')),
-    pinFor(local, t('pin.submit'), signingIn, goOn),
+    ...why,
+    pinForm({ ...local, submit }, attempt),
+    ...more,
     button(t('pin.other'), chooseUser, 'quiet'),
     button(t('pin.forgot'), () => askForCode(t('forgot.title'), t('forgot.how')), 'quiet'),
   );
+  // The focus is on the PIN, which may be far below the beginning of a text to sign.
+  scrollTo(0, 0);
+}
+
+const taker = () => context.passwords?.find(({ id }) => id === wish().get('password'));
+
+/** @returns {Task} */
+function task() {
+  const [request, signing, form] = [wish().get('request'), context.asked?.signing, taker()];
+  if (approving) {
+    const { code, application } = approving;
+    const then = (/** @type {Accepted} */ accepted) => showDigits(accepted.code, home);
+    return { why: [p(t('approve.pin', { application }))], submit: t('continue'), purpose: () => ({ to: 'approve', code }), then, more: [] };
+  }
+  if (signing) {
+    const [{ text, sha256 }] = signing.authorization_details;
+    return {
+      why: [p(t('sign.why', { application: application() })), h('p', { class: 'text', dir: 'auto', translate: 'no' }, text), !!sha256 && h('small', {}, t('sign.document', { sha256 }))],
+      submit: t('sign.do'),
+      purpose: async (local) => ({ to: 'sign', request, signature: await sign(local, signing) }),
+      then: goOn,
+      more: [button(t('sign.refuse'), () => call('refuse', { request }).then(goOn))],
+    };
+  }
+  const name = form ? (form.name ?? form.id) : application();
+  return {
+    why: [p(name ? t('pin.for', { application: name }) : t('pin.here'))],
+    submit: t('pin.submit'),
+    purpose: form ? () => ({ to: 'get-password', application: form.id, state: wish().get('state') ?? '' }) : signingIn,
+    then: goOn,
+    more: [name ? phoneOffer('quiet') : screenOffer('quiet')],
+  };
+}
+
+/** @param {'quiet' | ''} [kind] */
+const phoneOffer = (kind) => context.asked?.phone && button(t('phone.use'), () => usePhone(wish().get('request'), goOn, welcome), kind);
+
+/** @param {'quiet' | ''} [kind] */
+function screenOffer(kind) {
+  const ask = () => show(t('approve.other'), textForm(t('approve.code'), 'off', (typed) => approve(typed.replace(/.*approve=/, ''))), back(home));
+  return context.phone && button(t('approve.other'), ask, kind);
+}
+
+/** @param {string} code */
+function approve(code) {
+  const agree = (/** @type {string} */ application) => {
+    approving = { code, application };
+    return welcome();
+  };
+  return askApproval(code, agree, home);
+}
+
+/**
+ * A device under the previous master key first enrols its successor. While a D-TA is away, it stays as it is.
+ * @param {Local} local @param {string} pin @param {(device: Local, pin: string) => unknown} then
+ */
+async function afterMoving(local, pin, then) {
+  const { moves, new_pin } = context.moving ? await call('key', local.device).catch(() => ({})) : {};
+  if (!moves) return then(local, pin);
+  const move = async (/** @type {string} */ code, /** @type {string} */ chosen) => {
+    const next = await succeed(local, code, '', chosen).catch(() => null);
+    if (next && (await call('permit', next.device).then(() => true, () => false))) return then(next, chosen);
+    if (next) await fallBack(next);
+    return chosen === pin ? then(local, pin) : show(t('move.later'), p(t('move.kept')), button(t('continue'), () => then(local, pin), 'main'));
+  };
+  return tryPin(local, pin, () => ({ to: 'move' }), ({ code }) => {
+    if (!new_pin) return move(code, pin);
+    return choosePin({ title: t('change.choose'), why: t('move.why'), submit: t('change.title'), old: pin }, local, (chosen) => move(code, chosen));
+  });
 }
 
 function notAllowed() {
@@ -114,15 +205,16 @@ function notAllowed() {
   );
 }
 
-/** @param {Local} local @param {string} submit @param {() => Purpose} purpose @param {(accepted: Accepted) => unknown} then */
-function pinFor(local, submit, purpose, then) {
-  return pinForm({ ...local, submit }, (pin) =>
-    logIn(local, pin, purpose()).then(
-      (accepted) => news(accepted, () => then(accepted)),
-      (error) => (is(error, ...FINAL) ? deviceIsOut(local, error) : Promise.reject(error)),
-    ),
+/** @param {Local} local @param {string} pin @param {Task['purpose']} purpose @param {Task['then']} then */
+async function tryPin(local, pin, purpose, then) {
+  return logIn(local, pin, await purpose(local)).then(
+    (accepted) => news(accepted, () => then(accepted)),
+    (error) => (is(error, ...FINAL) ? deviceIsOut(local, error) : Promise.reject(error)),
   );
 }
+
+/** @param {Local} local @param {string} submit @param {Task['purpose']} purpose @param {Task['then']} then */
+const pinFor = (local, submit, purpose, then) => pinForm({ ...local, submit }, (pin) => tryPin(local, pin, purpose, then));
 
 /** @param {Local} local @param {unknown} refusal */
 function deviceIsOut(local, refusal) {
@@ -143,11 +235,12 @@ function news({ wrong, new_devices }, then) {
   return show(t('news.title'), ...lines.map(p), button(t('continue'), then, 'main'), button(t('news.not-me'), home, 'quiet'));
 }
 
-/** An application's code lasts a minute, so request it only after the user has read everything. @param {Accepted} accepted */
+/** An application's code lasts a minute, so request it only after the user has read everything. @param {Partial<Accepted>} accepted */
 async function goOn(accepted) {
   const { onward } = accepted;
   if (onward && context.asked?.posts) {
-    await refresh();
+    // A request for a signature is used up by now.
+    if (!context.asked.signing) await refresh();
     if (!context.asked.refuses) return post('/authorize?onward', 'onward', onward);
   }
   try {
@@ -165,6 +258,7 @@ async function askForCode(title = t('code.title'), how = t('code.how')) {
   const { verify_at, mail } = context;
   show(
     title,
+    phoneOffer(),
     p(how),
     textForm(t('code.label'), 'one-time-code', (typed) => invitation(typed.replace(/.*code=/, ''))),
     verify_at && button(t('code.verify'), () => location.assign(verify_at), 'quiet'),
@@ -198,19 +292,32 @@ async function invitation(code) {
   const invited = await call('invitation', { code });
   const label = h('input', { value: invited.label ?? describeBrowser(), maxlength: '64', autocomplete: 'off' });
   const willAsk = navigator.userAgent.includes('Firefox') && !(await navigator.storage?.persisted?.());
+  const [personal, isOffered] = [h('input', { type: 'checkbox' }), Boolean(context.third_factor) && (await mayVerifyPeople())];
   const finish = async (/** @type {string} */ pin) => {
-    const local = await enrol(code, invited, label.value.trim() || describeBrowser(), pin);
+    const local = await enrol(code, invited, label.value.trim() || describeBrowser(), pin, await newLock(invited.name, personal.checked));
     await enrolled(local, pin, await logIn(local, pin, signingIn()));
   };
-  choosePin(t('enrol.title', { name: invited.name }), invited, t('enrol.submit'), finish, h('label', {}, t('enrol.label'), label), willAsk && p(t('enrol.storage')));
+  choosePin(
+    { title: t('enrol.title', { name: invited.name }), why: t('enrol.why'), submit: t('enrol.submit') },
+    { name: invited.name, digits: invited.pin_digits },
+    finish,
+    h('label', {}, t('enrol.label'), label),
+    isOffered && tick(personal, t('enrol.personal')),
+    willAsk && p(t('enrol.storage')),
+  );
 }
 
-/** Asks for a new PIN twice. @param {string} title @param {Invited} invited @param {string} submit @param {(pin: string) => unknown} finish @param {(Node | false)[]} more */
-function choosePin(title, { name, pin_digits }, submit, finish, ...more) {
-  const about = { name, digits: pin_digits, isNew: true };
-  const choose = () => show(title, p(t('enrol.why')), pinForm({ ...about, submit: t('continue') }, repeat));
+/**
+ * Asks for a new PIN twice.
+ * @param {{ title: string, why: string, submit: string, old?: string }} texts
+ * @param {{ name: string, digits: number }} owner @param {(pin: string) => unknown} finish @param {(Node | false)[]} more
+ */
+function choosePin({ title, why, submit, old }, { name, digits }, finish, ...more) {
+  const about = { name, digits, isNew: true };
+  const choose = () => show(title, p(why), pinForm({ ...about, submit: t('continue') }, repeat));
   const repeat = (/** @type {string} */ first) => {
     if (isGuessable(first)) throw new Refusal('pin-guessable');
+    if (first === old) throw new Refusal('pin-same');
     const compare = (/** @type {string} */ pin) => {
       if (pin === first) return finish(pin);
       choose();
@@ -226,26 +333,19 @@ async function enrolled(local, pin, accepted) {
   if (wish().has('code')) history.replaceState(null, '', location.pathname);
   await refresh();
   const others = context.account?.devices.filter((device) => device.identity !== local.identity) ?? [];
-  if (!others.length) return goOn(accepted);
+  const proceed = () => (isForSomethingElse() ? welcome() : goOn(accepted));
+  if (!others.length) return proceed();
   const lost = h('input', { type: 'checkbox' });
   const replace = (/** @type {Device} */ old) => async () => {
     await logIn(local, pin, { to: 'remove', devices: [old.identity], lost: lost.checked });
-    await goOn(accepted);
+    await proceed();
   };
   show(
     t('replace.title'),
-    button(t('replace.none'), () => goOn(accepted), 'main'),
+    button(t('replace.none'), proceed, 'main'),
     tick(lost, t('replace.lost')),
     h('ul', {}, ...others.map((old) => deviceRow(old, t('replace.do'), replace(old)))),
   );
-}
-
-function describeBrowser() {
-  const find = (/** @type {Record<string, string>} */ names) =>
-    Object.entries(names).find(([sign]) => navigator.userAgent.includes(sign))?.[1];
-  const browser = find({ Edg: 'Edge', Firefox: 'Firefox', FxiOS: 'Firefox', Chrom: 'Chrome', CriOS: 'Chrome', Safari: 'Safari' });
-  const system = find({ iPhone: 'iPhone', iPad: 'iPad', Android: 'Android', Windows: 'Windows', Mac: 'Mac', Linux: 'Linux' });
-  return browser && system ? t('enrol.browser', { browser, system }) : t('enrol.unknown');
 }
 
 // --- The account
@@ -259,12 +359,20 @@ async function account(mine) {
     t('account.title'),
     p(t('account.who', { name: mine.name })),
     h('ul', {}, ...mine.devices.map((device) => deviceRow(device, t('remove.do'), () => remove(local, device, mine.devices)))),
-    button(t('add.title'), () => codeFor(local, 'add-device', t('add.title'), t('add.how', { site: location.host })), 'main'),
+    button(t('add.title'), () => codeFor(local, { to: 'add-device' }, t('add.title'), t('add.how', { site: location.host })), 'main'),
     button(t('change.title'), () => changePin(local, mine)),
-    context.radius && button(t('otp.title'), () => codeFor(local, 'get-password', t('otp.title'), t('otp.how'))),
+    screenOffer(),
+    !!context.passwords?.length && button(t('otp.title'), () => password(local, context.passwords ?? [])),
     button(t('out.do'), () => signOut(null)),
     h('small', {}, t('account.dtas', { dtas: context.dtas.join(', ') })),
   );
+}
+
+/** @param {Local} local @param {Taker[]} takers */
+function password(local, takers) {
+  const get = (/** @type {Taker} */ { id }) => codeFor(local, { to: 'get-password', application: id }, t('otp.title'), t('otp.how'));
+  if (takers.length === 1) return get(takers[0]);
+  return show(t('otp.which'), ...takers.map((one) => button(one.name ?? one.id, () => get(one))), back(home));
 }
 
 /** @param {Device} device @param {string} verb @param {() => unknown} action */
@@ -304,24 +412,24 @@ function changePin(local, mine) {
   const choose = async (/** @type {Accepted} */ { code }) => {
     const invited = await call('invitation', { code });
     const finish = async (/** @type {string} */ pin) => {
-      const next = await enrol(code, invited, label, pin).catch((error) => Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error));
+      const next = await succeed(local, code, label, pin).catch((error) => Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error));
       await logIn(next, pin, { to: 'sign-in' });
       show(t('change.done'), p(t('change.after')), button(t('done'), home, 'main'));
     };
-    choosePin(t('change.choose'), invited, t('change.title'), finish);
+    choosePin({ title: t('change.choose'), why: t('enrol.why'), submit: t('change.title') }, { name: invited.name, digits: invited.pin_digits }, finish);
   };
   show(t('change.title'), p(t('change.first')), pinFor(local, t('continue'), () => ({ to: 'add-device' }), choose), back(home));
 }
 
-/** @param {Local} local @param {string} to @param {string} title @param {string} how */
-function codeFor(local, to, title, how) {
-  const showCode = async (/** @type {Accepted} */ { code, qr }) => {
-    const shown = h('p', { class: 'code', translate: 'no' }, `${code.slice(0, 5)}-${code.slice(5)}`);
+/** @param {Local} local @param {Purpose} purpose @param {string} title @param {string} how */
+function codeFor(local, purpose, title, how) {
+  const present = async (/** @type {Accepted} */ { code, qr }) => {
+    const shown = showCode(code);
     await refresh();
-    show(title, p(how), qr && qrCode(qr), shown, button(t('done'), home, 'main'));
+    show(title, p(how), qr && qrCode(qr, t('add.qr')), shown, button(t('done'), home, 'main'));
     if (qr) void watchCode(shown);
   };
-  show(title, p(t('pin.first')), pinFor(local, t('continue'), () => ({ to }), showCode), back(home));
+  show(title, p(t('pin.first')), pinFor(local, t('continue'), () => purpose, present), back(home));
 }
 
 /** While the code for another device is shown, says when it has been used or has expired. @param {Node} shown */

@@ -161,10 +161,21 @@ export function post(action, name, value) {
   document.body.appendChild(h('form', { method: 'post', action }, h('input', { type: 'hidden', name, value }))).submit();
 }
 
-/** @param {string[]} rows `#` is a dark module. */
-export function qrCode(rows) {
+export function describeBrowser() {
+  const find = (/** @type {Record<string, string>} */ names) =>
+    Object.entries(names).find(([sign]) => navigator.userAgent.includes(sign))?.[1];
+  const browser = find({ Edg: 'Edge', Firefox: 'Firefox', FxiOS: 'Firefox', Chrom: 'Chrome', CriOS: 'Chrome', Safari: 'Safari' });
+  const system = find({ iPhone: 'iPhone', iPad: 'iPad', Android: 'Android', Windows: 'Windows', Mac: 'Mac', Linux: 'Linux' });
+  return browser && system ? t('enrol.browser', { browser, system }) : t('enrol.unknown');
+}
+
+/** In two halves, to be read off. @param {string} code */
+export const showCode = (code) => h('p', { class: 'code', translate: 'no' }, `${code.slice(0, code.length / 2)}-${code.slice(code.length / 2)}`);
+
+/** @param {string[]} rows `#` is a dark module. @param {string} label */
+export function qrCode(rows, label) {
   const [svg, path] = ['svg', 'path'].map((tag) => document.createElementNS('http://www.w3.org/2000/svg', tag));
-  const attributes = { class: 'qr', role: 'img', 'aria-label': t('add.qr'), viewBox: `0 0 ${rows.length} ${rows.length}` };
+  const attributes = { class: 'qr', role: 'img', 'aria-label': label, viewBox: `0 0 ${rows.length} ${rows.length}` };
   for (const [name, value] of Object.entries(attributes)) svg.setAttribute(name, value);
   path.setAttribute('d', rows.flatMap((row, y) => [...row].map((one, x) => (one === '#' ? `M${x} ${y}h1v1h-1z` : ''))).join(''));
   svg.append(path);

@@ -64,6 +64,8 @@ impl Part {
             | "/token"
             | "/userinfo"
             | "/revoke"
+            | "/par"
+            | "/dvs/verify"
             | "/verification"
             | "/otp/radius" => Some(Self::Applications),
             _ if path.starts_with("/api/") => Some(Self::Api),

@@ -28,9 +28,15 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
         first,
         texts: portal.texts.to_vec(),
         secrets: Vec::new(),
+        logo: None,
     };
     copies.verifier()?;
-    let Copies { texts, secrets, .. } = copies;
+    let Copies {
+        texts,
+        secrets,
+        logo,
+        ..
+    } = copies;
     let secret_paths = Vec::from_iter(secrets.iter().map(|(name, _)| site.etc(name)));
     site.refuse_others(
         (texts.iter().map(|(path, text)| (path, text.as_bytes()))).chain(
@@ -44,6 +50,9 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
     for (name, text) in &secrets {
         site.secret(name, text.as_bytes(), VERIFIER)?;
     }
+    if let Some((path, bytes)) = logo {
+        files::replace(&path, &bytes, files::Privacy::Public)?;
+    }
     portal.certify(site)?;
     database::set_up(&site.etc("verifier.toml"), true)
 }
@@ -54,6 +63,7 @@ struct Copies<'a> {
     first: &'a Path,
     texts: Vec<(PathBuf, String)>,
     secrets: Vec<(String, Text)>,
+    logo: Option<(PathBuf, Vec<u8>)>,
 }
 
 impl Copies<'_> {
@@ -67,6 +77,18 @@ impl Copies<'_> {
                 "customer" | "stock_customer" => self.customer(item)?,
                 "server_share" | "stock_server_share" | "id_token_keys" => self.secret(item)?,
                 "database" => self.named_in(item)?,
+                "previous" => {
+                    self.customer(&mut item["customer"])?;
+                    self.secret(&mut item["server_share"])?;
+                }
+                "application_ca_file" => self.copy(item)?,
+                "logo" => {
+                    for path in values(item) {
+                        let (name, bytes) =
+                            self.take(path, |source| files::read(source, LONGEST_FILE))?;
+                        self.logo = Some((self.site.etc(&name), bytes.to_vec()));
+                    }
+                }
                 _ => {}
             }
         }
@@ -96,14 +118,17 @@ impl Copies<'_> {
         for (key, item) in table.iter_mut() {
             match key.get() {
                 "key_file" | "password_file" => self.secret(item)?,
-                "ca_file" => {
-                    for path in values(item) {
-                        let (name, text) = self.read(path)?;
-                        self.keep(&name, text.to_string())?;
-                    }
-                }
+                "ca_file" => self.copy(item)?,
                 _ => self.named_in(item)?,
             }
+        }
+        Ok(())
+    }
+
+    fn copy(&mut self, item: &mut Item) -> Result {
+        for path in values(item) {
+            let (name, text) = self.read(path)?;
+            self.keep(&name, text.to_string())?;
         }
         Ok(())
     }
@@ -130,15 +155,23 @@ impl Copies<'_> {
         Ok(())
     }
 
-    /// Reads the file from the copy, and shortens `path` to its name. An absolute path is one of the other machine.
     fn read(&self, path: &mut Value) -> Result<(String, Text)> {
+        self.take(path, |source| files::read_text(source, LONGEST_FILE))
+    }
+
+    /// Reads the file from the copy, and shortens `path` to its name. An absolute path is one of the other machine.
+    fn take<T>(
+        &self,
+        path: &mut Value,
+        read: fn(&Path) -> std::result::Result<T, files::FileError>,
+    ) -> Result<(String, T)> {
         let named = PathBuf::from(path.as_str().unwrap_or_default());
         let name = named.file_name().unwrap_or_default().to_string_lossy();
         let source = match named.is_absolute() {
             true => self.first.join(&*name),
             false => self.first.join(&named),
         };
-        let text = files::read_text(&source, LONGEST_FILE).map_err(|error| {
+        let content = read(&source).map_err(|error| {
             Error::from(error).remedy_is(format!(
                 "copy {} from the other machine to {}",
                 named.display(),
@@ -148,7 +181,7 @@ impl Copies<'_> {
         let decor = path.decor().clone();
         *path = (&*name).into();
         *path.decor_mut() = decor;
-        Ok((name.into_owned(), text))
+        Ok((name.into_owned(), content))
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
             );
         }
     }
+    login_server::verifier::Config::expect_people(&config)?;
     let client = Client::new(config).map_err(failure::client)?;
     let share = wait(client.server_share(Which::Only, Source::All))?
         .map_err(failure::client)?

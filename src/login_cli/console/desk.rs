@@ -141,16 +141,30 @@ impl<'a> Desk<'a> {
 
     /// With another's address, the new user would be that person wherever an application goes by addresses.
     async fn add(&self, person: Person, delivery: Delivery) -> Result<Reply> {
-        if let Some(address) = person
+        let mailbox = |text: &String| login::names::for_mail(&text.to_lowercase());
+        for wanted in person
             .email
-            .as_deref()
-            .filter(|address| !address.is_empty())
+            .iter()
+            .chain([&person.name])
+            .filter_map(mailbox)
         {
-            let alike = self.search(address, 10_000).await?;
-            if let Some(other) = alike.iter().find(|other| other.user.has_address(address)) {
+            let alike = self
+                .search(
+                    wanted.split_inclusive('@').next().unwrap_or_default(),
+                    10_000,
+                )
+                .await?;
+            let has_it = |user: &&login::User| {
+                user.email
+                    .iter()
+                    .chain([&user.name])
+                    .filter_map(mailbox)
+                    .any(|own| own == wanted)
+            };
+            if let Some(other) = alike.iter().map(|other| &other.user).find(has_it) {
                 return Err(refused(format!(
                     "{} has this mail address already",
-                    other.user.name
+                    other.name
                 )));
             }
         }

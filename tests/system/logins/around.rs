@@ -300,3 +300,59 @@ fn a_renamed_user_keeps_sub_and_devices_and_a_removed_one_leaves_nothing_to_inhe
         assert!(said.contains(line), "{said}");
     }
 }
+
+#[test]
+fn an_invitation_goes_by_sms_and_its_number_is_kept_nowhere() {
+    let mut site = LoginSite::start();
+    site.run("user add ann").ok();
+    let invite =
+        |site: &LoginSite, number: &str| site.run(&format!("user invite ann --sms={number}"));
+    assert!(
+        invite(&site, "+491701234567")
+            .stderr
+            .contains("`sms_command` is not set")
+    );
+    site.configure(
+        "verifier",
+        "sms_command = ['sh', '-c', 'cat > \"to$0\"; [ $0 != +491700000000 ]']",
+    );
+    site.start_verifier();
+    for bad in ["0170123456", "+49;ls", "--help", "+1"] {
+        invite(&site, bad).failed(2);
+    }
+    let undelivered = invite(&site, "+491700000000");
+    assert!(
+        undelivered.code == 1 && undelivered.stdout.contains("code="),
+        "{undelivered:?}"
+    );
+    assert!(invite(&site, "+491701234567").ok().is_empty());
+    let link = |number: &str| {
+        site.read(&format!("to{number}"))
+            .rsplit(' ')
+            .next()
+            .unwrap()
+            .to_owned()
+    };
+    site.enrol("ann", &link("+491701234567")).ok();
+
+    let bearer = format!(
+        "authorization: Bearer {}",
+        site.app("shop --may-enrol --redirect https://shop.example/")
+    );
+    let order = r#"{"userId":"ben","delivery":"sms","phoneNumber":"+491701234568"}"#;
+    assert_eq!(
+        crate::common::visitor::Visitor::of(&site)
+            .send("POST /verification", &[&bearer], order)
+            .status,
+        200
+    );
+    site.enrol("ben", &link("+491701234568")).ok();
+    site.run("user backup --out all.db").ok();
+    for file in ["all.db", "verifier.log", "portal.log"] {
+        assert!(
+            !String::from_utf8_lossy(&std::fs::read(site.path(file)).unwrap())
+                .contains("4917012345"),
+            "{file}"
+        );
+    }
+}

@@ -3,11 +3,12 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::stock;
+use super::{rotation, stock};
 use crate::common::Dta;
 use crate::common::customer::Customer;
 use crate::common::login_site::LoginSite;
 use crate::common::process::wait_for;
+use crate::tunnel::Fleet;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
@@ -26,6 +27,7 @@ fn devices_outlive_the_split_and_the_login_does_without_any_one_member() {
     }
     revocation_reaches_a_member_that_was_away(&mut site, &mut three);
     restore_waits_for_t_lists_and_a_start_makes_do_with_one(&mut site, &three);
+    a_new_key_and_machines_need_only_two(&mut site, &mut three);
 }
 
 /// Returns the customer for MIRACL's client, whose files the verifier reads.
@@ -138,6 +140,36 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(site: &mut LoginSite,
         "{status}"
     );
     site.log_in("without-one", "pin").ok();
+}
+
+/// With one member away: a device moves to a new key of the group, and machines get passes.
+fn a_new_key_and_machines_need_only_two(site: &mut LoginSite, three: &mut Dta) {
+    site.dtas[1].start_proxy();
+    three.proxy.as_ref().unwrap().signal(Signal::CONT);
+    let members = [&site.dtas[0], &site.dtas[1], &*three];
+    let fleet = Fleet(Customer::of(&members, "plant-machines"));
+    fleet.0.split(&members, &["--threshold", "2", "--new"]);
+
+    // The helpers split only `customer.toml`.
+    site.write("k1.toml", &site.read("customer.toml"));
+    site.configure("verifier", "customer = '../../../k1.toml'");
+    rotation::rotate(site, &members, "k2");
+    site.write("customer.toml", &site.read("k2.toml"));
+    wait_for("the new keys", || site.run("request key").code == 0);
+    site.customer
+        .split(&members, &["--threshold", "2", "--new"]);
+    site.write("k2.toml", &site.read("customer.toml"));
+    rotation::configure(site, "k2", false);
+
+    three.proxy = None;
+    site.start_verifier();
+    rotation::moves(site, "without-two");
+    for name in ["broker", "a.plant"] {
+        fleet.add(name);
+    }
+    fleet.run("machine renew").ok();
+    fleet.connect(None);
+    fleet.run("machine revoke a.plant").ok();
 }
 
 fn stock_group(members: &[&Dta]) -> Customer {

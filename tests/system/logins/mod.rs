@@ -9,4 +9,5 @@ mod oidc;
 mod outside;
 mod process;
 mod promises;
+mod rotation;
 mod stock;

@@ -3,6 +3,7 @@
 use std::net::TcpStream;
 use std::process::Command;
 
+use super::rotation;
 use crate::common::login_site::{ETC, LoginSite};
 use crate::common::process::{Ran, Server, chromium, dta, free_port};
 
@@ -18,6 +19,7 @@ fn story(site: &LoginSite, story: &str) -> Command {
     node.arg(format!("{ROOT}/login/page/tests/{story}.js"))
         .env("DTA", dta())
         .env("CHROMIUM", chromium())
+        .env("NODE_EXTRA_CA_CERTS", site.path(ETC).join("ca.pem"))
         .env("ISSUER", &site.issuer)
         .env("PORT", free_port().to_string());
     node
@@ -50,6 +52,89 @@ fn a_person_changes_the_pin_on_a_page_with_the_sites_own_look() {
 #[test]
 fn oidc_client_ts_stays_signed_in_and_forms_are_posted() {
     in_chromium(&LoginSite::start(), "applications");
+}
+
+#[test]
+fn a_phone_signs_in_another_screen_and_signs_a_payment_for_openid_client() {
+    in_chromium(&LoginSite::start(), "bank");
+}
+
+#[test]
+fn a_token_under_a_fingerprint_moves_to_new_master_keys() {
+    let (mut site, config) = (LoginSite::start(), format!("{ETC}/verifier.toml"));
+    site.configure("verifier", "third_factor = true");
+    site.start_verifier();
+    let first = site.read(&config);
+    for (key, file, new_pin) in [("k2", "second.toml", false), ("k3", "third.toml", true)] {
+        rotation::rotate(&site, &[&site.dtas[0], &site.dtas[1]], key);
+        rotation::configure(&site, key, new_pin);
+        site.write(file, &site.read(&config));
+    }
+    site.write(&config, &first);
+    let verifier = site.verifier.as_ref().unwrap().id().to_string();
+    Ran::from(
+        story(&site, "keys")
+            .env("VERIFIER", verifier)
+            .output()
+            .unwrap(),
+    )
+    .ok();
+}
+
+#[test]
+fn an_old_form_gets_a_password_that_opens_nothing_else() {
+    let (site, port) = (LoginSite::start(), free_port());
+    site.write(
+        "secret",
+        &site.app(&format!(
+            "wiki --radius --password-form http://127.0.0.1:{port}/login"
+        )),
+    );
+    Ran::from(
+        story(&site, "form")
+            .env("PORT", port.to_string())
+            .output()
+            .unwrap(),
+    )
+    .ok();
+}
+
+/// In a mount namespace, where the guide's commands change only a copy of `/etc`.
+#[test]
+#[ignore = "needs slapd, and root for a namespace"]
+fn an_old_form_logs_in_through_slapd_by_the_guide() {
+    let (site, port) = (LoginSite::start(), free_port());
+    let guide = std::fs::read_to_string("docs/guides/ldap.md").unwrap();
+    let commands = String::from_iter(
+        guide
+            .split("```")
+            .filter_map(|block| block.strip_prefix("sh\n")),
+    );
+    site.write(
+        "guide.sh",
+        &commands
+            .replace("https://login.example", &site.issuer)
+            .replace("https://wiki.example", &format!("http://127.0.0.1:{port}")),
+    );
+    let (node, mut inside) = (
+        story(&site, "form"),
+        site.command("unshare", "--mount --pid --fork --mount-proc bash -c"),
+    );
+    inside
+        .arg(include_str!("slapd.sh"))
+        .args(node.get_args())
+        .envs(
+            node.get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
+    Ran::from(
+        inside
+            .env("PORT", port.to_string())
+            .env("LDAP", format!("ldap://127.0.0.1:{}", free_port()))
+            .output()
+            .unwrap(),
+    )
+    .ok();
 }
 
 #[test]

@@ -6,6 +6,7 @@ use mpin::{
 };
 use serde_json::{Value, json};
 
+use crate::common::customer::now;
 use crate::common::login_site::LoginSite;
 use crate::common::process::wait_for;
 use crate::common::visitor::Visitor;
@@ -125,6 +126,11 @@ fn real_key() -> String {
 /// Adds a user, who enrols with MIRACL's client and logs in at the shop.
 #[track_caller]
 pub(super) fn enrol_and_log_in(site: &LoginSite, name: &str) {
+    enrolled(site, name);
+}
+
+#[track_caller]
+fn enrolled(site: &LoginSite, name: &str) -> Enrolled {
     let (mut client, invitation) = (
         Client(Visitor::of(site)),
         site.run(&format!("user add {name}")).ok(),
@@ -143,6 +149,7 @@ pub(super) fn enrol_and_log_in(site: &LoginSite, name: &str) {
     let enrolled = client.fetch_token(&real);
     let reply = client.log_in(&enrolled, 1234, "jwt");
     assert!(reply["jwt"].is_string(), "{reply}");
+    enrolled
 }
 
 fn bytes(digits: &Value) -> Vec<u8> {
@@ -265,4 +272,62 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
             "EXPIRED_MPINID"
         ]
     );
+}
+
+#[test]
+fn a_stock_clients_signature_is_checked_once_and_counts_as_a_try() {
+    let site = LoginSite::start();
+    serve_stock_clients(&site);
+    let (
+        Enrolled {
+            id,
+            identity,
+            token,
+        },
+        hash,
+    ) = (enrolled(&site, "alice"), [7; 32]);
+    let [bank, other] = ["bank --may-sign", "other"]
+        .map(|app| site.app(&format!("{app} --stock --redirect https://a.example/cb")));
+    let sign = |pin, age: u64| {
+        let factors = Factors {
+            suite: Suite::Milagro,
+            identity: &identity,
+            token: &token,
+            pin: &Pin::new(pin).unwrap(),
+        };
+        let signed = Device::without_permit(&factors)
+            .unwrap()
+            .one_pass((now() - age) as u32, &hash)
+            .unwrap();
+        let [u, v] = [signed.u, signed.v].map(|point| hex::encode(point.encode(Encoding::Milagro)));
+        json!({ "timestamp": signed.time, "signature": { "mpinId": id, "publicKey": real_key(), "hash": hex::encode(hash), "u": u, "v": v, "dtas": "" } })
+    };
+    let verify = |secret: &str, order: &Value| {
+        Visitor::of(&site).send(
+            "POST /dvs/verify",
+            &[&format!("authorization: Bearer {secret}")],
+            &order.to_string(),
+        )
+    };
+    let (right, mut altered) = (sign(1234, 0), sign(1234, 0));
+    altered["signature"]["hash"] = json!("08".repeat(32));
+    for (secret, order, status, said) in [
+        (&*other, &right, 403, "may_sign"),
+        ("wrong", &right, 401, "invalid_client"),
+        (&bank, &sign(1234, 400), 400, "five minutes"),
+        (&bank, &altered, 401, "wrong-pin"),
+        (&bank, &right, 200, "certificate"),
+        (&bank, &right, 400, "checked before"),
+        (&bank, &sign(1, 0), 401, "wrong-pin"),
+        (&bank, &sign(2, 0), 401, "wrong-pin"),
+        (&bank, &sign(3, 0), 410, "locked"),
+    ] {
+        let reply = verify(secret, order);
+        assert!(
+            reply.status == status && reply.json().to_string().contains(said),
+            "{said}: {} {}",
+            reply.status,
+            reply.json()
+        );
+    }
 }

@@ -5,13 +5,13 @@
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::response::Mode;
 use super::{Form, Hint, OFFLINE, Response, invalid};
 use crate::api::Asked;
 use crate::ids::{DeviceId, SessionId, UserId};
-use crate::records::{Grant, Session, Terms, User};
+use crate::records::{Grant, Occasion, Session, Terms, User};
 use crate::settings::{App, SCOPES};
 use crate::{
     Browser, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets, random,
@@ -25,14 +25,34 @@ const LONGEST_REQUEST: usize = 8 * 1024;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
-    terms: Terms,
+    pub(super) terms: Terms,
     state: Option<String>,
     #[serde(default)]
     mode: Mode,
     /// The only acceptable user, from an `id_token_hint`.
-    user: Option<UserId>,
+    pub(super) user: Option<UserId>,
     hint: Option<String>,
     languages: Option<String>,
+    /// The errand that has the text to sign.
+    pub(crate) signing: Option<String>,
+}
+
+/// What a PIN that was typed for a request has shown.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Entry {
+    Session(SessionId),
+    /// It counts for one code.
+    Once(Proven, Occasion),
+    /// None was typed: the person will not sign.
+    Refused,
+}
+
+/// Who has typed the PIN, where, and when.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Proven {
+    pub(super) user: UserId,
+    pub(super) device: DeviceId,
+    pub(super) began: Seconds,
 }
 
 impl Request {
@@ -54,6 +74,10 @@ impl Login<'_> {
             self.complain_of_id(form.get("client_id"))?;
             return Err(Refusal::UnknownApplication.into());
         };
+        let pushed = self.pushed(app, form)?;
+        let (form, signing) = pushed
+            .as_ref()
+            .map_or((form, None), |(form, signing)| (form, signing.clone()));
         let redirect = form.get("redirect_uri").unwrap_or_default();
         if !app.has_among(&app.redirect, redirect) {
             self.complain(
@@ -63,7 +87,7 @@ impl Login<'_> {
             )?;
             return Err(Refusal::UnknownRedirect.into());
         }
-        let (error, description) = match self.check_request(form, app, redirect) {
+        let (error, description) = match self.check_request(form, app, redirect, signing) {
             Err(Error::OAuth(error, description)) => {
                 self.complain("request-refused", Some(app), description)?;
                 (error, description)
@@ -93,12 +117,20 @@ impl Login<'_> {
         let (app, request) = self.held_request(request, browser)?;
         let signed_in = self.session(browser)?;
         Ok(Asked {
+            phone: app.phone && request.signing.is_none(),
+            signing: request
+                .signing
+                .is_some()
+                .then(|| self.to_sign(&request))
+                .transpose()?
+                .map(|signed| json!(signed)),
             application: request.terms.client,
             name: app.name.clone(),
             hint: request.user.map(|user| user.to_string()).or(request.hint),
             languages: request.languages,
             posts: request.mode == Mode::FormPost,
-            refuses: signed_in.is_some_and(|(user, _)| !app.admits(&user)),
+            refuses: request.signing.is_none()
+                && signed_in.is_some_and(|(user, _)| !app.admits(&user)),
         })
     }
 
@@ -119,11 +151,11 @@ impl Login<'_> {
     }
 
     /// Proof that the PIN was typed for `request`. The page may need to show news before it continues.
-    pub(crate) fn pack_onward(&self, request: &str, session: SessionId) -> String {
+    pub(crate) fn pack_onward(&self, request: &str, entry: &Entry) -> String {
         let expires = self.now + READING_TIME;
         self.fleeting().pack(
             "onward",
-            &(random::<32>(), expires, request, session),
+            &(random::<32>(), expires, request, entry),
             expires,
         )
     }
@@ -131,20 +163,64 @@ impl Login<'_> {
     /// Redirects back to the application. Works once, and only in the browser that made the request and is still signed
     /// in.
     pub fn onward(&self, packed: &str, browser: &Browser) -> Result<Response> {
-        let (id, expires, request, sid): (_, _, String, SessionId) = self
+        let (id, expires, request, entry): (_, _, String, Entry) = self
             .fleeting()
             .unpack("onward", packed, self.now)
             .ok_or(Refusal::StaleRequest)?;
         let (app, request) = self.held_request(&request, browser)?;
-        let back = self.with_session(
-            browser,
-            |_, session| session.sid == sid,
-            |user, session| {
+        let back = match entry {
+            Entry::Session(sid) => self.with_session(
+                browser,
+                |_, session| session.sid == sid,
+                |user, session| {
+                    self.store.answer_once(id, expires)?;
+                    self.grant_in(session, app, &request, user)
+                },
+            )?,
+            Entry::Refused => return Ok(self.back_to(&request, ("error", "access_denied"))),
+            Entry::Once(proven, occasion) => self.as_user(proven.user, || {
                 self.store.answer_once(id, expires)?;
-                self.grant(app, &request, user, session)
-            },
-        )?;
+                let grant = |user| {
+                    self.grant(
+                        app,
+                        &request,
+                        &user,
+                        (SessionId(random()), proven),
+                        Some(occasion),
+                    )
+                };
+                self.user_at(proven.device, proven.user)?
+                    .map(grant)
+                    .transpose()
+            })?,
+        };
         Ok(back.ok_or(Refusal::SignedOut)?.ok_or(Refusal::NotAllowed)?)
+    }
+
+    fn grant_in(
+        &self,
+        session: &Session,
+        app: &App,
+        request: &Request,
+        user: &User,
+    ) -> Result<Option<Response>> {
+        let Session {
+            sid, device, began, ..
+        } = *session;
+        self.grant(
+            app,
+            request,
+            user,
+            (
+                sid,
+                Proven {
+                    user: user.id,
+                    device,
+                    began,
+                },
+            ),
+            None,
+        )
     }
 
     /// The way back to the application with a new code. `None` if it does not let this user in.
@@ -153,21 +229,23 @@ impl Login<'_> {
         app: &App,
         request: &Request,
         user: &User,
-        session: &Session,
+        (sid, proven): (SessionId, Proven),
+        occasion: Option<Occasion>,
     ) -> Result<Option<Response>> {
-        if !self.lets_in(app, user, session.device)? {
+        if !self.lets_in(app, user, proven.device)? {
             return Ok(None);
         }
         let code = Secret::long();
         let grant = Grant {
             hash: self.settings.key.tag(&["code", &code.0]),
             token_hash: None,
-            sid: session.sid,
-            user: session.user,
-            device: session.device,
-            began: session.began,
+            sid,
+            user: user.id,
+            device: proven.device,
+            began: proven.began,
             terms: Terms {
                 era: self.store.is_shared().then(|| self.era()),
+                occasion,
                 ..request.terms.clone()
             },
             expires: self.now + CODE_LIFE,
@@ -176,15 +254,16 @@ impl Login<'_> {
             offline: None,
         };
         self.store.save_grant(&grant, budgets::OPEN_CODES)?;
-        Ok(Some(Response::new(
-            &request.terms.redirect,
-            request.mode,
-            &[
-                ("code", Some(&code.0)),
-                ("state", request.state.as_deref()),
-                ("iss", Some(self.settings.issuer.as_str())),
-            ],
-        )))
+        Ok(Some(self.back_to(request, ("code", &code.0))))
+    }
+
+    fn back_to(&self, request: &Request, (name, value): (&'static str, &str)) -> Response {
+        let fields = [
+            (name, Some(value)),
+            ("state", request.state.as_deref()),
+            ("iss", Some(self.settings.issuer.as_str())),
+        ];
+        Response::new(&request.terms.redirect, request.mode, &fields)
     }
 
     /// Whether the user is in one of the application's groups. If not, that is an event.
@@ -195,8 +274,20 @@ impl Login<'_> {
         Ok(app.admits(user))
     }
 
-    fn check_request(&self, form: &Form, app: &App, redirect: &str) -> Result<Request> {
+    pub(super) fn check_request(
+        &self,
+        form: &Form,
+        app: &App,
+        redirect: &str,
+        signing: Option<String>,
+    ) -> Result<Request> {
         form.refuse_doubles()?;
+        if form.get("authorization_details").is_some() && signing.is_none() {
+            return Err(Error::OAuth(
+                "invalid_authorization_details",
+                "push a text to sign to /par",
+            ));
+        }
         for (name, error) in [
             ("request", "request_not_supported"),
             ("request_uri", "request_uri_not_supported"),
@@ -249,12 +340,14 @@ impl Login<'_> {
                 nonce: form.owned("nonce"),
                 challenge: form.owned("code_challenge"),
                 era: None,
+                occasion: None,
             },
             state: form.owned("state"),
             mode,
             user: Hint::of(form, self.settings)?.map(|hint| hint.sub),
             hint: form.owned("login_hint"),
             languages: form.owned("ui_locales"),
+            signing,
         };
         match serde_json::json!(request).to_string().len() <= LONGEST_REQUEST {
             true => Ok(request),
@@ -279,7 +372,8 @@ impl Login<'_> {
             .map(str::parse::<u64>)
             .transpose()
             .map_err(|_| invalid("max_age must be a number of seconds"))?;
-        let needs_a_person = app.can_be_posed_as(&request.terms.redirect);
+        let needs_a_person =
+            request.signing.is_some() || app.can_be_posed_as(&request.terms.redirect);
         let will_do = |user: &User, session: &Session| {
             !needs_a_person
                 && !prompt
@@ -294,7 +388,7 @@ impl Login<'_> {
         };
         let granted = self.with_session(browser, will_do, |user, session| {
             self.keep_awake(session)?;
-            self.grant(app, request, user, session)
+            self.grant_in(session, app, request, user)
         })?;
         match granted {
             Some(Some(back)) => return Ok(back),

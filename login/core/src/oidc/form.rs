@@ -26,8 +26,17 @@ impl Form {
         Some(&self.0.get(name)?.as_ref()?.0)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// As the request of this application, without its secret.
+    pub(super) fn encoded_for(&self, client: &str) -> String {
+        let names = self
+            .0
+            .keys()
+            .filter(|name| !["client_id", "client_secret"].contains(&name.as_str()));
+        let pairs = names.filter_map(|name| Some((name.as_str(), self.get(name)?)));
+        form_urlencoded::Serializer::new(String::new())
+            .append_pair("client_id", client)
+            .extend_pairs(pairs)
+            .finish()
     }
 
     pub(super) fn owned(&self, name: &str) -> Option<String> {

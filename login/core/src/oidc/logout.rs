@@ -44,7 +44,7 @@ impl Login<'_> {
         match &hint {
             Some(hint) if asks && own == Some(hint.sid) => {}
             Some(hint) => self.end_session_named(hint.sub, hint.sid)?,
-            None if is_seen || form.is_empty() || browser.session.is_some() => {}
+            None if is_seen || browser.session.is_some() => {}
             None => {
                 self.complain(
                     "logout-refused",

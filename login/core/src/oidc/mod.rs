@@ -5,12 +5,15 @@ mod backchannel;
 mod callers;
 mod form;
 mod logout;
+mod phone;
+mod pushed;
 mod response;
 mod token;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+pub(crate) use self::authorize::Entry;
 pub use self::backchannel::Logout;
 pub(crate) use self::callers::presented;
 pub use self::callers::{caller, caller_with_secret};
@@ -27,7 +30,7 @@ const OFFLINE: &str = "offline_access";
 
 pub fn discovery(settings: &Settings) -> Value {
     let Settings { issuer, page, .. } = settings;
-    json!({
+    let mut document = json!({
         "issuer": issuer,
         "authorization_endpoint": format!("{page}/authorize"),
         "end_session_endpoint": format!("{page}/logout"),
@@ -56,7 +59,12 @@ pub fn discovery(settings: &Settings) -> Value {
         "claims_parameter_supported": false,
         "request_parameter_supported": false,
         "request_uri_parameter_supported": false,
-    })
+    });
+    if settings.takes_pushed_requests() {
+        document["pushed_authorization_request_endpoint"] = json!(format!("{issuer}/par"));
+        document["authorization_details_types_supported"] = json!(["sign"]);
+    }
+    document
 }
 
 /// The contents of an `id_token_hint`.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::callers::credentials;
 use super::{ACR, Form, OFFLINE, invalid};
 use crate::id_tokens::Kind;
-use crate::records::{Grant, User};
+use crate::records::{Grant, Occasion, User};
 use crate::secrets::same;
 use crate::settings::App;
 use crate::{DAY, Error, HOUR, Login, Result, Seconds, Secret, budgets};
@@ -167,10 +167,11 @@ impl Login<'_> {
             "scope": grant.terms.scopes.join(" "),
         });
         // A grant is kept for long, and a nonce can be 8 KiB.
-        let nonce = grant.terms.nonce.take();
+        let (nonce, occasion) = (grant.terms.nonce.take(), grant.terms.occasion.take());
         grant.token_hash = Some(key.tag(&["token", &token.0]));
         grant.expires = expires;
-        if app.refresh_tokens {
+        // A PIN for one occasion keeps nobody signed in.
+        if app.refresh_tokens && occasion.is_none() {
             let end = grant.began + self.settings.refresh_life;
             let next = Secret(key.pack("refresh", &(&grant.hash, Secret::long()), end));
             grant.refresh_hash = Some(key.tag(&["token", &next.0]));
@@ -200,6 +201,15 @@ impl Login<'_> {
         id["acr"] = json!(ACR);
         id["amr"] = json!(["pin", "swk", "mfa"]);
         id["dtas"] = json!(self.settings.master.dtas);
+        match occasion {
+            Some(Occasion::Phone) => id["amr"] = json!(["pin", "swk", "mfa", "mca"]),
+            Some(Occasion::Signed(detail, signature)) => {
+                answer["authorization_details"] = json!([detail]);
+                id["authorization_details"] = json!([detail]);
+                id["device_signature"] = json!(signature);
+            }
+            None => {}
+        }
         if let Some(nonce) = nonce {
             id["nonce"] = json!(nonce);
         }

@@ -2,6 +2,7 @@
 
 use base::text::is_invisible;
 
+use crate::names::hidden_in;
 use crate::words::is_language;
 
 /// Without blanks, and without the quotation marks that stay when a blank comes before them.
@@ -13,6 +14,40 @@ pub(super) fn trimmed(cell: &str) -> &str {
     quoted
         .filter(|inner| !inner.contains('"'))
         .map_or(cell, str::trim)
+}
+
+/// What an exporter has written in its own way: a database's empty value, or the hex of csvde.
+pub(super) fn decoded(cell: &str) -> String {
+    let from_hex =
+        || String::from_utf8(hex::decode(cell.strip_prefix("X'")?.strip_suffix('\'')?).ok()?).ok();
+    match cell {
+        "NULL" | "\\N" => String::new(),
+        _ => from_hex()
+            .filter(|text| !text.contains(|c: char| c.is_control()))
+            .unwrap_or_else(|| cell.to_owned()),
+    }
+}
+
+/// A real name is only shown, so one that was pasted with a tab or a mark of direction is mended.
+pub(super) fn real_name(cell: &str) -> String {
+    match hidden_in(cell) {
+        None => cell.to_owned(),
+        Some(_) => Vec::from_iter(cell.split_whitespace())
+            .join(" ")
+            .replace(|c: char| is_invisible(c) || c.is_control(), ""),
+    }
+}
+
+/// Of Microsoft's `SMTP:ann@a.example+smtp:ann@b.example`, the one after capitals. Any other cell is an address.
+pub(super) fn address(cell: &str) -> &str {
+    if !cell.to_ascii_lowercase().contains("smtp:") {
+        return cell;
+    }
+    let rest = cell.split_once("SMTP:").unwrap_or_default().1;
+    let host = rest.find('@').unwrap_or_default();
+    &rest[..rest[host..]
+        .find(['+', ';', ',', ' '])
+        .map_or(rest.len(), |end| host + end)]
 }
 
 pub(super) fn truth(cell: &str) -> Option<bool> {
@@ -29,7 +64,7 @@ pub(super) fn status(cell: &str) -> Option<bool> {
         cell,
         "active enabled allowed aktiv provisioned pendinguseraction recovery passwordreset passwordexpired lockedout",
         "disabled inactive suspended deactivated deprovisioned staged archived blocked deleted terminated left inaktiv deaktiviert gesperrt",
-    )
+    ).or_else(|| truth(cell))
 }
 
 fn decide(cell: &str, yes: &str, no: &str) -> Option<bool> {
@@ -61,12 +96,15 @@ pub(super) fn language(cell: &str) -> Option<String> {
 pub(super) fn is_distinguished(text: &str) -> bool {
     text.trim_start()
         .get(..3)
-        .is_some_and(|start| start.eq_ignore_ascii_case("cn="))
+        .is_some_and(|start| ["cn=", "ou="].contains(&&*start.to_ascii_lowercase()))
 }
 
 /// `None` if the cell has only the name of a type, as PowerShell prints for a list.
 pub(super) fn groups(cell: &str) -> Option<Vec<String>> {
-    if cell.starts_with("System.") || cell.starts_with("Microsoft.ActiveDirectory.") {
+    let is_a_type = ["System.Collections.", "Microsoft.ActiveDirectory."]
+        .iter()
+        .any(|start| cell.starts_with(start));
+    if is_a_type || (cell.starts_with("System.") && cell.ends_with("[]")) {
         return None;
     }
     if let Ok(groups) = serde_json::from_str(cell) {
@@ -78,10 +116,13 @@ pub(super) fn groups(cell: &str) -> Option<Vec<String>> {
         .find_map(|(open, close)| cell.strip_prefix(open)?.strip_suffix(close));
     let mut groups = Vec::new();
     for part in inner.unwrap_or(cell).split([';', '|', '\n', '\r']) {
-        match is_distinguished(part.trim_start_matches([' ', '"', '\''])) {
-            true => groups.extend(distinguished_names(part)),
-            false => groups.extend(part.split(',')),
-        }
+        let mut starts = [0]
+            .into_iter()
+            .chain(part.match_indices(',').map(|(at, _)| at + 1));
+        let first =
+            starts.find(|at| is_distinguished(part[*at..].trim_start_matches([' ', '"', '\''])));
+        let (plain, distinguished) = part.split_at(first.unwrap_or(part.len()));
+        groups.extend(plain.split(',').chain(distinguished_names(distinguished)));
     }
     let bare = |group: &str| trimmed(group).trim_matches(['"', '\'']).to_owned();
     let groups = groups

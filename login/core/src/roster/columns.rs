@@ -33,7 +33,7 @@ const TITLES: [(Use, &str, &str); 12] = [
     (
         Use::Email,
         "email",
-        "email mail emailaddress primaryemail mailaddress primarysmtpaddress emailadresse mailadresse",
+        "email mail emailaddress primaryemail mailaddress primarysmtpaddress emailadresse mailadresse proxyaddresses",
     ),
     (
         Use::Groups,
@@ -200,8 +200,8 @@ impl<'h> Columns<'h> {
                         .ok_or_else(|| unreadable("export the groups joined by semicolons"))?;
                     groups.get_or_insert_default().extend(found);
                 }
-                _ if cell(at).is_empty() => {}
                 Use::Enabled => is_enabled &= truth()?,
+                _ if cell(at).is_empty() => {}
                 Use::Disabled => is_enabled &= !truth()?,
                 Use::Status => {
                     is_enabled &= cells::status(cell(at))
@@ -223,18 +223,21 @@ impl<'h> Columns<'h> {
             }
         }
         let text = |purpose| self.place(purpose).map(|at| cell(at).to_owned());
+        let real_name = |purpose| self.place(purpose).map(|at| cells::real_name(cell(at)));
         let named_by = self
             .place(Use::Name)
             .or(self.place(Use::Email))
             .unwrap_or_default();
         let person = Person {
             name: cell(named_by).to_owned(),
-            email: text(Use::Email),
+            email: self
+                .place(Use::Email)
+                .map(|at| cells::address(cell(at)).to_owned()),
             groups,
             language: self.language(row),
-            full_name: text(Use::FullName),
-            given_name: text(Use::GivenName),
-            family_name: text(Use::FamilyName),
+            full_name: real_name(Use::FullName),
+            given_name: real_name(Use::GivenName),
+            family_name: real_name(Use::FamilyName),
             stable_id: text(Use::Id).filter(|id| !id.is_empty()),
         };
         match is_enabled {
@@ -242,6 +245,10 @@ impl<'h> Columns<'h> {
             true if person.name.is_empty() => Err(format!(
                 "the column {:?} is empty, and it names the user",
                 shortened(self.titles[named_by])
+            )),
+            true if person.name.starts_with('#') || person.name.contains(": ") => Err(format!(
+                "{:?} looks like a comment or a total, not a name; remove the line",
+                shortened(&person.name)
             )),
             true => person.check().map(|()| Some(person)),
         }
@@ -296,6 +303,12 @@ fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) 
                 && id.contains(|c: char| c.is_ascii_digit())
         }),
         (Use::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
+        // Exporters write these columns even where they have not fetched the values.
+        (Use::Enabled, _) => values.next().is_some(),
+        (Use::Groups, "memberof") => values
+            .next()
+            .is_none_or(|first| cells::groups(first).is_some()),
+        (Use::Email, "proxyaddresses") => values.any(|cell| cell.contains("SMTP:")),
         (Use::Status, _) => values.any(|word| cells::status(word).is_some()),
         _ => true,
     }

@@ -224,7 +224,7 @@ fn rows_of(text: &str) -> (impl Iterator<Item = Result<Row, String>>, char) {
                 .count();
         line += breaks_in(&text.as_bytes()[counted..start]);
         counted = start;
-        let cells = StringRecord::from_iter(record.iter().map(cells::trimmed));
+        let cells = StringRecord::from_iter(record.iter().map(cells::trimmed).map(cells::decoded));
         match cells.as_slice() {
             END if record.as_slice() == END => None,
             all if all.ends_with(END) => {
@@ -254,6 +254,7 @@ fn is_furniture(cells: &StringRecord, heading: &StringRecord) -> bool {
     cells == heading
         || all.starts_with("#TYPE ")
         || (all.len() > 2 && all.chars().all(|c| "-+".contains(c)))
+        || (all.ends_with(" selected.") && is_count(all))
         || (all.ends_with(')') && all.strip_prefix('(').is_some_and(is_count))
 }
 

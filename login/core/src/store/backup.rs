@@ -16,7 +16,7 @@ use crate::settings::Settings;
 use crate::{Result, Seconds};
 
 /// What matters only to running verifiers.
-const FLEETING: [&str; 4] = ["answered", "pending", "verifier", "lease"];
+const FLEETING: [&str; 5] = ["answered", "pending", "errand", "verifier", "lease"];
 /// Rows in one `INSERT`.
 const ROWS_AT_ONCE: usize = 64;
 

@@ -2,6 +2,7 @@
 
 use base::Hex;
 
+use super::columns::column;
 use super::{AT_ONCE, Store};
 use crate::ids::{DeviceId, MasterId, UserId};
 use crate::names::folded;
@@ -52,10 +53,19 @@ impl Store<'_> {
             .replace('!', "!!")
             .replace('%', "!%")
             .replace('_', "!_");
-        let filter = "WHERE folded LIKE ?1 ESCAPE '!' OR lower(coalesce(email, '') || ' ' || coalesce(full_name, '') || ' '
-                      || coalesce(given_name, '') || ' ' || coalesce(family_name, '')) LIKE lower(?2) ESCAPE '!' ORDER BY folded LIMIT ?3";
-        let [folded, typed] = [folded(&escaped), escaped].map(|text| format!("%{text}%"));
-        self.select(filter, &[&folded, &typed, &most])
+        let texts = "lower(coalesce(email, '') || ' ' || coalesce(full_name, '') || ' ' || coalesce(given_name, '') || ' ' || coalesce(family_name, ''))";
+        let filter = format!(
+            "WHERE folded LIKE ?1 ESCAPE '!' OR {texts} LIKE lower(?2) ESCAPE '!' OR {texts} LIKE lower(?3) ESCAPE '!' ORDER BY folded LIMIT ?4"
+        );
+        // The databases know the case of ASCII only. So other letters are tried as in a name, too.
+        let capitalised = |word: &str| {
+            let (first, rest) = word.split_at(word.ceil_char_boundary(1));
+            first.to_uppercase() + &rest.to_lowercase()
+        };
+        let as_a_name = String::from_iter(escaped.split_inclusive([' ', '-']).map(capitalised));
+        let [folded, typed, as_a_name] =
+            [folded(&escaped), escaped, as_a_name].map(|text| format!("%{text}%"));
+        self.select(&filter, &[&folded, &typed, &as_a_name, &most])
     }
 
     /// By name.
@@ -151,6 +161,17 @@ impl Store<'_> {
     pub(crate) fn count_devices(&self, state: State) -> Result<u32> {
         let sql = "SELECT count(*) FROM device WHERE state = ?1 AND listed_by = '[]' AND last_login IS NOT NULL";
         self.value(sql, &[&state])
+    }
+
+    /// The devices in use, and their users, whose master key is neither of these.
+    pub(crate) fn count_under_others(&self, masters: [MasterId; 2]) -> Result<(u32, u32)> {
+        let in_use = IN_USE.replace("master = ?1", "master NOT IN (?1, ?2)");
+        let sql = format!("SELECT count(*), count(DISTINCT user) {in_use}");
+        let read = |row: &[sql::Value]| Ok((column(row, 0)?, column(row, 1)?));
+        Ok(self
+            .rows(&sql, &[&masters[0], &masters[1]], read)?
+            .pop()
+            .unwrap_or_default())
     }
 
     pub(crate) fn tell_other_devices(&self, about: &Device) -> Result<()> {

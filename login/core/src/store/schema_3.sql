@@ -29,6 +29,7 @@ ALTER TABLE user ADD COLUMN given_name TEXT;
 ALTER TABLE user ADD COLUMN family_name TEXT;
 ALTER TABLE user ADD COLUMN stable_id TEXT;
 ALTER TABLE user ADD COLUMN unlisted_at INTEGER;
+ALTER TABLE device ADD COLUMN moved INTEGER;
 ALTER TABLE code ADD COLUMN refresh_hash TEXT;
 ALTER TABLE code ADD COLUMN token_until INTEGER;
 ALTER TABLE code ADD COLUMN offline INTEGER;
@@ -49,3 +50,7 @@ CREATE TABLE visit (
 ) STRICT;
 CREATE INDEX visit_by_user ON visit (user);
 CREATE INDEX visit_by_turn ON visit (client, due) WHERE due IS NOT NULL;
+
+-- Requests that wait some minutes for a person: pushed ones, and those for a phone. `owner` is an application or a network.
+CREATE TABLE errand (hash TEXT PRIMARY KEY, owner TEXT NOT NULL, content TEXT NOT NULL, expires INTEGER NOT NULL, mac TEXT NOT NULL) STRICT;
+CREATE INDEX errand_by_owner ON errand (owner, expires);

@@ -41,7 +41,8 @@ CREATE TABLE device (
     listed_by TEXT NOT NULL,
     proves BIGINT NOT NULL,
     mac TEXT NOT NULL,
-    permits_until BIGINT NOT NULL DEFAULT 0
+    permits_until BIGINT NOT NULL DEFAULT 0,
+    moved BIGINT
 );
 CREATE INDEX device_by_user ON device ("user");
 CREATE INDEX device_listed ON device (master) WHERE listed_by != '[]';
@@ -146,3 +147,6 @@ CREATE TABLE visit (
 );
 CREATE INDEX visit_by_user ON visit ("user");
 CREATE INDEX visit_by_turn ON visit (client, due) WHERE due IS NOT NULL;
+
+CREATE TABLE errand (hash TEXT PRIMARY KEY, owner TEXT NOT NULL, content TEXT NOT NULL, expires BIGINT NOT NULL, mac TEXT NOT NULL);
+CREATE INDEX errand_by_owner ON errand (owner, expires);

@@ -7,7 +7,7 @@ use sql::Value;
 use super::columns::{ToColumn, Values, column};
 use super::row_key::RowKey;
 use super::{AT_ONCE, Store, places};
-use crate::records::{Batch, Device, Grant, Letter, Pass, Session, User};
+use crate::records::{Batch, Device, Errand, Grant, Letter, Pass, Session, User};
 use crate::{Error, Result};
 
 pub(super) struct Table {
@@ -56,11 +56,12 @@ sealed! {
     User in "user" (7): id name folded email groups language disabled_at
         full_name given_name family_name stable_id unlisted_at;
     Device in "device" (15): identity user number label master added_by invited_at enrolled_at last_login wrong_in_a_row
-        state owed withheld listed_by proves;
+        state owed withheld listed_by proves moved;
     Pass in "invitation" (11): hash user purpose made_by made_at expires label redirect device attempts made_with;
     Session in "session" (7): hash sid user device began idle_until expires;
     Grant in "code" (8): hash token_hash sid user device began terms expires refresh_hash token_until offline;
     Letter in "outbox" (7): id user device language made_at due tries;
+    Errand in "errand" (4): hash owner content expires;
     Batch in "import" (2): number steps;
 }
 

@@ -20,6 +20,7 @@ impl Store<'_> {
             ("code", "hash", "expires <= ?1", now),
             ("visit", "sid", "expires <= ?1", now),
             ("spent", "rowid", "expires <= ?1", now),
+            ("errand", "hash", "expires <= ?1", now),
             ("pending", "hash", "expires <= ?1", now),
             // They stay beyond their expiry, in case the clock is set back.
             ("answered", "expires", "expires < ?1", now - HOUR),

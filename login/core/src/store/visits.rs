@@ -47,16 +47,25 @@ impl Store<'_> {
         self.run(sql, &[&user, &client])
     }
 
-    /// Those of this device's earlier sessions, which have run out here while the applications' go on.
+    /// Ends what is left of this device's earlier sessions, which have run out here while the applications' go on.
     pub(crate) fn end_stale_visits(
         &self,
         user: UserId,
         device: DeviceId,
         now: Seconds,
     ) -> Result<()> {
-        let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND device = ?2 AND due IS NULL
-                   AND sid NOT IN (SELECT sid FROM session WHERE user = ?1 AND idle_until > ?3 AND expires > ?3)";
-        self.run(sql, &[&user, &device, &now])
+        let stale = "user = ?1 AND device = ?2 AND sid NOT IN (SELECT sid FROM session WHERE user = ?1 AND idle_until > ?3 AND expires > ?3)";
+        [
+            format!("DELETE FROM code WHERE {stale} AND offline IS NULL"),
+            format!("UPDATE visit SET due = 0 WHERE {stale} AND due IS NULL"),
+        ]
+        .iter()
+        .try_for_each(|sql| self.run(sql, &[&user, &device, &now]))
+    }
+
+    /// Everybody who may still be signed in at some application.
+    pub(crate) fn visitors(&self) -> Result<Vec<UserId>> {
+        self.column("SELECT id FROM user WHERE id IN (SELECT user FROM code UNION SELECT user FROM visit WHERE due IS NULL)", &[])
     }
 
     /// The ended one that this application has waited for longest.

@@ -3,8 +3,7 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::Value;
 
-use super::world::{BACK, Phone, World, refused, says};
-use crate::api::Purpose;
+use super::world::{BACK, PASSWORD, Phone, RIGHT, World, refused, says};
 use crate::oidc::Form;
 use crate::users::Person;
 use crate::{Browser, DAY, Ending, HOUR, MINUTE, Refusal, Result, Secret};
@@ -95,6 +94,12 @@ fn only_its_groups_enter_by_a_code_or_a_password() {
     let (world, phone) = shop();
     let browser = world.sign_in(&phone);
     let code = world.code(&browser).unwrap();
+    let password = world
+        .type_pin(&phone, RIGHT, PASSWORD)
+        .unwrap()
+        .accepted
+        .code
+        .unwrap();
     put_into(&world, "interns");
     says(
         world.login().token(&world.settings.apps[0], &code),
@@ -116,12 +121,7 @@ fn only_its_groups_enter_by_a_code_or_a_password() {
         .unwrap()
         .contains("#request=")
     );
-    let password = world
-        .type_pin(&phone, super::world::RIGHT, Purpose::GetPassword)
-        .unwrap()
-        .accepted
-        .code
-        .unwrap();
+    refused(world.type_pin(&phone, RIGHT, PASSWORD), Refusal::NotAllowed);
     refused(
         world
             .login()
@@ -360,4 +360,32 @@ fn complaints_are_limited_and_no_kind_crowds_out_another() {
         [last.client, last.detail],
         ["shop", "redirect_uri: https://a.example/"].map(|text| Some(text.to_owned()))
     );
+}
+
+#[test]
+fn a_logout_also_ends_the_tokens_of_an_earlier_session_that_has_gone_idle() {
+    let (world, phone) = shop();
+    let morning = world.sign_in(&phone);
+    let [plain, offline] = ["", "offline_access"].map(|scope| tokens(&world, &morning, scope));
+    world.wait(2 * HOUR);
+    world.login().sign_out(&world.sign_in(&phone)).unwrap();
+    says(refresh(&world, &plain), "invalid_grant");
+    refresh(&world, &offline).unwrap();
+}
+
+#[test]
+fn narrowing_or_removing_an_application_ends_its_tokens_for_good() {
+    for is_removed in [false, true] {
+        let (mut world, phone) = shop();
+        let (held, before) = (
+            tokens(&world, &world.sign_in(&phone), ""),
+            world.settings.apps.clone(),
+        );
+        world.settings.apps[0].groups = vec!["payroll".to_owned()];
+        world.settings.apps.retain(|_| !is_removed);
+        world.login().follow_apps(&before).unwrap();
+        world.settings.apps = before;
+        says(refresh(&world, &held), "invalid_grant");
+        assert_eq!(logouts(&world).len(), 1);
+    }
 }

@@ -1,7 +1,7 @@
 //! What has ended does not come back, and no name passes for another.
 
 use super::world::{RIGHT, SIGN_IN, World, code_in, refused, says};
-use crate::api::{DeviceName, Purpose};
+use crate::api::DeviceName;
 use crate::invitations::{Verified, Who};
 use crate::miracl::Authenticated;
 use crate::{Ending, HOUR, Listing, Refusal, Result, Secret};
@@ -158,7 +158,7 @@ fn a_program_names_a_user_exactly_or_by_sub_and_no_name_is_a_sub() {
     let mut world = World::new();
     let phone = world.enrol(&world.invite("kate"));
     let password = world
-        .type_pin(&phone, RIGHT, Purpose::GetPassword)
+        .type_pin(&phone, RIGHT, super::world::PASSWORD)
         .unwrap()
         .accepted
         .code

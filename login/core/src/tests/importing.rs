@@ -200,3 +200,26 @@ fn a_user_whose_revocation_is_owed_is_not_removed() {
     world.login().remove(device.user()).unwrap();
     assert_eq!(world.count("user") + world.count("device"), 0);
 }
+
+#[test]
+fn neither_an_address_nor_a_first_id_hands_an_account_to_somebody_else() {
+    let world = World::new();
+    load(
+        &world,
+        "name,email desk@example.com,desk@example.com jo, kim, lee,",
+    )
+    .unwrap();
+    says(
+        load(&world, "name,email ben,desk@example.com jo, kim, lee,"),
+        "pass --force",
+    );
+    load(
+        &world,
+        "name,stable_id,enabled desk@example.com,1,yes jo,2,no kim,3,no lee,4,yes",
+    )
+    .unwrap();
+    says(
+        load(&world, "name,stable_id desk@example.com,1 jo,5 lee,4"),
+        "may be another person",
+    );
+}

@@ -38,7 +38,7 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
             .unwrap()
     };
     refused(
-        world.claim(&code(Purpose::GetPassword)),
+        world.claim(&code(super::world::PASSWORD)),
         Refusal::UnknownCode,
     );
     let old = code(Purpose::AddDevice);

@@ -69,6 +69,7 @@ fn between<'t>(text: &'t str, start: &'t str, end: char) -> impl Iterator<Item =
 fn every_language_has_every_text_with_the_same_blanks() {
     let scripts = concat!(
         include_str!("../../../page/web/page.js"),
+        include_str!("../../../page/web/phone.js"),
         include_str!("../../../page/web/view.js"),
         include_str!("../../../page/web/device.js")
     );
@@ -87,6 +88,7 @@ fn every_language_has_every_text_with_the_same_blanks() {
             .flat_map(|start| between(scripts, start, '\''))
             .chain([
                 "noscript",
+                "sms.invitation",
                 "mail.invitation.subject",
                 "mail.invitation.body",
                 "mail.device.subject",

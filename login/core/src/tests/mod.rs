@@ -5,10 +5,12 @@
 mod applications;
 mod believing;
 mod endings;
+mod errands;
 mod groups;
 mod importing;
 mod inviting;
 mod lists;
+mod moving;
 mod proofs;
 mod restoring;
 mod rosters;

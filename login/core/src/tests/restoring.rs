@@ -233,7 +233,9 @@ fn a_login_moves_to_postgres_and_back_with_every_row() {
         let rows = ["user", "spent", "news", "outbox"].map(|table| world.count(table));
         let permits = (
             login.permit(&phone.name, today).unwrap(),
-            login.lacking_permits(today).unwrap(),
+            login
+                .lacking_permits(world.settings.master.id, today)
+                .unwrap(),
         );
         format!(
             "{:?}",
@@ -279,7 +281,7 @@ fn version_2_is_upgraded_with_its_sessions_and_permits() {
     old.execute_batch(&format!(
         "PRAGMA foreign_keys = OFF; {} PRAGMA application_id = 0x4454414c; PRAGMA user_version = 2; ATTACH {:?} AS new; {copies}
          INSERT INTO user SELECT id, name, folded, email, groups, language, disabled_at, mac FROM new.user;
-         CREATE TEMP TABLE wide AS SELECT * FROM new.device; ALTER TABLE wide DROP permits_until; INSERT INTO device SELECT * FROM wide",
+         CREATE TEMP TABLE wide AS SELECT * FROM new.device; ALTER TABLE wide DROP permits_until; ALTER TABLE wide DROP moved; INSERT INTO device SELECT * FROM wide",
         include_str!("../store/schema_2.sql"),
         world.path("login.db")
     ))

@@ -37,10 +37,16 @@ fn a_list_is_read_as_spreadsheets_and_shells_save_it() {
         "name,email,groups\nann,ann@example.com,\"[\"\"a\"\", \"\"b\"\"]\"\n",
         "name,email,groups\nann,ann@example.com,\"['a', 'b']\"\n",
         " name |      email      | groups\n------+-----------------+-------\n ann  | ann@example.com | {a,b}\n(1 row)\n",
+        "name,Proxy addresses,groups,given_name,enabled\nX'616e6e',smtp:a@b+SMTP:ann@example.com+SIP:c@d,a;b,NULL,\n1 row selected.\n",
+        "name,email,groups,MemberOf,status\nann,ann@example.com,a;b,Microsoft.ActiveDirectory.X,1\nleo,,,,0\n",
         "id,name,email,groups,status\n1,ann,ann@example.com,a;b,full-time\n",
     ] {
         assert_eq!(people(text), "ann|ann@example.com|a+b", "{text}");
     }
+    assert_eq!(
+        people("name,groups,displayName\nann,\"System.Admins,OU=A,DC=x\",Ann\u{200e}\tAbel\n"),
+        "ann||System.Admins+OU=A,DC=x||Ann Abel"
+    );
     let persian = "\u{639}\u{644}\u{6cc}\u{200c}\u{631}\u{636}\u{627}";
     assert_eq!(people(&format!("name\n{persian}\n")), persian);
 }
@@ -173,6 +179,11 @@ fn a_bad_list_is_refused_by_the_editors_line() {
             b"name,note\nann,\"open\nben,\ncat,27\"\n",
             "line 2: a quotation mark is not closed",
         ),
+        (
+            b"name,enabled\nann,true\nben,\n",
+            "line 3: the column \"enabled\" has \"\"",
+        ),
+        (b"name,email\nann,a@b\n#ben,c@d\n", "looks like a comment"),
         (b"name,enabled\nann,maybe\n", "\"enabled\" has \"maybe\""),
         (
             b"name,status\nann,active\nben,away\n",

@@ -3,7 +3,6 @@
 use std::sync::Barrier;
 
 use super::world::{RIGHT, SIGN_IN, World, refused, says};
-use crate::api::Purpose;
 use crate::oidc::Form;
 use crate::users::Person;
 use crate::{Database, Found, Listing, Login, Past, Place, Refusal, Result};
@@ -48,7 +47,9 @@ fn what_works_once_works_once_among_many_at_a_time() {
     let answer = world.answer(&phone, RIGHT, SIGN_IN).unwrap();
     assert_eq!(race(|_| world.finish(&answer)), 1);
 
-    let password = world.type_pin(&phone, RIGHT, Purpose::GetPassword).unwrap();
+    let password = world
+        .type_pin(&phone, RIGHT, super::world::PASSWORD)
+        .unwrap();
     let password = password.accepted.code.unwrap();
     assert_eq!(
         race(|_| world.login().redeem_password(app, "alice", &password)),

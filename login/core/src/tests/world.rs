@@ -12,6 +12,7 @@ use sql::harness::{self, Cluster};
 
 use crate::api::{Begin, DeviceName, Finish, Purpose, signed_text};
 use crate::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
+use crate::ids::UserId;
 use crate::mail::{Mail, Sender};
 use crate::oidc::Form;
 use crate::settings::{App, Master, Settings};
@@ -26,6 +27,11 @@ pub(super) const RIGHT: u32 = 471_108;
 pub(super) const BACK: &str = "https://shop.example/";
 pub(super) const SIGN_IN: Purpose = Purpose::SignIn { request: None };
 
+pub(super) const PASSWORD: Purpose = Purpose::GetPassword {
+    application: None,
+    state: None,
+};
+
 pub(super) struct World {
     /// `None` while the verifier is stopped.
     pub(super) store: Option<Database>,
@@ -34,6 +40,8 @@ pub(super) struct World {
     pub(super) settings: Settings,
     pub(super) now: Clock,
     pub(super) secret: MasterSecret,
+    /// Where PINs are typed.
+    pub(super) browser: Browser,
     pub(super) directory: tempfile::TempDir,
 }
 
@@ -69,20 +77,14 @@ impl World {
             tempfile::tempdir().unwrap(),
             MasterSecret::random().unwrap(),
         );
-        let master = Master::new(
-            secret.server_share(),
-            vec![("one".to_owned(), secret.commitment())],
-            None,
-            PermitPolicy::Required,
-        )
-        .unwrap();
         let origin = || "https://login.example".parse().unwrap();
         let settings = Settings {
             issuer: origin(),
             page: origin(),
             key: Key::derive(b"signing key"),
             id_tokens: id_token_keys(),
-            master,
+            master: master_of(&secret),
+            previous: None,
             stock: None,
             apps: vec![App {
                 id: "shop".to_owned(),
@@ -110,6 +112,7 @@ impl World {
             settings,
             now: Clock(AtomicI64::new(20_000 * DAY)),
             secret,
+            browser: Browser::default(),
             directory,
         };
         world.store = Some(world.open(Past::None).unwrap().0);
@@ -197,7 +200,7 @@ impl World {
         let Some((name, _)) = &self.postgres else {
             return fs::write(self.path("login.db"), dump).unwrap();
         };
-        let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease visit";
+        let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease visit errand";
         let empty = String::from_iter(
             tables
                 .split(' ')
@@ -294,11 +297,12 @@ impl World {
 
     /// Enrols a device, stopping before its first login.
     pub(super) fn claim(&self, code: &Secret) -> Result<Phone> {
+        self.claim_as(self.login().invited(code)?.user, code)
+    }
+
+    pub(super) fn claim_as(&self, user: UserId, code: &Secret) -> Result<Phone> {
         let key = new_key();
-        let name = DeviceName::new(
-            self.login().invited(code)?.user,
-            key.public_key().as_ref().to_vec(),
-        );
+        let name = DeviceName::new(user, key.public_key().as_ref().to_vec());
         self.login().enrol(code, &name, "phone")?;
         let point = IdentityPoint::hash(Suite::Ro, &name.identity());
         Ok(Phone {
@@ -341,7 +345,7 @@ impl World {
                 day: Some(day),
                 u,
             },
-            &Browser::default(),
+            &self.browser,
         )?;
         let proof = Some(Hex(pass.proof(begun.login.as_bytes()).to_bytes()));
         let v = Hex(pass
@@ -364,13 +368,13 @@ impl World {
     }
 
     pub(super) fn finish(&self, answer: &Finish) -> Result<Finished> {
-        let counted = self.login().count(answer, &Browser::default())?;
+        let counted = self.login().count(answer, &self.browser)?;
         self.conclude(counted)
     }
 
     pub(super) fn conclude(&self, counted: crate::Counted) -> Result<Finished> {
         let tested = counted.test(&self.settings);
-        self.login().conclude(&tested, &Browser::default())
+        self.login().conclude(&tested, &self.browser)
     }
 
     pub(super) fn type_pin(&self, phone: &Phone, pin: u32, purpose: Purpose) -> Result<Finished> {
@@ -381,6 +385,16 @@ impl World {
     pub(super) fn file(&self) -> rusqlite::Connection {
         rusqlite::Connection::open(self.directory.path().join("login.db")).unwrap()
     }
+}
+
+pub(super) fn master_of(secret: &MasterSecret) -> Master {
+    Master::new(
+        secret.server_share(),
+        vec![("one".to_owned(), secret.commitment())],
+        None,
+        PermitPolicy::Required,
+    )
+    .unwrap()
 }
 
 pub(super) fn empty_database() -> (String, sql::Server) {

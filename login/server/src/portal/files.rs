@@ -49,6 +49,10 @@ pub static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
     web!("view.js", SCRIPT);
     web!("device.js", SCRIPT);
     web!("guessable.js", SCRIPT);
+    web!("wrapping.js", SCRIPT);
+    web!("phone.js", SCRIPT);
+    // Applications take a copy. The page does not load it.
+    web!("form.js", SCRIPT);
     web!("page.css", "text/css; charset=utf-8");
     web!("icon.svg", "image/svg+xml");
     web!("manifest.json", "application/manifest+json");

@@ -6,6 +6,8 @@ use http::header::{
 };
 use login::ids::UserId;
 use login::invitations::{Verified, Who};
+use login::mail::PhoneNumber;
+use login::miracl::Signature;
 use login::oidc::{self, Form};
 use login::{Error, Refusal, Result, Secret};
 use serde::Deserialize;
@@ -16,14 +18,14 @@ use time::format_description::well_known::Rfc3339;
 
 use super::call::Call;
 
-pub(super) fn answer(call: &Call) -> Reply {
+pub(super) async fn answer(call: &Call) -> Reply {
     let (method, path) = call.route();
     let methods = match path {
-        "/token" | "/revoke" | "/verification" | "/otp/radius" => "POST",
+        "/token" | "/revoke" | "/par" | "/verification" | "/otp/radius" | "/dvs/verify" => "POST",
         "/userinfo" => "GET, POST",
         _ => "GET, HEAD",
     };
-    let for_scripts = !matches!(path, "/verification" | "/otp/radius");
+    let for_scripts = !matches!(path, "/verification" | "/otp/radius" | "/dvs/verify");
     let answer = if method == "OPTIONS" && for_scripts {
         // The star does not cover `authorization`.
         let allowed = with(
@@ -38,7 +40,7 @@ pub(super) fn answer(call: &Call) -> Reply {
         )
     } else if methods.split(", ").any(|allowed| allowed == method) {
         let form = Form::parse(&call.body);
-        let answer = route(call, &form).unwrap_or_else(|error| {
+        let answer = route(call, &form).await.unwrap_or_else(|error| {
             // Expired access tokens are routine. The store logs its own failures.
             if path != "/userinfo" && matches!(error, Error::OAuth(..)) {
                 let _ = call.context.decide(|login| {
@@ -62,7 +64,7 @@ pub(super) fn answer(call: &Call) -> Reply {
     }
 }
 
-fn route(call: &Call, form: &Form) -> Result<Reply> {
+async fn route(call: &Call, form: &Form) -> Result<Reply> {
     let (settings, authorization) = (call.settings(), call.header("authorization"));
     let answer = match call.route().1 {
         "/jwks" => json!(settings.id_tokens.published()),
@@ -78,14 +80,23 @@ fn route(call: &Call, form: &Form) -> Result<Reply> {
         "/userinfo" => call
             .context
             .decide(|login| login.userinfo(authorization, form))?,
-        "/verification" => verification(call)?,
+        "/par" if !settings.takes_pushed_requests() => return Ok(nothing(404)),
+        "/par" => {
+            let app = oidc::caller(settings, authorization, form)?;
+            return Ok(json_reply(
+                201,
+                &call.context.decide(|login| login.push(app, form))?,
+            ));
+        }
+        "/dvs/verify" => return verify_signature(call),
+        "/verification" => verification(call).await?,
         "/otp/radius" => return radius(call, form),
         _ => oidc::discovery(settings),
     };
     Ok(json_reply(200, &answer))
 }
 
-fn verification(call: &Call) -> Result<Value> {
+async fn verification(call: &Call) -> Result<Value> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Order {
@@ -95,6 +106,8 @@ fn verification(call: &Call) -> Result<Value> {
         #[serde(rename = "redirectURI")]
         redirect_uri: Option<String>,
         expiration: Option<String>,
+        delivery: Option<String>,
+        phone_number: Option<String>,
     }
 
     let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
@@ -121,10 +134,66 @@ fn verification(call: &Call) -> Result<Value> {
             Error::Mistake("expiration must be a time such as 2030-01-31T12:00:00Z".to_owned())
         })?,
     };
-    let invitation = call
-        .context
-        .decide(|login| login.invite_verified(app, &verified))?;
+    let number = (order.delivery.as_deref() == Some("sms")).then(|| {
+        call.context.expect_sms()?;
+        let number = order
+            .phone_number
+            .clone()
+            .or(order.user_id.clone())
+            .unwrap_or_default();
+        PhoneNumber::try_from(number).map_err(|why| Error::Mistake(format!("phoneNumber: {why}")))
+    });
+    let number = number.transpose()?;
+    let (invitation, text) = call.context.decide(|login| {
+        login.atomically(|| {
+            let invitation = login.invite_verified(app, &verified)?;
+            let text = number
+                .as_ref()
+                .map(|_| login.text_message(&invitation, true))
+                .transpose()?;
+            Ok((invitation, text))
+        })
+    })?;
+    if let Some((number, text)) = number.zip(text)
+        && !call.context.send_sms(&number, text).await
+    {
+        return Err(Refusal::Unavailable.into());
+    }
     Ok(json!({ "verificationURL": invitation.url, "sub": invitation.user.id }))
+}
+
+/// MIRACL's libraries take 401 for a wrong PIN, and 410 for a device that is out.
+fn verify_signature(call: &Call) -> Result<Reply> {
+    #[derive(Deserialize)]
+    struct Order {
+        signature: Signature,
+        timestamp: u32,
+    }
+    let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
+    let order: Order = call.json().map_err(|_| {
+        Error::Mistake("expected JSON with the client's signature and its timestamp".to_owned())
+    })?;
+    let verified = call
+        .context
+        .decide(|login| login.stock_verify(app, order.signature, order.timestamp));
+    let (status, refusal) = match verified {
+        Ok(certificate) => return Ok(json_reply(200, &json!({ "certificate": certificate }))),
+        Err(Error::Refused(refusal @ Refusal::WrongPin { .. })) => (401, refusal),
+        Err(Error::Refused(refusal @ (Refusal::Locked | Refusal::Revoked | Refusal::Removed))) => {
+            (410, refusal)
+        }
+        Err(Error::Refused(Refusal::Expired)) => {
+            return Err(Error::Mistake(
+                "this signature has been checked before".to_owned(),
+            ));
+        }
+        Err(Error::Refused(refusal)) => (refusal.status(), refusal),
+        Err(error) => return Err(error),
+    };
+    Ok(json_reply(
+        status,
+        &json!({ "error": refusal.code(), "error_description": refusal.to_string() }),
+    ))
 }
 
 /// Accepts the form or the JSON from FreeRADIUS's `rest` module, which treats 204 as yes and 401 as no.

@@ -35,7 +35,9 @@ async fn stock_up(verifier: Arc<Verifier>) {
         let is_known = context.hearing.knows_revocations();
         if is_known {
             context.call_the_roll().await;
-            let _ = context.stock_up_permits().await;
+            for master in context.loaded.masters() {
+                let _ = context.stock_up_permits(master).await;
+            }
         }
         rest(&mut wake, is_known).await;
     }

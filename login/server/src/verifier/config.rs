@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use base::error::failed;
 use base::{Error, Exit, Result, files};
-use client::{Client, Group, Suite};
+use client::{Client, Group, PermitDate, Suite};
 use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
 use login::mail::Sender;
 use login::names::is_name;
-use login::settings::{App, Master, Origin, Settings, is_safe};
+use login::settings::{App, Master, Origin, Previous, Settings, is_safe};
 use login::words::Words;
 use login::{DAY, HOUR, Key, MINUTE, Seconds};
 use mpin::ServerShare;
 use mpin::server::PermitPolicy;
 use serde::Deserialize;
 use service::config::{ConfigError, Loopback, UpTo, load};
+use wire::address::IpRange;
 use zeroize::Zeroizing;
 
 use crate::web::Agent;
@@ -38,6 +39,7 @@ pub struct Config {
     pub database: Option<Database>,
     customer: PathBuf,
     server_share: PathBuf,
+    previous: Option<PreviousKey>,
     id_token_keys: Vec<PathBuf>,
     pub(super) monitor_listen: Option<Loopback>,
     #[serde(default = "UpTo::usual::<6>")]
@@ -63,6 +65,11 @@ pub struct Config {
     pub mail_command: Vec<String>,
     pub(super) mail_from: Option<Sender>,
     #[serde(default)]
+    pub(super) sms_command: Vec<String>,
+    pub(super) phone_networks: Option<Vec<IpRange>>,
+    #[serde(default)]
+    pub(super) third_factor: bool,
+    #[serde(default)]
     mail_recovery: bool,
     #[serde(default = "UpTo::usual::<200>")]
     mails_per_hour: UpTo<100_000>,
@@ -74,6 +81,26 @@ pub struct Config {
     stock_server_share: Option<PathBuf>,
     #[serde(default)]
     pub app: Vec<App>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PreviousKey {
+    customer: PathBuf,
+    server_share: PathBuf,
+    #[serde(deserialize_with = "quoted_or_not")]
+    last_day: PermitDate,
+    #[serde(default)]
+    new_pin: bool,
+}
+
+/// TOML has dates of its own.
+fn quoted_or_not<'de, D: serde::Deserializer<'de>>(from: D) -> Result<PermitDate, D::Error> {
+    let text = match toml::Value::deserialize(from)? {
+        toml::Value::String(text) => text,
+        other => other.to_string(),
+    };
+    text.parse().map_err(serde::de::Error::custom)
 }
 
 /// PostgreSQL, in place of `login.db`.
@@ -133,6 +160,18 @@ enum Permits {
 }
 
 impl Config {
+    /// A customer for machines publishes its server share, which would give away the PIN of every stolen token.
+    pub fn expect_people(customer: &client::Config) -> Result<()> {
+        let mut ids = customer.dtas.iter().filter_map(|dta| dta.customer.as_ref());
+        match ids.find(|id| id.ends_with(mpin::pass::CUSTOMER_SUFFIX)) {
+            Some(id) => Err(failed(format!(
+                "the customer {id} is for machines, whose server share is public"
+            ))
+            .remedy_is("register a customer of its own for the login")),
+            None => Ok(()),
+        }
+    }
+
     /// Paths are relative to the file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let invalid = |message| ConfigError::Invalid {
@@ -154,6 +193,12 @@ impl Config {
         for file in always
             .into_iter()
             .chain(&mut config.id_token_keys)
+            .chain(
+                config
+                    .previous
+                    .iter_mut()
+                    .flat_map(|key| [&mut key.customer, &mut key.server_share]),
+            )
             .chain(&mut config.logo)
             .chain(&mut config.application_ca_file)
             .chain(&mut config.stock_customer)
@@ -180,6 +225,11 @@ impl Config {
         [&self.customer, &self.server_share]
             .into_iter()
             .chain(&self.id_token_keys)
+            .chain(
+                self.previous
+                    .iter()
+                    .flat_map(|key| [&key.customer, &key.server_share]),
+            )
             .chain(&self.logo)
             .chain(&self.application_ca_file)
             .chain(&self.stock_customer)
@@ -294,6 +344,7 @@ impl Config {
                 ))),
             })
             .collect::<Result<Vec<_>>>()?;
+        Self::expect_people(&config)?;
         if suite == Suite::Milagro && pins.len() < 2 {
             return Err(mistake("MIRACL's client needs at least two D-TAs"));
         }
@@ -329,6 +380,7 @@ pub struct Loaded {
     pub(crate) settings: Settings,
     pub(super) server: Option<sql::Server>,
     pub(super) client: Client,
+    previous_client: Option<Client>,
     pub(super) stock_client: Option<Client>,
     /// For calls to applications.
     pub(super) agent: Agent,
@@ -350,7 +402,27 @@ impl Loaded {
             .map(|files| config.authorities(files, Suite::Milagro, PermitPolicy::NotRequired))
             .transpose()?;
         let (stock_client, stock) = stock.map(|(client, master, _)| (client, master)).unzip();
+        let (mut previous, mut previous_client) = (None, None);
+        if let Some(old) = &config.previous {
+            let until = (Seconds::from(old.last_day.day_number()) + 1) * DAY;
+            // After its last day, its D-TAs may have retired it.
+            if super::now() < until {
+                let (client, old_master, _) =
+                    config.authorities((&old.customer, &old.server_share), Suite::Ro, permits)?;
+                if old_master.id == master.id {
+                    return Err(failed("`previous` has the same master key as `customer`")
+                        .remedy_is("pin only the new keys in `customer`"));
+                }
+                previous = Some(Previous {
+                    master: old_master,
+                    until,
+                    new_pin: old.new_pin,
+                });
+                previous_client = Some(client);
+            }
+        }
         let settings = Settings {
+            previous,
             issuer: config.issuer.clone(),
             page: config.page().clone(),
             key,
@@ -377,14 +449,21 @@ impl Loaded {
             config,
             settings,
             client,
+            previous_client,
             stock_client,
         })
     }
 
     /// Each master key, with the client for its D-TAs.
     pub(super) fn masters(&self) -> Vec<(&Master, &Client)> {
+        let previous = self
+            .settings
+            .previous
+            .as_ref()
+            .map(|previous| &previous.master);
         [(&self.settings.master, &self.client)]
             .into_iter()
+            .chain(previous.zip(self.previous_client.as_ref()))
             .chain(self.settings.stock.as_ref().zip(self.stock_client.as_ref()))
             .collect()
     }

@@ -8,7 +8,8 @@ use base::error::causes;
 use base::sync::lock;
 use client::{Client, ClientError, DayRange, DtaError, IdentityHex, PermitDate, Source, Which};
 use login::api::{DeviceName, Enrol};
-use login::ids::{DeviceId, UserId};
+use login::ids::{DeviceId, MasterId, UserId};
+use login::settings::Master;
 use login::{Error, Listing, Login, Refusal, Result};
 use mpin::server::PermitPolicy;
 use page::{NumberedShare, Permit, SealedShare, Shares};
@@ -23,12 +24,15 @@ const BETWEEN_PROLONGINGS: usize = 10_000;
 
 impl Context {
     /// Fetches missing permits for as many days as every D-TA allows, nearest day first.
-    pub(super) async fn stock_up_permits(&self) -> Result<()> {
-        if !self.needs_permits() {
+    pub(super) async fn stock_up_permits(
+        &self,
+        (master, client): (&Master, &Client),
+    ) -> Result<()> {
+        if master.permits != PermitPolicy::Required {
             return Ok(());
         }
-        let days = permit_days(&self.loaded.client, Source::All).await?;
-        let lease = self.on_store(|login| match login.are_permits_due(days)? {
+        let days = permit_days(client, Source::All).await?;
+        let lease = self.on_store(|login| match login.are_permits_due(master.id, days)? {
             true => login.lease("permits", &self.verifier.name),
             false => Ok(None),
         })?;
@@ -39,10 +43,10 @@ impl Context {
             for ahead in 0..days {
                 let (day, lacking) = self.on_store(|login| {
                     let day = login.today() + ahead;
-                    Ok((day, login.lacking_permits(day)?))
+                    Ok((day, login.lacking_permits(master.id, day)?))
                 })?;
                 for devices in lacking.chunks(BETWEEN_PROLONGINGS) {
-                    self.fetch_permits(devices, day).await?;
+                    self.fetch_permits(master.id, devices, day).await?;
                     self.on_store(|login| login.prolong(&lease))?;
                 }
             }
@@ -55,7 +59,7 @@ impl Context {
 
     /// Today's permit for a device that may log in. `None` if permits are off.
     pub(super) async fn permit(&self, device: &DeviceName) -> Result<Option<Permit>> {
-        let (day, mut permit) =
+        let (day, (master, mut permit)) =
             self.decide(|login| Ok((login.today(), login.permit(device, login.today())?)))?;
         if !self.needs_permits() {
             return Ok(None);
@@ -63,8 +67,8 @@ impl Context {
         if permit.is_none() {
             let _place = self.place_at_dtas(device.user())?;
             self.decide(|login| login.ask_for_permit(device.user()))?;
-            self.fetch_permits(&[device.id()], day).await?;
-            permit = self.decide(|login| login.permit(device, day))?;
+            self.fetch_permits(master, &[device.id()], day).await?;
+            permit = self.decide(|login| login.permit(device, day))?.1;
         }
         Ok(Some(Permit {
             day,
@@ -136,22 +140,21 @@ impl Context {
         self.loaded.settings.master.permits == PermitPolicy::Required
     }
 
-    async fn fetch_permits(&self, devices: &[DeviceId], day: u32) -> Result<()> {
-        let master = &self.loaded.settings.master;
-        Permits::fetch(
-            &self.loaded.client,
-            devices,
-            day,
-            Source::All,
-            &mut |chunk: Permits| {
-                self.on_store(move |login| {
-                    for (dta, device) in chunk.refused {
-                        login.heed_list(master, &dta, &[device], Listing::Part)?;
-                    }
-                    login.keep_permits(day, &chunk.given)
-                })
-            },
-        )
+    async fn fetch_permits(&self, key: MasterId, devices: &[DeviceId], day: u32) -> Result<()> {
+        let found = self
+            .loaded
+            .masters()
+            .into_iter()
+            .find(|(master, _)| master.id == key);
+        let (master, client) = found.ok_or(Refusal::Removed)?;
+        Permits::fetch(client, devices, day, Source::All, &mut |chunk: Permits| {
+            self.on_store(move |login| {
+                for (dta, device) in chunk.refused {
+                    login.heed_list(master, &dta, &[device], Listing::Part)?;
+                }
+                login.keep_permits(day, &chunk.given)
+            })
+        })
         .await
     }
 }

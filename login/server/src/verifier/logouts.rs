@@ -59,7 +59,11 @@ impl Context {
             .map_err(|_| "no answer in 5 seconds")?;
         match reply.map_err(|error| error.to_string())?.status() {
             status if status.is_success() => Ok(()),
-            status => Err(format!("{address} answered {status}")),
+            status => Err(format!(
+                "{}{} answered {status}",
+                url.origin().ascii_serialization(),
+                url.path()
+            )),
         }
     }
 }

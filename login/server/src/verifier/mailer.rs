@@ -1,14 +1,14 @@
-//! Empties the outbox, and hands mails to `mail_command`, on its standard input.
+//! Empties the outbox, and hands messages to `mail_command` and `sms_command`, on their standard input.
 
 use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use login::Secret;
-use login::mail::{Mail, Sender};
+use login::mail::{Mail, PhoneNumber, Sender};
 use login::names::visible;
 use login::outbox::Duty;
+use login::{Error, Secret};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
@@ -44,6 +44,37 @@ pub(super) async fn work(verifier: Arc<Verifier>, duty: Duty) {
 }
 
 impl Context {
+    /// Refuses before anybody is invited.
+    pub(super) fn expect_sms(&self) -> login::Result<()> {
+        match self.loaded.config.sms_command.is_empty() {
+            true => Err(Error::Mistake(
+                "no text message can be sent, because `sms_command` is not set".to_owned(),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether the command accepted it. The number is stored nowhere, so nothing tries again.
+    pub(super) async fn send_sms(&self, number: &PhoneNumber, text: Secret) -> bool {
+        let Some((program, arguments)) = self.loaded.config.sms_command.split_first() else {
+            return false;
+        };
+        let sent = hand_over(
+            program,
+            &[arguments, &[number.as_str().to_owned()]].concat(),
+            text,
+        )
+        .await;
+        let failure = sent
+            .err()
+            .map(|error| error.to_string().replace(&number.as_str()[1..], "..."));
+        failure
+            .inspect(|error| {
+                tracing::error!(error, program, "`sms_command` did not accept a message")
+            })
+            .is_none()
+    }
+
     /// Returns whether the command accepted the mail. Without a command, nothing is sent.
     pub(super) async fn send(&self, mail: &Mail) -> bool {
         let config = &self.loaded.config;
@@ -54,12 +85,7 @@ impl Context {
             .mail_from
             .clone()
             .unwrap_or_else(|| Sender::at(config.page()));
-        let sent = tokio::time::timeout(
-            SENT_WITHIN,
-            hand_over(program, arguments, mail.message(&from, now())),
-        )
-        .await
-        .unwrap_or_else(|late| Err(late.into()));
+        let sent = hand_over(program, arguments, mail.message(&from, now())).await;
         self.verifier
             .mails
             .with_label_values(&[if sent.is_ok() { "sent" } else { "failed" }])
@@ -71,8 +97,12 @@ impl Context {
     }
 }
 
-/// A failure comes with what the command wrote to standard error.
 async fn hand_over(program: &str, arguments: &[String], message: Secret) -> io::Result<()> {
+    tokio::time::timeout(SENT_WITHIN, run(program, arguments, message)).await?
+}
+
+/// A failure comes with what the command wrote to standard error.
+async fn run(program: &str, arguments: &[String], message: Secret) -> io::Result<()> {
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())

@@ -206,7 +206,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
     let (settings, (_, path)) = (call.settings(), call.route());
     match Part::of(path) {
         Some(part @ (Part::Navigation | Part::Api)) => people::answer(&call, part).await,
-        Some(Part::Applications) => applications::answer(&call),
+        Some(Part::Applications) => applications::answer(&call).await,
         Some(Part::Stock) if settings.stock.is_some() => miracl::answer(&call).await,
         None if path == SITE_PATH => json_reply(
             200,

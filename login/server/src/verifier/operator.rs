@@ -8,7 +8,7 @@ use login::api::DeviceView;
 pub use login::imports::Delivery;
 use login::imports::{Changes, shared_address};
 use login::invitations::Invitation;
-use login::mail::Mail;
+use login::mail::{Mail, PhoneNumber};
 use login::users::Person;
 use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, Tally, User};
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,11 @@ pub enum Order {
     /// These return an [`Outcome`].
     Add(Person, Delivery),
     Invite(String, Delivery),
+    InviteBySms {
+        name: String,
+        life: Seconds,
+        number: PhoneNumber,
+    },
     Import {
         people: Vec<Person>,
         delivery: Delivery,
@@ -215,6 +220,26 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
             let made =
                 context.on_store(|login| login.invite(login.named(&name)?.id, life, by_mail))?;
             deliver(context, (Changes::default(), vec![made]), None).await?
+        }
+        Order::InviteBySms { name, life, number } => {
+            context.expect_sms()?;
+            let (made, text) = context.on_store(|login| {
+                let made = login.invite(login.named(&name)?.id, life, false)?;
+                login.text_message(&made, false).map(|text| (made, text))
+            })?;
+            let is_sent = context.send_sms(&number, text).await;
+            let (expires, url) = (made.expires, (!is_sent).then_some(made.url));
+            let invited = Invited {
+                name: made.user.name,
+                email: None,
+                expires,
+                url,
+                mail_failed: !is_sent,
+            };
+            Answer::Outcome(Outcome {
+                changes: Changes::default(),
+                invitations: vec![invited],
+            })
         }
         Order::Import {
             people,

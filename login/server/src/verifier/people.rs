@@ -1,5 +1,7 @@
 //! The endpoints for browsers: `/authorize`, `/logout`, and the PIN page's `/api`.
 
+use std::net::IpAddr;
+
 use base::sync::lock;
 use http::HeaderValue;
 use http::header::CACHE_CONTROL;
@@ -11,9 +13,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use service::http::{Reply, json_reply, reply, see_other};
 use service::party::Network;
+use wire::address::IpRange;
 
 use super::call::{Call, MARK, SESSION};
 use super::relay::{posting, send_on};
+use super::state::Context;
 use crate::link::{Part, refusal_reply};
 
 /// Every proxy takes an address of this length.
@@ -28,6 +32,9 @@ struct Said {
     logout: Option<String>,
     name: String,
     language: Option<String>,
+    browser: String,
+    code: Option<Secret>,
+    digits: Option<Secret>,
 }
 
 pub(super) async fn answer(call: &Call, part: Part) -> Reply {
@@ -146,6 +153,43 @@ async fn api(call: &Call) -> Result<Reply> {
         }
         "/api/enrol" => json!(context.enrol(&call.json()?).await?),
         "/api/permit" => json!(context.permit(&call.json()?).await?),
+        "/api/key" => {
+            let device = call.json()?;
+            json!(context.decide(|login| login.moving(&device))?)
+        }
+        "/api/phone" if may_use_a_phone(context) => {
+            let said: Said = call.json()?;
+            let request = said.request.unwrap_or_default();
+            let (code, url) = context.decide(|login| {
+                login.ask_phone(&request, (&browser, &said.browser), &network_of(context))
+            })?;
+            json!({ "code": code, "url": url, "qr": qr_code(&url) })
+        }
+        "/api/approval" => {
+            let Code { code } = call.json()?;
+            json!(context.decide(|login| login.approval(&code))?)
+        }
+        "/api/decline" => {
+            let Code { code } = call.json()?;
+            context.decide(|login| login.decline(&code))?;
+            json!({})
+        }
+        "/api/confirm" => {
+            let Said {
+                request: Some(request),
+                code: Some(code),
+                digits: Some(digits),
+                ..
+            } = call.json()?
+            else {
+                return Err(Refusal::Malformed.into());
+            };
+            json!({ "onward": context.decide(|login| login.confirm(&request, &browser, &code, &digits))? })
+        }
+        "/api/refuse" => {
+            let request = call.json::<Said>()?.request.unwrap_or_default();
+            json!({ "onward": context.decide(|login| login.refuse_to_sign(&request, &browser))? })
+        }
         "/api/begin" => {
             let begin = call.json()?;
             json!(context.decide(|login| login.begin(begin, &browser))?)
@@ -179,7 +223,7 @@ async fn api(call: &Call) -> Result<Reply> {
 
 fn page_context(call: &Call) -> Result<Value> {
     let (Said { request, .. }, browser) = (call.json()?, call.browser());
-    let (asked, account) = call.context.decide(|login| {
+    let (mut asked, account) = call.context.decide(|login| {
         Ok((
             request
                 .map(|request| login.asked(&request, &browser))
@@ -188,12 +232,24 @@ fn page_context(call: &Call) -> Result<Value> {
         ))
     })?;
     let config = &call.context.loaded.config;
+    if let Some(asked) = &mut asked {
+        asked.phone &= may_use_a_phone(&call.context);
+    }
+    let takers = config.app.iter().filter(|app| app.radius);
+    let passwords =
+        Vec::from_iter(takers.map(
+            |app| json!({ "id": app.id, "name": app.name, "form": app.password_form.is_some() }),
+        ));
     Ok(json!({
         "asked": asked,
         "account": account,
         "dtas": call.settings().master.dtas,
         "mail": !config.mail_command.is_empty(),
-        "radius": config.app.iter().any(|app| app.radius),
+        "radius": !passwords.is_empty(),
+        "passwords": passwords,
+        "phone": config.app.iter().any(|app| app.phone),
+        "moving": call.settings().previous.is_some(),
+        "third_factor": config.third_factor,
         "verify_at": config.verify_at,
         "site": call.settings().site_name,
         "logo": call.context.loaded.logo.is_some(),
@@ -217,18 +273,8 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
         call.context.verifier.wake_up();
     }
     let mut answer = json!(finished.accepted);
-    if let Some(code) = finished
-        .accepted
-        .url
-        .and_then(|url| QrCode::new(&url.0).ok())
-    {
-        answer["qr"] = code
-            .render()
-            .dark_color('#')
-            .light_color(' ')
-            .build()
-            .lines()
-            .collect();
+    if let Some(url) = &finished.accepted.url {
+        answer["qr"] = json!(qr_code(url));
     }
     let reply = json_reply(200, &answer);
     Ok(match &finished.session {
@@ -240,15 +286,42 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
 /// Runs after the reply, so timing does not reveal whether the user exists.
 fn mail(call: &Call, Said { name, language, .. }: Said) {
     let context = call.context.clone();
-    let network = context
-        .address
-        .parse()
-        .map(|address: std::net::IpAddr| Network::from(address).to_string());
+    let network = network_of(&context);
     tokio::spawn(async move {
-        let asked = context
-            .decide(|login| login.invite_by_mail(&name, language, &network.unwrap_or_default()));
+        let asked = context.decide(|login| login.invite_by_mail(&name, language, &network));
         if let Ok(true) = asked {
             context.verifier.post.send_replace(());
         }
     });
+}
+
+fn may_use_a_phone(context: &Context) -> bool {
+    let is_within = |networks: &Vec<IpRange>| {
+        context
+            .address
+            .parse()
+            .is_ok_and(|address| networks.iter().any(|one| one.contains(address)))
+    };
+    context
+        .loaded
+        .config
+        .phone_networks
+        .as_ref()
+        .is_none_or(is_within)
+}
+
+fn network_of(context: &Context) -> String {
+    let network = |address: IpAddr| Network::from(address).to_string();
+    context.address.parse().map(network).unwrap_or_default()
+}
+
+/// Its rows, with `#` for a dark module.
+fn qr_code(url: &Secret) -> Option<Vec<String>> {
+    let drawn = QrCode::new(&url.0)
+        .ok()?
+        .render()
+        .dark_color('#')
+        .light_color(' ')
+        .build();
+    Some(drawn.lines().map(str::to_owned).collect())
 }

@@ -178,9 +178,16 @@ impl Verifier {
             Ok(loaded)
         });
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
-        *lock(&self.loaded) = Arc::new(
+        let new = Arc::new(
             read.inspect_err(|error| tracing::error!(error, "keeping the old configuration"))?,
         );
+        let old = std::mem::replace(&mut *lock(&self.loaded), Arc::clone(&new));
+        let followed = block_in_place(|| {
+            Login::new(&self.database, &new.settings, "")?.follow_apps(&old.settings.apps)
+        });
+        if let Err(error) = followed {
+            tracing::error!(%error, "cannot end the sessions of those whom an application admits no more");
+        }
         self.wake_up();
         tracing::info!("reloaded the configuration");
         Ok(())
@@ -399,6 +406,11 @@ impl Monitored for Verifier {
             "dta_login_logouts_waiting",
             "Logouts that applications have not taken yet.",
             counts.logouts,
+        );
+        scrape.gauge(
+            "dta_login_devices_to_move",
+            "Devices in use under an earlier master key.",
+            counts.devices_to_move,
         );
         if let Some(until) = counts.covered_until {
             scrape.gauge(

@@ -1,0 +1,135 @@
+//! The configuration file. `docs/samples/tunnel.toml` explains each key.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::usage;
+use mpin::ServerShare;
+use serde::Deserialize;
+use service::config::{HostPort, Loopback, UpTo, load};
+use url::Url;
+
+use crate::pass::Name;
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    pub(crate) listen: SocketAddr,
+    pub(crate) to: HostPort,
+    pub(crate) tls: Side,
+    pub(crate) allow: Vec<Allowed>,
+    public: String,
+    pub(crate) key: PathBuf,
+    pub(crate) pass: Source,
+    pub(crate) ca_file: Option<PathBuf>,
+    #[serde(default)]
+    anybody_may_connect: bool,
+    #[serde(default = "UpTo::usual::<4096>")]
+    pub(crate) max_connections: UpTo<1_000_000>,
+    pub(crate) monitor_listen: Option<Loopback>,
+}
+
+/// Where the other tunnel is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Side {
+    Listen,
+    To,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(from = "String")]
+pub(crate) enum Source {
+    File(PathBuf),
+    Web(Url),
+}
+
+impl From<String> for Source {
+    fn from(text: String) -> Self {
+        let url = Url::parse(&text)
+            .ok()
+            .filter(|url| ["http", "https"].contains(&url.scheme()));
+        url.map_or(Self::File(text.into()), Self::Web)
+    }
+}
+
+/// A name, or `*.` and the end of names.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) enum Allowed {
+    One(Name),
+    Below(Name),
+}
+
+impl Allowed {
+    pub(crate) fn covers(&self, name: &Name) -> bool {
+        match self {
+            Self::One(one) => one == name,
+            Self::Below(end) => name
+                .as_str()
+                .strip_suffix(end.as_str())
+                .is_some_and(|start| start.ends_with('.')),
+        }
+    }
+}
+
+impl TryFrom<String> for Allowed {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.strip_prefix("*.").map_or_else(
+            || text.parse().map(Self::One),
+            |end| end.parse().map(Self::Below),
+        )
+    }
+}
+
+impl Config {
+    pub(crate) fn read(file: &Path) -> Result<Self> {
+        let mut config: Self = load(file)?;
+        let pass = match &mut config.pass {
+            Source::File(path) => Some(path),
+            Source::Web(_) => None,
+        };
+        for path in [&mut config.key]
+            .into_iter()
+            .chain(&mut config.ca_file)
+            .chain(pass)
+        {
+            *path = file.with_file_name("").join(&*path);
+        }
+        if config.tls == Side::To
+            && !config.listen.ip().is_loopback()
+            && !config.anybody_may_connect
+        {
+            return Err(usage(format!("whoever reaches {} would speak in this machine's name", config.listen))
+                .remedy_is("set `listen` to a loopback address; if a firewall guards it, set `anybody_may_connect = true`"));
+        }
+        Ok(config)
+    }
+
+    pub(crate) fn public_key(&self) -> Result<ServerShare> {
+        let key = hex::decode(self.public.trim())
+            .ok()
+            .and_then(|bytes| ServerShare::from_compressed(&bytes).ok());
+        key.ok_or_else(|| {
+            usage("`public` is not a public key")
+                .remedy_is("copy the 192 digits that `dta machine public` prints")
+        })
+    }
+
+    pub(crate) fn needs_restart_after(&self, old: &Self) -> bool {
+        let fixed = |one: &Self| {
+            (
+                one.listen,
+                one.to.clone(),
+                one.tls,
+                one.public.clone(),
+                one.max_connections,
+                one.monitor_listen,
+            )
+        };
+        fixed(self) != fixed(old)
+    }
+}

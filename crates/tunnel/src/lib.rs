@@ -1,0 +1,207 @@
+//! `dta tunnel`: carries TCP connections over TLS 1.3 between machines that have no CA in common, only D-TAs.
+//!
+//! `pass` says what a machine shows, `judge` whether to believe it, `own` how this one shows it, and `relay` moves the
+//! bytes. This file is the process.
+#![forbid(unsafe_code)]
+
+mod config;
+mod judge;
+mod own;
+pub mod pass;
+mod relay;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base::Result;
+use base::error::{causes, failed};
+use base::sync::lock;
+use service::link::Health;
+use service::listen::Inherited;
+use service::monitor::{self, Monitored, Scrape};
+use service::process::{self, Shutdown};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, timeout};
+
+pub use self::config::Config;
+use self::judge::Judge;
+use self::own::Own;
+use self::pass::today;
+
+/// How often the pass is read again, and how often while there is no good one.
+const REFRESH: Duration = Duration::from_secs(600);
+const RETRY: Duration = Duration::from_secs(10);
+const GLANCE: Duration = Duration::from_secs(1);
+
+struct Tunnel {
+    /// As at the start. The judge has the current `allow`.
+    config: Config,
+    judge: Arc<Judge>,
+    own: Mutex<Arc<Own>>,
+    places: Arc<Semaphore>,
+    meters: relay::Meters,
+    is_stale: AtomicBool,
+}
+
+/// The pass in a peer's certificate, unchecked. For the fuzz target.
+pub fn pass_in(certificate: &[u8]) -> Option<pass::Pass> {
+    judge::Claim::of(certificate).ok().map(|claim| claim.pass)
+}
+
+/// Runs the process until it is told to stop.
+pub fn run(file: PathBuf) -> Result {
+    let hangup = Arc::new(Notify::new());
+    let heard = Arc::clone(&hangup);
+    process::begin(move || heard.notify_one())?;
+    process::runtime().map_err(failed)?.block_on(async {
+        let shutdown = Shutdown::on_signals().map_err(failed)?;
+        tokio::select! {
+            failure = serve(&file, &hangup) => failure,
+            () = shutdown.requested() => Ok(()),
+        }
+    })
+}
+
+/// Returns only if it cannot start. `hangup` makes it read `file` and its pass again.
+pub async fn serve(file: &Path, hangup: &Notify) -> Result {
+    let config = Config::read(file)?;
+    let (listen, most) = (config.listen, config.max_connections.get());
+    let judge = Arc::new(Judge::new(config.public_key()?, config.allow.clone()));
+    let tunnel = Arc::new(Tunnel {
+        own: Mutex::new(Arc::new(Own::fetch(&config, &judge).await?)),
+        places: Arc::new(Semaphore::new(most as usize)),
+        meters: relay::Meters::default(),
+        is_stale: AtomicBool::new(false),
+        judge,
+        config,
+    });
+    process::check_file_limit(tunnel.needed_files());
+    let listeners = Inherited::default()
+        .or_bind(Some(listen))
+        .await
+        .map_err(|error| {
+            failed(format!("cannot listen on {listen}: {error}"))
+                .remedy_is("check that the `listen` address is free, and its port above 1023")
+        })?;
+    if let Some(address) = tunnel.config.monitor_listen {
+        tokio::spawn(monitor::serve(
+            Inherited::default(),
+            Some(address.get()),
+            Arc::clone(&tunnel),
+        ));
+    }
+    tracing::info!(%listen, name = %tunnel.own().pass.name, "listening");
+    process::notify_ready();
+    tokio::join!(
+        tunnel.accept(listeners),
+        tunnel.watch_the_day(),
+        tunnel.keep_fresh(file, hangup)
+    );
+    Ok(())
+}
+
+impl Tunnel {
+    fn own(&self) -> Arc<Own> {
+        Arc::clone(&lock(&self.own))
+    }
+
+    fn has_a_pass(&self) -> bool {
+        self.own().pass.last_day.day_number() >= today()
+    }
+
+    fn open_connections(&self) -> u32 {
+        self.config.max_connections.get() - self.places.available_permits() as u32
+    }
+
+    fn needed_files(&self) -> u64 {
+        2 * u64::from(self.config.max_connections.get())
+            + relay::MOST_OPENING as u64
+            + service::config::OTHER_FILES
+    }
+
+    /// By looking, since no timer notices that the clock was set or that the machine slept.
+    async fn watch_the_day(&self) {
+        let mut day = today();
+        loop {
+            tokio::time::sleep(GLANCE).await;
+            if std::mem::replace(&mut day, today()) != day {
+                self.judge.begin_day();
+            }
+        }
+    }
+
+    async fn keep_fresh(&self, file: &Path, hangup: &Notify) {
+        let (mut config, mut refreshed) = (self.config.clone(), Instant::now());
+        loop {
+            match timeout(RETRY, hangup.notified()).await {
+                Ok(()) => self.reload(file, &mut config),
+                Err(_) if self.has_a_pass() && refreshed.elapsed() < REFRESH => continue,
+                Err(_) => {}
+            }
+            refreshed = Instant::now();
+            let fetched = Own::fetch(&config, &self.judge).await;
+            self.is_stale.store(fetched.is_err(), Ordering::Relaxed);
+            match fetched {
+                // A cache on the way may hand out an earlier one.
+                Ok(own)
+                    if own.pass.name == self.own().pass.name
+                        && own.pass.last_day < self.own().pass.last_day => {}
+                Ok(own) => *lock(&self.own) = Arc::new(own),
+                Err(error) => tracing::error!(error = causes(&error), "keeping the old pass"),
+            }
+            self.show_passes().await;
+        }
+    }
+
+    fn reload(&self, file: &Path, config: &mut Config) {
+        match Config::read(file) {
+            Ok(new) => {
+                if new.needs_restart_after(&self.config) {
+                    tracing::warn!(
+                        "only `allow`, `key`, `pass` and `ca_file` were reloaded; the other changes need a restart"
+                    );
+                }
+                self.judge.allow(new.allow.clone());
+                *config = new;
+                tracing::info!("reloaded the configuration");
+            }
+            Err(error) => tracing::error!(error = causes(&error), "keeping the old configuration"),
+        }
+    }
+}
+
+impl Monitored for Tunnel {
+    const ROLE: &str = "tunnel";
+
+    async fn health(self: &Arc<Self>) -> Health {
+        Health::unless((!self.has_a_pass()).then_some("pass-expired"))
+    }
+
+    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+        let end = f64::from(self.own().pass.last_day.day_number() + 1) * 86_400.0;
+        scrape.gauge(
+            "dta_tunnel_pass_end_timestamp_seconds",
+            "When this machine's pass ends.",
+            end,
+        );
+        scrape.gauge(
+            "dta_tunnel_pass_stale",
+            "Whether the last attempt to read the pass failed.",
+            self.is_stale.load(Ordering::Relaxed),
+        );
+        scrape.gauge(
+            "dta_tunnel_connections",
+            "Open connections.",
+            self.open_connections(),
+        );
+        scrape.file_limit(self.needed_files());
+        scrape.add(&self.judge.checks);
+        self.meters.measure(scrape);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

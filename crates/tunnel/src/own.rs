@@ -1,0 +1,149 @@
+//! This machine's pass: where it comes from, and the TLS settings that show it.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::error::{causes, failed, refused};
+use base::{Result, files};
+use http::header::HOST;
+use rustls::client::Resumption;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::NoServerSessionStorage;
+use rustls::version::TLS13;
+use rustls::{ClientConfig, ServerConfig};
+use service::http::exchange;
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+use url::{Position, Url};
+use wire::keys::SigningKey;
+
+use crate::config::{Config, Source};
+use crate::judge::{Claim, Judge};
+use crate::pass::{Pass, today};
+
+/// The protocols, by ALPN: one carries a connection, and the other is only a handshake, to show new passes.
+pub(crate) const CARRY: &[u8] = b"dta-tunnel/1";
+pub(crate) const SHOW: &[u8] = b"dta-pass/1";
+const LONGEST_FILE: usize = 4_096;
+const FETCHED_WITHIN: Duration = Duration::from_secs(20);
+
+type Any = Box<dyn Error + Send + Sync>;
+
+pub(crate) struct Own {
+    pub(crate) pass: Pass,
+    pub(crate) acceptor: TlsAcceptor,
+    pub(crate) connector: TlsConnector,
+}
+
+impl Own {
+    /// Fails unless the peers would accept it, so that the error shows on the machine that has it.
+    pub(crate) async fn fetch(config: &Config, judge: &Arc<Judge>) -> Result<Self> {
+        let key = client::config::read_signing_key(&config.key).map_err(|error| {
+            let remedy = error.remedy();
+            failed(error).with_remedy(remedy)
+        })?;
+        let (text, source) = match &config.pass {
+            Source::File(path) => (
+                files::read_text(path, LONGEST_FILE as u64)?.to_string(),
+                path.display().to_string(),
+            ),
+            Source::Web(url) => {
+                let ca = config
+                    .ca_file
+                    .as_deref()
+                    .map(|path| files::read_text(path, base::text::LONGEST_FILE))
+                    .transpose()?;
+                let source = format!("{}{}", url.origin().ascii_serialization(), url.path());
+                let text = tokio::time::timeout(
+                    FETCHED_WITHIN,
+                    download(url, ca.as_ref().map(|pem| pem.as_str())),
+                )
+                .await
+                .unwrap_or_else(|late| Err(late.into()));
+                let text = text.map_err(|error| {
+                    failed(format!("cannot fetch {source}: {}", causes(&*error)))
+                        .remedy_is("check `pass`; for a private CA, set `ca_file`")
+                })?;
+                (text, source)
+            }
+        };
+        let pass = text.trim().parse().map_err(|why| {
+            refused(format!("{source} is not a pass: {why}"))
+                .remedy_is("`pass` must name this machine's file of `dta machine renew`")
+        })?;
+        let claim = Claim {
+            pass,
+            key: key.verifying_key().clone(),
+        };
+        judge
+            .check_pass(&claim, today())
+            .map_err(|refusal| refused(format!("{source}: {refusal}")))?;
+        Self::new(claim.pass, &key, judge).map_err(failed)
+    }
+
+    /// Without resumption, since a resumed session shows no pass.
+    pub(crate) fn new(pass: Pass, key: &SigningKey, judge: &Arc<Judge>) -> Result<Self, Any> {
+        let (certificate, key) = self_signed(&pass, key)?;
+        let provider = Arc::new(default_provider());
+        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(judge.clone())
+            .with_single_cert(vec![certificate.clone()], key.clone_key())?;
+        server.alpn_protocols = vec![CARRY.to_vec(), SHOW.to_vec()];
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        server.send_tls13_tickets = 0;
+        let mut client = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(judge.clone())
+            .with_client_auth_cert(vec![certificate], key)?;
+        client.resumption = Resumption::disabled();
+        client.enable_sni = false;
+        Ok(Self {
+            pass,
+            acceptor: Arc::new(server).into(),
+            connector: Arc::new(client).into(),
+        })
+    }
+}
+
+pub(crate) fn self_signed(
+    pass: &Pass,
+    key: &SigningKey,
+) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), Any> {
+    let key = rcgen::KeyPair::from_pem(&key.to_pem()?)?;
+    let mut content = rcgen::CertificateParams::default();
+    content.subject_alt_names = vec![rcgen::SanType::URI(pass.to_string().try_into()?)];
+    Ok((content.self_signed(&key)?.into(), key.into()))
+}
+
+/// Plain HTTP will do, since a pass is public and proves itself.
+async fn download(url: &Url, ca: Option<&str>) -> Result<String, Any> {
+    let request = http::Request::get(&url[Position::BeforePath..Position::AfterQuery])
+        .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
+        .body(Default::default())?;
+    let reply = match url.scheme() {
+        "https" => {
+            exchange(
+                client::dial_http1(&url.origin().ascii_serialization(), ca).await?,
+                request,
+                LONGEST_FILE,
+            )
+            .await?
+        }
+        _ => {
+            let address = format!(
+                "{}:{}",
+                url.host_str().unwrap_or_default(),
+                url.port().unwrap_or(80)
+            );
+            exchange(TcpStream::connect(address).await?, request, LONGEST_FILE).await?
+        }
+    };
+    match reply.status() {
+        http::StatusCode::OK => Ok(String::from_utf8_lossy(reply.body()).into_owned()),
+        status => Err(format!("it answered {status}").into()),
+    }
+}

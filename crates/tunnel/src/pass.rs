@@ -1,0 +1,96 @@
+//! A machine's name and pass, as text: `dta-machine:NAME/DAY/HEX`.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base::time::unix_seconds;
+use mpin::{Day, Identity};
+use wire::api::PermitDate;
+use wire::keys::VerifyingKey;
+
+pub(crate) const SCHEME: &str = "dta-machine:";
+const LONGEST_NAME: usize = 200;
+
+/// Safe in a file name, a URL and a log line.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name(String);
+
+impl Name {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// What the D-TAs sign. It ties the name to one key, so a copied pass is of no use.
+    pub fn identity(&self, key: &VerifyingKey) -> Identity {
+        let parts = [b"dta machine v1", self.0.as_bytes(), key.as_bytes()];
+        let with_length = |part: &[u8]| [&(part.len() as u16).to_be_bytes(), part].concat();
+        Identity::of_mpin_id(&parts.map(with_length).concat())
+    }
+}
+
+impl FromStr for Name {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+        match text.len() <= LONGEST_NAME
+            && text.starts_with(is_plain)
+            && text.chars().all(|c| is_plain(c) || ".-".contains(c))
+        {
+            true => Ok(Self(text.to_owned())),
+            false => Err(format!(
+                "expected a name such as sensor-7.plant: at most {LONGEST_NAME} of a-z, 0-9, and after the first also . and -"
+            )),
+        }
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Not yet checked, and not secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pass {
+    pub name: Name,
+    /// In UTC.
+    pub last_day: PermitDate,
+    /// See [`mpin::pass::Pass`].
+    pub point: [u8; 48],
+}
+
+impl FromStr for Pass {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        let read = || {
+            let (name, rest) = text.strip_prefix(SCHEME)?.split_once('/')?;
+            let (day, point) = rest.split_once('/')?;
+            Some(Self {
+                name: name.parse().ok()?,
+                last_day: day.parse().ok()?,
+                point: hex::FromHex::from_hex(point).ok()?,
+            })
+        };
+        read().ok_or("expected one line, dta-machine:NAME/DAY/HEX")
+    }
+}
+
+impl fmt::Display for Pass {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{SCHEME}{}/{}/{}",
+            self.name,
+            self.last_day,
+            hex::encode(self.point)
+        )
+    }
+}
+
+/// The number of this day in UTC.
+pub fn today() -> u32 {
+    Day::from_unix_seconds(unix_seconds()).number()
+}

@@ -1,0 +1,47 @@
+// An old application with a password form and form.js. It binds to the directory at LDAP, or else asks the login itself.
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { ISSUER, PORT, browser, click, device, dta, enrol, sees, type } from './stage.js';
+
+const [PIN, APP, { LDAP }] = ['904711', `http://127.0.0.1:${PORT}/login`, process.env];
+const script = await (await fetch(`${ISSUER}/form.js`)).text();
+const vpn = JSON.parse(dta('app', 'add', 'vpn', '--radius', '--json')).client_secret;
+const redeem = async (secret, name, password) => {
+  const body = new URLSearchParams({ 'User-Name': name, 'User-Password': password });
+  return (await fetch(`${ISSUER}/otp/radius`, { method: 'POST', headers: { authorization: `Bearer ${secret}` }, body })).status === 204;
+};
+const bind = (name, password) => spawnSync('ldapwhoami', ['-x', '-H', LDAP, '-D', `uid=${name},dc=example`, '-w', password]).status === 0;
+const accepts = (name, password) => (LDAP ? bind(name, password) : redeem(readFileSync('secret', 'utf8'), name, password));
+
+let posted;
+const server = createServer(async (request, reply) => {
+  reply.setHeader('content-type', request.url === '/form.js' ? 'text/javascript' : 'text/html');
+  if (request.method === 'GET') {
+    return reply.end(request.url === '/form.js' ? script : `<main><form method="post"><input name="user"><input type="password" name="word"><input type="submit" name="go" value="Log in"></form></main>
+      <script src="form.js" data-login="${ISSUER}" data-application="wiki" defer></script>`);
+  }
+  posted = Object.fromEntries(new URLSearchParams(await text(request)));
+  const [atTheVpn, asBen] = [await redeem(vpn, posted.user, posted.word), await accepts('ben', posted.word)];
+  reply.end(`<main>${posted.user} ${posted.go}: ${[atTheVpn, asBen, await accepts(posted.user, posted.word), await accepts(posted.user, posted.word)]}</main>`);
+}).listen(PORT, '127.0.0.1');
+
+const page = await device();
+dta('user', 'add', 'ben');
+await enrol(page, dta('user', 'add', 'alice'), PIN);
+await click(page, 'One-time password');
+await sees(page, 'which application?');
+await page.goto(`${APP}#name=ben&password=X&state=`);
+await page.waitForURL(APP);
+await click(page, 'Sign in with PIN');
+await sees(page, 'continue to wiki');
+assert.equal(posted, undefined);
+await type(page, 'continue to wiki', PIN);
+await sees(page, 'alice Log in: false,false,true,false');
+assert.equal(page.url(), APP);
+await page.goto(`${ISSUER}/#password=vpn&state=1`);
+await sees(page, 'gets no passwords');
+await browser.close();
+server.close();

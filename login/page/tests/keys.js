@@ -1,0 +1,70 @@
+// What a device's token is under: a fingerprint, and a master key that changes twice.
+import assert from 'node:assert/strict';
+import { copyFileSync } from 'node:fs';
+import { setTimeout } from 'node:timers/promises';
+import { ISSUER, PHONE, browser, device, dta, enrol, examine, sees, type } from './stage.js';
+
+const [PIN, NEXT] = ['904711', '381905'];
+const page = await device(PHONE);
+const cdp = await page.context().newCDPSession(page);
+await cdp.send('WebAuthn.enable');
+const plugIn = (hasPrf) => cdp.send('WebAuthn.addVirtualAuthenticator', {
+  options: { protocol: 'ctap2', ctap2Version: 'ctap2_1', transport: 'internal', hasResidentKey: true, hasUserVerification: true, isUserVerified: true, hasPrf },
+});
+const stored = () => page.evaluate(async () => (await (await import(document.querySelector('[src$="device.js"]').src)).locals()).map(({ identity, token }) => [identity, Object.keys(token).join()]));
+async function signIn(pin, text) {
+  await page.context().clearCookies();
+  await page.goto(ISSUER);
+  await type(page, 'ann, your PIN', pin);
+  await sees(page, text);
+}
+const status = () => JSON.parse(dta('user', 'status', '--json'));
+async function rotate(file) {
+  copyFileSync(file, 'etc/dta/login/verifier.toml');
+  process.kill(Number(process.env.VERIFIER), 'SIGHUP');
+  while (!status().devices_to_move) await setTimeout(50);
+}
+
+const plain = await plugIn(false);
+await page.goto(dta('user', 'add', 'ann'));
+await type(page, 'choose a PIN', PIN);
+await page.getByLabel('fingerprint or face').check();
+await examine(page, 'third-factor', 'same PIN again');
+await page.locator('[type=password]').focus();
+await type(page, 'same PIN again', PIN);
+await sees(page, 'remove the tick');
+await cdp.send('WebAuthn.removeVirtualAuthenticator', plain);
+const finger = await plugIn(true);
+await type(page, 'same PIN again', PIN);
+await sees(page, 'You are signed in');
+const [[first, parts]] = await stored();
+assert.equal(parts, 'credential,iv,sealed');
+
+const other = await device();
+await enrol(other, dta('user', 'add', 'ben'), PIN);
+await rotate('second.toml');
+assert.match(dta('user', 'status'), /old key +2 devices of 2 users/);
+await signIn(PIN, 'You are signed in');
+const [[second, kept]] = await stored();
+assert.deepEqual([second === first, kept, status().devices_to_move], [false, parts, 1]);
+assert.equal(await page.getByRole('listitem').count(), 1);
+
+// After a leak, the move needs another PIN. Ben has missed his.
+dta('user', 'remove', 'ben');
+await rotate('third.toml');
+await signIn(PIN, 'needs a new PIN');
+await type(page, 'needs a new PIN', PIN);
+await examine(page, 'new-pin', 'That is the PIN you use now');
+await type(page, 'needs a new PIN', NEXT);
+await type(page, 'same PIN again', NEXT);
+await sees(page, 'You are signed in');
+await signIn(PIN, '2 tries left');
+
+// All that a copy of the profile holds, without the person, and then with a thief's own authenticator.
+await cdp.send('WebAuthn.setUserVerified', { ...finger, isUserVerified: false });
+await signIn(NEXT, 'was not confirmed');
+await cdp.send('WebAuthn.removeVirtualAuthenticator', finger);
+await plugIn(true);
+await signIn(NEXT, 'was not confirmed');
+assert.equal(JSON.parse(dta('user', 'show', 'ann', '--json')).devices.find(({ state }) => state === 'active').wrong_in_a_row, 1);
+await browser.close();

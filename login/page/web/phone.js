@@ -1,0 +1,48 @@
+// The views in which a phone signs in another screen. The digits travel from the phone to the screen, never the other way.
+import { Refusal, call } from './device.js';
+import { button, describeBrowser, h, p, qrCode, show, showCode, t, textForm } from './view.js';
+
+const DIGITS = 6;
+
+/** On the screen. @param {?string} request @param {(confirmed: { onward: string }) => unknown} then @param {() => unknown} leave */
+export async function usePhone(request, then, leave) {
+  const { code, qr } = await call('phone', { request, browser: describeBrowser() });
+  const confirm = async (/** @type {string} */ typed) => {
+    const digits = typed.normalize('NFKC').replace(/[\s-]/g, '');
+    if (digits.length !== DIGITS || /\D/.test(digits)) throw new Refusal('digits-length', DIGITS);
+    return then(await call('confirm', { request, code, digits }));
+  };
+  // A network has only a few codes at a time.
+  const instead = (/** @type {() => unknown} */ view) => () => call('decline', { code }).then(view, view);
+  show(
+    t('phone.use'),
+    p(t('phone.how', { site: location.host })),
+    qrCode(qr, t('phone.qr')),
+    showCode(code),
+    textForm(t('phone.digits'), 'one-time-code', confirm),
+    button(t('phone.again'), instead(() => usePhone(request, then, leave)), 'quiet'),
+    button(t('back'), instead(leave), 'quiet'),
+  );
+}
+
+/** On the phone: what the code is for. @param {string} code @param {(application: string) => unknown} agree @param {() => unknown} leave */
+export async function askApproval(code, agree, leave) {
+  const { application, browser, same_address } = await call('approval', { code });
+  const decline = async () => {
+    await call('decline', { code }).catch(() => {});
+    show(t('approve.declined'), p(t('approve.nothing')), button(t('done'), leave, 'main'));
+  };
+  show(
+    t('approve.title', { application }),
+    p(t('approve.browser', { browser })),
+    h('p', same_address ? {} : { class: 'warn' }, same_address ? t('approve.near') : t('approve.far')),
+    p(t('approve.only')),
+    button(t('continue'), () => agree(application)),
+    button(t('approve.not-me'), decline),
+  );
+}
+
+/** On the phone, after the PIN. @param {string} digits @param {() => unknown} leave */
+export function showDigits(digits, leave) {
+  show(t('approve.digits'), showCode(digits), h('p', { class: 'warn' }, t('approve.secret')), button(t('done'), leave, 'main'));
+}

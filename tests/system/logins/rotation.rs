@@ -1,0 +1,108 @@
+//! A new master key for the login, as docs/new-key.md has it.
+
+use serde_json::json;
+
+use crate::common::Dta;
+use crate::common::login_site::{ETC, LoginSite};
+use crate::common::process::wait_for;
+
+/// Rotates at these D-TAs, and writes `KEY.toml`, which pins only the new keys.
+pub(super) fn rotate(site: &LoginSite, dtas: &[&Dta], key: &str) {
+    let mut file: toml::Table = "key_file = 'customer.key'".parse().unwrap();
+    let section = |dta: &&Dta| {
+        let mut printed: toml::Table = dta
+            .operator(&["customer", "rotate", "login", "--json"])
+            .ok()
+            .parse::<serde_json::Value>()
+            .unwrap()["customer_toml"]
+            .as_str()
+            .unwrap()
+            .parse()
+            .unwrap();
+        let mut section = printed.remove("dta").unwrap()[0]
+            .as_table()
+            .unwrap()
+            .clone();
+        let keys = section["keys"].as_table_mut().unwrap();
+        let newest = keys.keys().max().unwrap().clone();
+        keys.retain(|version, _| version == newest);
+        section.insert("ca_file".to_owned(), dta.arg("ca.pem").into());
+        section
+    };
+    file.insert(
+        "dta".to_owned(),
+        Vec::from_iter(dtas.iter().map(section)).into(),
+    );
+    site.write(&format!("{key}.toml"), &file.to_string());
+}
+
+/// Fetches the server share of `KEY.toml`, and makes today's key the previous one.
+pub(super) fn configure(site: &LoginSite, key: &str, new_pin: bool) {
+    wait_for("the new key", || {
+        site.run(&format!(
+            "request server-share --config {key}.toml --out {key}.share"
+        ))
+        .code
+            == 0
+    });
+    let old: toml::Table = site.read(&format!("{ETC}/verifier.toml")).parse().unwrap();
+    site.configure(
+        "verifier",
+        &format!(
+            "customer = '../../../{key}.toml'\nserver_share = '../../../{key}.share'\n\
+         [previous]\ncustomer = {}\nserver_share = {}\nlast_day = 2999-01-01\nnew_pin = {new_pin}",
+            old["customer"], old["server_share"]
+        ),
+    );
+}
+
+/// The user's device is under the previous key, and then under the new one.
+#[track_caller]
+pub(super) fn moves(site: &LoginSite, name: &str) {
+    let left = || {
+        site.json("user status")["devices_to_move"]
+            .as_u64()
+            .unwrap()
+    };
+    let before = left();
+    for _ in 0..2 {
+        site.log_in(name, "pin").ok();
+        assert_eq!(left(), before - 1);
+    }
+}
+
+#[test]
+fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
+    let mut site = LoginSite::start();
+    site.enrolled("ann");
+    site.enrolled("ben");
+    let copy = site.read("ann.device");
+    rotate(&site, &[&site.dtas[0], &site.dtas[1]], "k2");
+    configure(&site, "k2", false);
+    site.start_verifier();
+    assert!(
+        site.run("user status")
+            .ok()
+            .contains("old key   2 devices of 2 users; they can move until 2999")
+    );
+    moves(&site, "ann");
+    site.write("copy.device", &copy);
+    assert!(site.log_in("copy", "pin").failed(4).contains("removed"));
+
+    site.dtas[1].proxy = None;
+    site.log_in("ben", "pin").ok();
+    assert_eq!(site.json("user status")["users_to_move"], json!(1));
+    site.dtas[1].start_proxy();
+    site.start_verifier();
+    moves(&site, "ben");
+
+    for dta in &site.dtas {
+        dta.operator(&["customer", "retire", "login", "k1", "--yes", "k1"])
+            .ok();
+    }
+    let file = format!("{ETC}/verifier.toml");
+    site.write(&file, &site.read(&file).replace("2999", "2020"));
+    site.start_verifier();
+    site.log_in("ann", "pin").ok();
+    assert!(!site.run("user status").ok().contains("old key"));
+}
