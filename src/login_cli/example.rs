@@ -85,6 +85,10 @@ async fn answer(party: &Party, head: Parts) -> Reply {
                     .send_to_login(&[("authorization_details", &details)])
                     .await
             }
+            _ if query.get("error") == Some("access_denied") => Ok(page(
+                200,
+                "<h1>Nothing was signed</h1>\n<p><a href=\"/\">Back</a></p>",
+            )),
             (_, None) => party.send_to_login(&[]).await,
             (_, Some(state)) => match party.receive(&head, &query, state).await? {
                 Some(entered) => {

@@ -83,6 +83,8 @@ enum Command {
 struct Machine {
     /// One for each key that it has had, the current one last.
     identities: Vec<IdentityHex>,
+    /// So many of the first are revoked.
+    revoked: usize,
     /// `None` once it is revoked.
     current: Option<Current>,
 }
@@ -98,9 +100,10 @@ pub(crate) fn run(args: &MachineCommand) -> Result {
     let client = Config::load(&args.config)
         .map_err(failure::config)
         .and_then(|config| Client::new(config).map_err(failure::client))?;
-    let days = wait(permit_days(&client))??;
+    let days = || wait(permit_days(&client))?;
     match &args.command {
         Command::Public(key) => {
+            days()?;
             let issued = of_the_suite(
                 wait_naming(&client, client.server_share(key.which(), Source::All))?
                     .map_err(failure::client)?,
@@ -108,8 +111,8 @@ pub(crate) fn run(args: &MachineCommand) -> Result {
             let public = hex::encode(*issued.share.to_compressed());
             args.tell(&json!({ "public": public }), &public)
         }
-        Command::Add { name, file, key } => args.add(&client, name, file, key),
-        Command::Renew { out, key } => args.renew(&client, days, out, key),
+        Command::Add { name, file, key } => days().and_then(|_| args.add(&client, name, file, key)),
+        Command::Renew { out, key } => args.renew(&client, days()?, out, key),
         Command::Revoke { name } => args.revoke(&client, name),
     }
 }
@@ -161,7 +164,12 @@ impl MachineCommand {
         }
         let identity = IdentityHex::from_bytes(*name.identity(&public).as_bytes());
         let mut machine = self.read(name)?.unwrap_or_default();
-        if machine.current.is_none() && machine.identities.contains(&identity) {
+        if machine
+            .identities
+            .iter()
+            .take(machine.revoked)
+            .any(|revoked| *revoked == identity)
+        {
             return Err(conflict(format!("this key of {name} is revoked"))
                 .remedy_is("make a new key on the machine"));
         }
@@ -203,6 +211,7 @@ impl MachineCommand {
                 Ok(Machine {
                     mut identities,
                     current: Some(current),
+                    ..
                 }) => waiting.extend(identities.pop().map(|identity| (identity, (name, current)))),
                 Ok(_) => files::raw::remove_if_there(&file(&name)).map_err(failed)?,
                 Err(error) => troubles.push(base::error::causes(&error)),
@@ -282,9 +291,10 @@ impl MachineCommand {
                 .remedy_is("check the name, and --dir")
         })?;
         // First, so that renewals stop even if a D-TA is away.
-        machine.current = None;
+        (machine.current, machine.revoked) = (None, machine.identities.len());
         self.write(name, &machine)?;
         let from = wait(async {
+            permit_days(client).await?;
             let mut latest = None;
             for identity in &machine.identities {
                 let answers = client

@@ -86,7 +86,7 @@ systemctl start dta-login-backup@login.service
 [ ! -e /var/backups/dta-login/login/nightly-old.db ]
 test -s /var/backups/dta-login/login/nightly-*.db
 dta doctor login
-said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,login-backup}@login.service dta-portal@login.socket 2>&1) || true
+said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup}@login.service dta-portal@login.socket 2>&1) || true
 [ -z "$said" ] || { echo "$said"; false; }
 ok "$(wc -l <commands) more commands lead to the first login, each process as its own user"
 
@@ -108,6 +108,27 @@ dta device login --device alice.device --pin-file pin
 systemctl start dta-login-backup@login.service
 dta user status | grep '^database  PostgreSQL'
 ok "the login moves to PostgreSQL, and its units allow that"
+
+mkdir -p /etc/dta/tunnels
+(
+  cd /etc/dta/tunnels
+  dta request new-key --out customer.key
+  dta customer add plant-machines --key customer.pub --key-file customer.key --ca-file /etc/dta/east/ca.pem >customer.toml
+  dta request new-key --out machine.key
+  chown dta-tunnel machine.key
+  for _ in {1..50}; do dta machine add self machine.pub && break; sleep 0.2; done
+  dta machine renew
+  for end in "near 7001 7002 to" "far 7002 9464 listen"; do
+    read -r name from to tls <<<"$end"
+    printf '%s = "%s"\n' listen "127.0.0.1:$from" to "127.0.0.1:$to" tls "$tls" public "$(dta machine public)" \
+      key machine.key pass passes/self.pass >"$name.toml"
+    echo 'allow = ["self"]' >>"$name.toml"
+  done
+) >tunnel.log 2>&1
+systemctl start dta-tunnel@{near,far}
+systemctl reload dta-tunnel@near
+says '"issuing":true' curl -sf http://127.0.0.1:7001/health
+ok "two tunnels run as units, and carry a request"
 
 expect >west.log <<'KEYS'
 set timeout 120

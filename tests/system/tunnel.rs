@@ -175,6 +175,7 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
     }
     // Whoever has kept the machine's file gets no pass from it either.
     fleet.run("machine add b.plant stranger.pub").ok();
+    fleet.run("machine add b.plant b.plant.pub").failed(6);
     let file = fs::read(fleet.0.path("machines/b.plant.machine")).unwrap();
     assert!(
         fleet
@@ -206,7 +207,7 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
 
 #[test]
 fn mistakes_are_named_on_the_machine_that_has_them() {
-    let one = Dta::unlocked("one");
+    let mut one = Dta::unlocked("one");
     let people = Fleet(Customer::of(&[&one], "people"));
     let refused = people.run("machine public");
     assert!(refused.stdout.is_empty() && refused.failed(4).contains("does not end in -machines"));
@@ -271,6 +272,19 @@ fn mistakes_are_named_on_the_machine_that_has_them() {
     assert!(
         verifier.code != 0 && verifier.stderr.contains("for machines"),
         "{verifier:?}"
+    );
+
+    one.proxy = None;
+    assert!(
+        fleet
+            .run("machine revoke a.plant")
+            .failed(1)
+            .contains("run this again")
+    );
+    assert!(
+        !fs::read_to_string(fleet.0.path("machines/a.plant.machine"))
+            .unwrap()
+            .contains("[current]")
     );
 }
 

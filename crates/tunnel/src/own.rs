@@ -143,7 +143,7 @@ async fn download(url: &Url, ca: Option<&str>) -> Result<String, Any> {
         }
     };
     match reply.status() {
-        http::StatusCode::OK => Ok(String::from_utf8_lossy(reply.body()).into_owned()),
+        http::StatusCode::OK => Ok(base::text::decode(reply.body())?.to_string()),
         status => Err(format!("it answered {status}").into()),
     }
 }

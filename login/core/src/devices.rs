@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{DeviceName, DeviceView};
 use crate::ids::{DeviceId, MasterId, UserId};
+use crate::moves::moved_from_revoked;
 use crate::names::visible;
 use crate::records::{Device, State, User};
 use crate::settings::Master;
@@ -155,8 +156,12 @@ impl Login<'_> {
 fn views(all: Vec<Device>, current: [MasterId; 2]) -> Vec<DeviceView> {
     let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
     let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
+    let barred = moved_from_revoked(&all);
     let view = |device: Device| DeviceView {
-        state: device.standing(),
+        state: match device.standing() {
+            State::Active if barred.contains(&device.identity) => State::Revoked,
+            state => state,
+        },
         descends_from: kept.get(&device.identity).copied(),
         after_revoked: revoked.contains_key(&device.identity),
         old_key: !current.contains(&device.master),

@@ -77,3 +77,20 @@ impl<'a> Login<'a> {
 pub(crate) fn predecessor(device: &Device) -> Option<DeviceId> {
     device.moved.and(device.added_by.device())
 }
+
+/// As [`Login::was_revoked_before_moving`], for all of one user's devices, oldest first.
+pub(crate) fn moved_from_revoked(all: &[Device]) -> Vec<DeviceId> {
+    let is_revoked = |identity| {
+        all.iter()
+            .any(|one| one.identity == identity && one.standing() == State::Revoked)
+    };
+    let mut barred = Vec::new();
+    for device in all {
+        if predecessor(device)
+            .is_some_and(|earlier| barred.contains(&earlier) || is_revoked(earlier))
+        {
+            barred.push(device.identity);
+        }
+    }
+    barred
+}

@@ -6,7 +6,7 @@ import { createServer } from 'node:http';
 import * as oidc from 'openid-client';
 import { ISSUER, PHONE, PORT, browser, click, device, dta, enrol, examine, sees, type } from './stage.js';
 
-const [PIN, APP, TEXT] = ['904711', `http://127.0.0.1:${PORT}`, 'Pay 25.00 € to <b>Müller & Co</b>\nOrder 1042'];
+const [PIN, APP, TEXT] = ['904711', `http://127.0.0.1:${PORT}`, 'Pay 25.00 € to <b>Müller & Co</b>\nOrder 1042' + '\n1 book'.repeat(50)];
 const { client_secret } = JSON.parse(dta('app', 'add', 'bank', '--name', 'Bank', '--phone', '--may-sign', '--redirect', `${APP}/in`, '--json'));
 const config = await oidc.discovery(new URL(ISSUER), 'bank', client_secret);
 oidc.enableNonRepudiationChecks(config);
@@ -66,6 +66,8 @@ await phone.goto(`${APP}/sign`);
 await click(phone, 'Do not sign');
 await sees(phone, 'access_denied');
 await phone.goto(`${APP}/sign`);
+await sees(phone, 'Bank asks you to sign');
+assert.equal(await phone.evaluate(() => window.scrollY), 0);
 await examine(phone, 'sign', 'Bank asks you to sign');
 assert.equal(await phone.locator('.text').innerText(), TEXT);
 await type(phone, 'Bank asks you to sign', PIN);

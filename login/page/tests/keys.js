@@ -56,7 +56,12 @@ await signIn(PIN, 'needs a new PIN');
 await type(page, 'needs a new PIN', PIN);
 await examine(page, 'new-pin', 'That is the PIN you use now');
 await type(page, 'needs a new PIN', NEXT);
+// The connection breaks just after the move.
+await page.route('**/api/begin', (route) => (route.request().postDataJSON().purpose.to === 'sign-in' ? route.abort() : route.continue()));
 await type(page, 'same PIN again', NEXT);
+await sees(page, 'no connection');
+await page.unrouteAll();
+await type(page, 'ann, your PIN', NEXT);
 await sees(page, 'You are signed in');
 await signIn(PIN, '2 tries left');
 

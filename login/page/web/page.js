@@ -182,11 +182,14 @@ function approve(code) {
  * @param {Local} local @param {string} pin @param {(device: Local, pin: string) => unknown} then
  */
 async function afterMoving(local, pin, then) {
-  const { moves, new_pin } = context.moving ? await call('key', local.device).catch(() => ({})) : {};
+  const { moves, new_pin } = context.moving ? await call('key', local.device).catch((error) => (is(error, ...FINAL) ? {} : Promise.reject(error))) : {};
   if (!moves) return then(local, pin);
   const move = async (/** @type {string} */ code, /** @type {string} */ chosen) => {
     const next = await succeed(local, code, '', chosen).catch(() => null);
-    if (next && (await call('permit', next.device).then(() => true, () => false))) return then(next, chosen);
+    if (next && (await call('permit', next.device).then(() => true, () => false))) {
+      // Whatever fails from here on, the next attempt is the successor's.
+      return Promise.resolve(then(next, chosen)).catch((error) => signIn(next).then(() => Promise.reject(error)));
+    }
     if (next) await fallBack(next);
     return chosen === pin ? then(local, pin) : show(t('move.later'), p(t('move.kept')), button(t('continue'), () => then(local, pin), 'main'));
   };
@@ -216,8 +219,11 @@ async function tryPin(local, pin, purpose, then) {
 /** @param {Local} local @param {string} submit @param {Task['purpose']} purpose @param {Task['then']} then */
 const pinFor = (local, submit, purpose, then) => pinForm({ ...local, submit }, (pin) => tryPin(local, pin, purpose, then));
 
-/** @param {Local} local @param {unknown} refusal */
-function deviceIsOut(local, refusal) {
+/** @param {Local} local @param {unknown} refusal @returns {Promise<void>} */
+async function deviceIsOut(local, refusal) {
+  // Another tab may have replaced it.
+  const stored = (await locals()).find(({ user }) => user === local.user);
+  if (stored && stored.identity !== local.identity) return signIn(stored);
   show(
     t('gone.title', { name: local.name }),
     p(explain(refusal)),
@@ -370,9 +376,10 @@ async function account(mine) {
 
 /** @param {Local} local @param {Taker[]} takers */
 function password(local, takers) {
-  const get = (/** @type {Taker} */ { id }) => codeFor(local, { to: 'get-password', application: id }, t('otp.title'), t('otp.how'));
-  if (takers.length === 1) return get(takers[0]);
-  return show(t('otp.which'), ...takers.map((one) => button(one.name ?? one.id, () => get(one))), back(home));
+  const get = (/** @type {Taker} */ { id }, /** @type {string} */ how) => codeFor(local, { to: 'get-password', application: id }, t('otp.title'), how);
+  const named = (/** @type {Taker} */ one) => get(one, t('otp.for', { application: one.name ?? one.id }));
+  if (takers.length === 1) return takers[0].form ? named(takers[0]) : get(takers[0], t('otp.how'));
+  return show(t('otp.which'), ...takers.map((one) => button(one.name ?? one.id, () => named(one))), back(home));
 }
 
 /** @param {Device} device @param {string} verb @param {() => unknown} action */
@@ -409,16 +416,17 @@ function remove(local, device, all) {
 /** The new PIN belongs to a new device, which ends this one. So a copy of the old token is worth nothing. @param {Local} local @param {Account} mine */
 function changePin(local, mine) {
   const label = mine.devices.find((device) => device.identity === local.identity)?.label ?? describeBrowser();
-  const choose = async (/** @type {Accepted} */ { code }) => {
+  const choose = async (/** @type {string} */ old, /** @type {Accepted} */ { code }) => {
     const invited = await call('invitation', { code });
     const finish = async (/** @type {string} */ pin) => {
       const next = await succeed(local, code, label, pin).catch((error) => Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error));
       await logIn(next, pin, { to: 'sign-in' });
       show(t('change.done'), p(t('change.after')), button(t('done'), home, 'main'));
     };
-    choosePin({ title: t('change.choose'), why: t('enrol.why'), submit: t('change.title') }, { name: invited.name, digits: invited.pin_digits }, finish);
+    choosePin({ title: t('change.choose'), why: t('enrol.why'), submit: t('change.title'), old }, { name: invited.name, digits: invited.pin_digits }, finish);
   };
-  show(t('change.title'), p(t('change.first')), pinFor(local, t('continue'), () => ({ to: 'add-device' }), choose), back(home));
+  const check = (/** @type {string} */ old) => tryPin(local, old, () => ({ to: 'add-device' }), (accepted) => choose(old, accepted));
+  show(t('change.title'), p(t('change.first')), pinForm({ ...local, submit: t('continue') }, check), back(home));
 }
 
 /** @param {Local} local @param {Purpose} purpose @param {string} title @param {string} how */

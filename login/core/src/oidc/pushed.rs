@@ -177,13 +177,19 @@ fn detail_in(form: &Form) -> Result<Option<Detail>> {
         bad("expected an array of one object with the type sign, a text, and optionally sha256")
     })?;
     let Detail::Sign { text, sha256 } = &detail;
+    let blanks = Vec::from_iter(text.lines().map(|line| line.trim().is_empty()));
     let mistakes = [
+        (
+            blanks.windows(2).any(|two| two == [true; 2]),
+            "the text cannot have two empty lines in a row, which could hide a part",
+        ),
         (
             text.trim().is_empty() || text.chars().count() > LONGEST_TEXT,
             "the text must have 1 to 2,000 characters",
         ),
         (
-            text.lines().any(|line| hidden_in(line).is_some()),
+            text.lines()
+                .any(|line| hidden_in(line).is_some() || line.contains(is_never_drawn)),
             "the text can have line breaks, but no tab, no invisible character and no mark of direction",
         ),
         (
@@ -197,6 +203,24 @@ fn detail_in(form: &Form) -> Result<Option<Detail>> {
         Some((_, why)) => Err(bad(why)),
         None => Ok(Some(detail)),
     }
+}
+
+/// What names may have, but a text to sign may not: Arabic's mark of direction, fillers, and tags.
+fn is_never_drawn(c: char) -> bool {
+    matches!(
+        c,
+        '\u{34f}'
+            | '\u{61c}'
+            | '\u{115f}'
+            | '\u{1160}'
+            | '\u{17b4}'
+            | '\u{17b5}'
+            | '\u{180e}'
+            | '\u{2800}'
+            | '\u{3164}'
+            | '\u{ffa0}'
+            | '\u{e0000}'..='\u{e007f}'
+    )
 }
 
 /// The claims of a compact JWS that this P-256 point has signed, and that names it in its header.

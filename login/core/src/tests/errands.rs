@@ -146,7 +146,15 @@ fn only_the_devices_signature_of_the_pushed_text_finishes_a_request_and_only_onc
             .unwrap()
             .contains("error=invalid_authorization_details")
     );
-    for bad in [" ", "a\u{202e}b", "a\tb", &"ä".repeat(2_001)] {
+    for bad in [
+        " ",
+        "a\u{202e}b",
+        "a\tb",
+        "\u{61c}1 2",
+        "\u{3164}",
+        "a\n\n \nb",
+        &"ä".repeat(2_001),
+    ] {
         says(push(&world, bad), "invalid_authorization_details");
     }
     let pushed = push(&world, &"😀".repeat(2_000)).unwrap();
