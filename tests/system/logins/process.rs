@@ -49,7 +49,7 @@ fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
             .send("GET /logout", &[&format!("x-forwarded-for: {chain}")], "")
             .status
     });
-    assert_eq!(statuses, [303, 429, 303]);
+    assert_eq!(statuses, [400, 429, 400]);
 
     site.configure("portal", "serves = ['applications']");
     site.portal.as_ref().unwrap().signal(Signal::HUP);
