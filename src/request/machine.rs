@@ -202,7 +202,10 @@ impl MachineCommand {
                 )
                 .remedy_is("ask the operators for a `permit_window_days` of 2 or more")
             })?;
-        files::make_directories(out)?;
+        // Not for the owner alone: a web server or a tunnel reads it.
+        std::fs::create_dir_all(out).map_err(|error| {
+            failed(format!("cannot make {}: {error}", out.display())).remedy_is("check --out")
+        })?;
         let file = |name: &Name| out.join(format!("{name}.pass"));
         // One bad file must not let the other machines' passes run out.
         let (mut waiting, mut troubles) = (HashMap::new(), Vec::new());
