@@ -16,14 +16,16 @@ summary=target/schemathesis/summary.txt
 rm -f "$summary"
 run() { cargo test --workspace --locked --no-fail-fast "$@"; }
 # The login's tests once more, on PostgreSQL. Those of several machines have run there already.
+# The stories in a browser are slow and mostly about the page, so only the long run repeats them.
 on_postgres() {
-  local program found=0 status=0
+  local program found=0 status=0 skipped=(--skip logins::machines)
+  [ -n "${DTA_TEST_LONG:-}" ] || skipped+=(--skip logins::outside)
   printf '\n== the login on PostgreSQL\n'
   while read -r name program; do
     found=$((found + 1))
     case $name in
       login) (cd login/core && DTA_TEST_DATABASE=postgres "$program") || status=1 ;;
-      system) DTA_TEST_DATABASE=postgres "$program" logins:: --skip logins::machines || status=1 ;;
+      system) DTA_TEST_DATABASE=postgres "$program" logins:: "${skipped[@]}" || status=1 ;;
     esac
   done < <(cargo test --workspace --locked --no-run --quiet --message-format=json |
     jq -r 'select(.profile.test and (.target.name | IN("login", "system"))) | "\(.target.name) \(.executable)"')

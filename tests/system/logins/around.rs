@@ -341,7 +341,7 @@ fn an_invitation_goes_by_sms_and_its_number_is_kept_nowhere() {
     );
     let order = r#"{"userId":"ben","delivery":"sms","phoneNumber":"+491701234568"}"#;
     assert_eq!(
-        crate::common::visitor::Visitor::of(&site)
+        Visitor::of(&site)
             .send("POST /verification", &[&bearer], order)
             .status,
         200
@@ -354,5 +354,26 @@ fn an_invitation_goes_by_sms_and_its_number_is_kept_nowhere() {
                 .contains("4917012345"),
             "{file}"
         );
+    }
+}
+
+#[test]
+fn a_phone_is_offered_only_to_its_applications_and_networks() {
+    let mut site = LoginSite::start();
+    for app in ["kiosk --phone", "shop"] {
+        site.app(&format!("{app} --redirect https://a.example/"));
+    }
+    for (network, app, is_offered) in [
+        ("127.0.0.0/8", "kiosk", true),
+        ("127.0.0.0/8", "shop", false),
+        ("192.0.2.0/24", "kiosk", false),
+    ] {
+        site.configure("verifier", &format!("phone_networks = ['{network}']"));
+        site.start_verifier();
+        let mut screen = Visitor::of(&site);
+        let page = screen.get(&format!("/authorize?client_id={app}&response_type=code&scope=openid&redirect_uri=https://a.example/"));
+        let asking = json!({ "request": page.header("location").unwrap().split_once("#request=").unwrap().1 });
+        assert_eq!(screen.api("context", &asking)["asked"]["phone"], is_offered);
+        assert_eq!(screen.api("phone", &asking)["code"].is_string(), is_offered);
     }
 }

@@ -124,7 +124,17 @@ fn three_machines_decide_as_one() {
         .configure("default_transaction_isolation = 'repeatable read'");
     let site = site.running();
     let secret = site.app("app --radius --redirect https://app.example/cb");
+    // Joining also takes the files that only some sites have.
+    fs::write(site.path(ETC).join("logo.png"), b"\x89PNG\0\xff").unwrap();
+    site.configure("verifier", "logo = 'logo.png'\nprevious = { customer = 'old.toml', server_share = 'old.share', last_day = 2020-01-01 }");
+    for (file, copy) in [("customer.toml", "old.toml"), ("server-share", "old.share")] {
+        fs::copy(site.path(ETC).join(file), site.path(ETC).join(copy)).unwrap();
+    }
+    site.verifier.as_ref().unwrap().signal(Signal::HUP);
     let others = ["two", "three"].map(|root| Machine::join(&site, root));
+    for file in ["logo.png", "old.toml", "old.share"] {
+        assert!(site.path("two").join(ETC).join(file).exists(), "{file}");
+    }
     let (ports, alice) = (
         [site.port, others[0].port, others[1].port],
         phone(&site, "alice"),

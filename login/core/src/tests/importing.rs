@@ -223,3 +223,12 @@ fn neither_an_address_nor_a_first_id_hands_an_account_to_somebody_else() {
         "may be another person",
     );
 }
+
+#[test]
+fn a_search_finds_a_real_name_in_any_case() {
+    let world = World::new();
+    load(&world, "name,given_name oz,Özlem").unwrap();
+    for typed in ["özlem", "ÖZLEM", "zle"] {
+        assert_eq!(world.login().search(typed, 10).unwrap().len(), 1, "{typed}");
+    }
+}
