@@ -81,17 +81,18 @@ impl Visit<'_> {
             .files()
             .for_each(|path| self.readable("verifier", path));
         self.data_directory("verifier", &config.state_dir, 100, 0o077);
-        if let Some(program) = config
-            .mail_command
-            .first()
-            .filter(|program| program.contains('/') && !Path::new(program).exists())
-        {
-            self.say(
-                Level::Fail,
-                "mail",
-                format!("cannot find {program}"),
-                "install it, or correct `mail_command`",
-            );
+        for (kind, command) in [("mail", &config.mail_command), ("sms", &config.sms_command)] {
+            if let Some(program) = command
+                .first()
+                .filter(|program| program.contains('/') && !Path::new(program).exists())
+            {
+                self.say(
+                    Level::Fail,
+                    kind,
+                    format!("cannot find {program}"),
+                    format!("install it, or correct `{kind}_command`"),
+                );
+            }
         }
         let status = config
             .operator_socket

@@ -22,7 +22,7 @@ impl Visit<'_> {
         for (key, value) in table.iter().flatten() {
             let values = match value.as_array() {
                 // The rest are the program's arguments.
-                Some(words) if key == "mail_command" => words.get(..1).unwrap_or_default(),
+                Some(words) if key.ends_with("_command") => words.get(..1).unwrap_or_default(),
                 Some(values) => values,
                 None => std::slice::from_ref(value),
             };
@@ -67,7 +67,9 @@ fn start(role: &str, key: &str, value: &str) -> Option<Start> {
         (_, "pin_file") if value.starts_with("$CREDENTIALS_DIRECTORY") => None,
         // The system searches for a bare name.
         (_, "module") => value.contains('/').then_some(Start::File),
-        (_, "mail_command") => value.contains('/').then_some(Start::WorkingDirectory),
+        (_, "mail_command" | "sms_command") => {
+            value.contains('/').then_some(Start::WorkingDirectory)
+        }
         ("authority" | "proxy", _) => is_path.then_some(Start::WorkingDirectory),
         _ => is_path.then_some(Start::File),
     }

@@ -62,7 +62,7 @@ fn each_sample_and_the_doctor_say_where_relative_paths_lead() {
             .filter(|line| !line.starts_with('#') && line.contains("\"./"))
         {
             let key = line.split(' ').next().unwrap();
-            let is_named = match start == "the working directory" || key == "mail_command" {
+            let is_named = match start == "the working directory" || key.ends_with("_command") {
                 true => said.contains(&format!(
                     "`{key}` in {role}.toml counts from the working directory"
                 )),

@@ -65,7 +65,7 @@ pub struct Config {
     pub mail_command: Vec<String>,
     pub(super) mail_from: Option<Sender>,
     #[serde(default)]
-    pub(super) sms_command: Vec<String>,
+    pub sms_command: Vec<String>,
     pub(super) phone_networks: Option<Vec<IpRange>>,
     #[serde(default)]
     pub(super) third_factor: bool,
