@@ -20,14 +20,14 @@ pub fn chromium() -> &'static str {
     found.expect("no Chromium here; packaging/scripts/prerequisites.sh tests installs it")
 }
 
-/// The library that fakes the clock of a process that preloads it.
+/// The library that fakes the clock of a process that preloads it. The command `faketime` could name it, but fails
+/// if a killed process with the same number has left its semaphore behind.
 pub fn faketime_library() -> String {
-    let library = Command::new("faketime")
-        .args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])
-        .output()
-        .expect("packaging/scripts/prerequisites.sh tests installs faketime");
-    let library = String::from_utf8(library.stdout).expect("a path");
-    library.trim().to_owned()
+    let architectures = std::fs::read_dir("/usr/lib").expect("a Debian").flatten();
+    let mut libraries = architectures.map(|one| one.path().join("faketime/libfaketimeMT.so.1"));
+    let library = libraries.find(|library| library.exists());
+    let library = library.expect("packaging/scripts/prerequisites.sh tests installs faketime");
+    library.display().to_string()
 }
 
 /// The result of a finished command.
