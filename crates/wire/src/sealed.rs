@@ -8,6 +8,9 @@
 //! Sealing hides a reply from everybody between the authority and the recipient. It does not authenticate the sender;
 //! the response signature does.
 
+#[path = "sealed_sender.rs"]
+mod sender;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -16,7 +19,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-use crate::api::fields::{decode_hex, fixed_hex, string_serde};
+use crate::api::fields::{decode_hex, fixed_hex, from_digits, string_serde, to_digits};
 use crate::api::shares::{from_json, to_json};
 use crate::api::{AuthorityIdHex, FieldError, RecipientHex};
 use crate::problem::{Problem, ProblemType};
@@ -123,8 +126,8 @@ impl FromStr for CiphertextHex {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match hex::decode(text) {
-            Ok(bytes) if bytes.len() >= TAG => Ok(CiphertextHex(bytes)),
+        match from_digits(text) {
+            Some(bytes) if bytes.len() >= TAG => Ok(CiphertextHex(bytes)),
             _ => Err("expected a ciphertext in hex, 16 bytes or more".to_owned()),
         }
     }
@@ -132,7 +135,7 @@ impl FromStr for CiphertextHex {
 
 impl fmt::Display for CiphertextHex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&to_digits(&self.0))
     }
 }
 
@@ -171,7 +174,7 @@ impl SealedReply {
         body: &[u8],
     ) -> Result<SealedReply, CannotSeal> {
         let hpke::Sealed { enc, ciphertext } =
-            hpke::seal(recipient.as_bytes(), &context.info(), body, &[]).ok_or(CannotSeal)?;
+            sender::seal(recipient.as_bytes(), &context.info(), body).map_err(|_| CannotSeal)?;
         Ok(SealedReply {
             enc: EncapsulatedHex::from_bytes(enc),
             ciphertext: CiphertextHex(ciphertext),

@@ -344,9 +344,7 @@ impl fmt::Debug for ShareHex {
 
 impl Serialize for ShareHex {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut digits = Zeroizing::new(vec![0; 2 * self.0.len()]);
-        hex::encode_to_slice(&*self.0, &mut digits).expect("there are two digits for each byte");
-        serializer.serialize_str(std::str::from_utf8(&digits).expect("hex digits are ASCII"))
+        serializer.serialize_str(&Zeroizing::new(to_digits(&self.0)))
     }
 }
 
@@ -354,10 +352,24 @@ impl<'de> Deserialize<'de> for ShareHex {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = Zeroizing::new(String::deserialize(deserializer)?);
         // The text is secret: the message must not quote it.
-        let bytes = hex::decode(text.as_bytes())
-            .map_err(|_| serde::de::Error::custom("expected a share in hex"))?;
+        let bytes = from_digits(&text)
+            .ok_or_else(|| serde::de::Error::custom("expected a share in hex"))?;
         Ok(ShareHex::from_bytes(bytes))
     }
+}
+
+/// Lower-case hex, in constant time, and without a buffer that grows and leaves copies.
+pub(crate) fn to_digits(bytes: &[u8]) -> String {
+    let mut digits = vec![0; 2 * bytes.len()];
+    base16ct::lower::encode(bytes, &mut digits).expect("there are two digits for each byte");
+    String::from_utf8(digits).expect("hex digits are ASCII")
+}
+
+/// The reverse of [`to_digits`], for either case.
+pub(crate) fn from_digits(digits: &str) -> Option<Vec<u8>> {
+    let mut bytes = Zeroizing::new(vec![0; digits.len() / 2]);
+    base16ct::mixed::decode(digits, &mut bytes).ok()?;
+    Some(std::mem::take(&mut *bytes))
 }
 
 /// `proof`: a proof that shares match the commitment. `mpin` defines its length.
@@ -383,15 +395,15 @@ impl FromStr for ProofHex {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        hex::decode(text)
+        from_digits(text)
             .map(ProofHex)
-            .map_err(|_| "expected a proof in hex".to_owned())
+            .ok_or_else(|| "expected a proof in hex".to_owned())
     }
 }
 
 impl fmt::Display for ProofHex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&to_digits(&self.0))
     }
 }
 

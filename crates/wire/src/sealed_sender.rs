@@ -1,0 +1,80 @@
+//! The sending half of HPKE (RFC 9180, sections 4.1, 5.1 and 6.1), for the one suite and mode of a sealed reply.
+//!
+//! Nearly every reply is sealed, and aws-lc's X25519 takes a third of the time of the crate `hpke`, which cannot use
+//! it. Replies are still opened with that crate, so each checks the other.
+
+use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
+use base::hpke::Sealed;
+use zeroize::Zeroizing;
+
+const VERSION: &[u8] = b"HPKE-v1";
+/// DHKEM(X25519, HKDF-SHA256).
+const KEM: &[u8] = b"KEM\x00\x20";
+/// That, HKDF-SHA256 and ChaCha20-Poly1305.
+const SUITE: &[u8] = b"HPKE\x00\x20\x00\x01\x00\x03";
+const BASE_MODE: &[u8] = &[0];
+
+/// As [`base::hpke::seal`] with an empty `aad`. Fails if `recipient` has small order, or there is no randomness.
+pub(super) fn seal(
+    recipient: &[u8; 32],
+    info: &[u8],
+    plaintext: &[u8],
+) -> Result<Sealed, Unspecified> {
+    let ephemeral = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new())?;
+    let enc: [u8; 32] = ephemeral.compute_public_key()?.as_ref().try_into()?;
+    let peer = UnparsedPublicKey::new(&X25519, recipient);
+    let shared = agree_ephemeral(ephemeral, peer, Unspecified, |dh| {
+        let prk = extract(KEM, &[], b"eae_prk", dh);
+        expand::<32>(KEM, &prk, b"shared_secret", &[enc, *recipient].concat())
+    })?;
+
+    let hashes = [hash(b"psk_id_hash", &[]), hash(b"info_hash", info)];
+    let context = [BASE_MODE, hashes[0].as_ref(), hashes[1].as_ref()].concat();
+    let secret = extract(SUITE, &*shared, b"secret", &[]);
+    let key = expand::<32>(SUITE, &secret, b"key", &context)?;
+    let nonce = expand::<NONCE_LEN>(SUITE, &secret, b"base_nonce", &context)?;
+
+    // The room for the tag keeps the vector from moving, which would leave the plaintext behind.
+    let mut ciphertext = Vec::with_capacity(plaintext.len() + CHACHA20_POLY1305.tag_len());
+    ciphertext.extend_from_slice(plaintext);
+    let key = LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &*key)?);
+    let nonce = Nonce::assume_unique_for_key(*nonce);
+    key.seal_in_place_append_tag(nonce, Aad::empty(), &mut ciphertext)?;
+    Ok(Sealed { enc, ciphertext })
+}
+
+/// `LabeledExtract`.
+fn extract(suite: &[u8], salt: &[u8], label: &[u8], ikm: &[u8]) -> Prk {
+    let labelled = Zeroizing::new([VERSION, suite, label, ikm].concat());
+    Salt::new(HKDF_SHA256, salt).extract(&labelled)
+}
+
+/// `LabeledExtract` without a salt, as bytes, which a [`Prk`] does not give.
+fn hash(label: &[u8], text: &[u8]) -> hmac::Tag {
+    let no_salt = hmac::Key::new(hmac::HMAC_SHA256, &[]);
+    hmac::sign(&no_salt, &[VERSION, SUITE, label, text].concat())
+}
+
+/// `LabeledExpand`.
+fn expand<const N: usize>(
+    suite: &[u8],
+    prk: &Prk,
+    label: &[u8],
+    info: &[u8],
+) -> Result<Zeroizing<[u8; N]>, Unspecified> {
+    struct Length(usize);
+    impl KeyType for Length {
+        fn len(&self) -> usize {
+            self.0
+        }
+    }
+    let mut out = Zeroizing::new([0; N]);
+    let labelled = [&(N as u16).to_be_bytes(), VERSION, suite, label, info];
+    prk.expand(&labelled, Length(N))?.fill(&mut *out)?;
+    Ok(out)
+}
