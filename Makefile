@@ -30,12 +30,13 @@ test: ## every test, and target/release/dta
 	cargo build --release --locked
 	@packaging/scripts/test.sh
 
-test-long: ## the same with 1,000 or more repetitions, plus other HSMs and OpenID clients, the package, old processors and the image
+test-long: ## the same with 1,000 or more repetitions, plus a timing test, other HSMs and OpenID clients, the package, old processors and the image
 	@packaging/scripts/prerequisites.sh long-tests
 	@packaging/scripts/schemathesis.sh
 	@packaging/scripts/clients.sh install
 	cargo build --release --locked
 	@DTA_TEST_LONG=1 packaging/scripts/test.sh
+	cargo test --release --locked -p mpin --test all timing -- --ignored --nocapture | tee /dev/stderr | grep -c " 1 passed; 0 failed" >/dev/null
 	@packaging/scripts/hsms.sh
 	@packaging/scripts/relying-parties.sh
 	@packaging/build.sh

@@ -7,7 +7,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use mpin::server::{PermitPolicy, Verifier};
 use mpin::{
     Blst, ClientShare, Commitment, Curve, Day, Identity, IdentityPoint, MasterSecret, PermitPoint,
-    ServerShare, Statement, Suite, Zkcrypto,
+    ProofVersion, ServerShare, Statement, Suite, Zkcrypto,
 };
 
 fn backend<C: Curve>(criterion: &mut Criterion) {
@@ -47,13 +47,16 @@ fn backend<C: Curve>(criterion: &mut Criterion) {
     let share = master.client_share(&point);
     let commitment: Commitment<C> = master.commitment();
     let statements = [Statement::client_share(&point, &share)];
-    let proof = master.prove(&statements, b"bench").expect("one share");
-    group.bench_function("prove one share", |bencher| {
-        bencher.iter(|| master.prove_with(&statements, b"bench", black_box(&[7; 32])));
-    });
-    group.bench_function("verify one share", |bencher| {
-        bencher.iter(|| proof.verify(black_box(&commitment), &statements, b"bench"));
-    });
+    for version in ProofVersion::ALL {
+        let issue = || master.proven_client_share(black_box(&point), version, b"bench");
+        group.bench_function(format!("one share and its proof {version:?}"), |bencher| {
+            bencher.iter(issue);
+        });
+        let (_, proof) = issue().expect("this machine has randomness");
+        group.bench_function(format!("verify one share {version:?}"), |bencher| {
+            bencher.iter(|| proof.verify(black_box(&commitment), &statements, b"bench"));
+        });
+    }
     let bytes = share.to_compressed();
     group.bench_function("decode a client share", |bencher| {
         bencher.iter(|| ClientShare::<C>::from_compressed(black_box(&bytes[..])));

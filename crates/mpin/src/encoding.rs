@@ -166,6 +166,13 @@ pub(crate) fn decode_g1<C: Curve>(encoding: Encoding, bytes: &[u8]) -> Result<C:
     Ok(C::g1_from_uncompressed(&array(coordinates))?)
 }
 
+/// Decodes a compressed point of G1's curve, never infinity.
+pub(crate) fn decode_on_curve<C: Curve>(bytes: &[u8]) -> Result<C::G1, DecodeError> {
+    expect_length(Encoding::Compressed.g1_len(), bytes)?;
+    check_compressed(bytes)?;
+    C::g1_on_curve(&array(bytes)).ok_or(DecodeError::NotOnCurve)
+}
+
 /// Encodes a point of G2.
 pub(crate) fn encode_g2<C: Curve>(encoding: Encoding, point: &C::G2) -> Zeroizing<Vec<u8>> {
     let mut out = Zeroizing::new(Vec::with_capacity(encoding.g2_len()));

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use crate::random::{self, RandomError};
 use crate::{
     ClientShare, CombineError, Commitment, Curve, DefaultCurve, MasterSecret, ServerShare,
-    TimePermit,
+    TimePermit, UncheckedPermit,
 };
 
 /// The most D-TAs in a group.
@@ -76,6 +76,7 @@ macro_rules! combine {
 
 combine!(ClientShare, Self::new, g1_mul, g1_add, g1_is_identity);
 combine!(TimePermit, Self::new, g1_mul, g1_add, g1_is_identity);
+combine!(UncheckedPermit, Self::new, g1_mul, g1_add, g1_is_identity);
 combine!(ServerShare, Self::new, g2_mul, g2_add, g2_is_identity);
 combine!(
     Commitment,

@@ -11,6 +11,7 @@
 //! | [`IdentityPoint`], [`PermitPoint`] | `A = H1(identity)`, `A_T = H1(day, identity)` |
 //! | [`MasterSecret`], [`Commitment`] | `s` and `C = s * G1` |
 //! | [`ClientShare`], [`TimePermit`], [`ServerShare`] | `s * A`, `s * A_T`, `s * Q`; combining |
+//! | [`UncheckedPermit`] | permits whose subgroup check waits for their sum |
 //! | [`group`] | any t of k parties: dealing parts of `s`, and interpolating their shares |
 //! | [`KnowledgeProof`], [`ShareProof`] | proofs that a D-TA knows `s` or a device `x`, and that shares match `C` |
 //! | [`pass`] | a share and a permit as a machine's pass |
@@ -39,6 +40,7 @@ mod random;
 pub mod server;
 mod share;
 mod suite;
+mod unchecked;
 
 pub use commitment::Commitment;
 #[cfg(feature = "blst")]
@@ -51,8 +53,10 @@ pub use master::{MasterSecret, MasterSecretError};
 pub use pin::{Pin, PinError, Token, TokenError};
 pub use point::{IdentityPoint, PermitPoint};
 pub use proof::{
-    KeyContext, KnowledgeProof, MAX_PROOF_STATEMENTS, ProofError, ShareProof, Statement,
+    KeyContext, KnowledgeProof, MAX_PROOF_STATEMENTS, ProofError, ProofVersion, ShareProof,
+    Statement,
 };
 pub use random::RandomError;
 pub use share::{ClientShare, CombineError, ServerShare, ShareMismatch, TimePermit};
 pub use suite::{Suite, UnknownSuite};
+pub use unchecked::UncheckedPermit;

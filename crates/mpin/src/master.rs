@@ -1,6 +1,7 @@
 //! The master secret of one D-TA for one customer key, and everything it issues.
 
 use std::fmt;
+use std::sync::OnceLock;
 
 use zeroize::Zeroizing;
 
@@ -19,6 +20,8 @@ use crate::{
 /// ```
 pub struct MasterSecret<C: Curve = DefaultCurve> {
     pub(crate) scalar: Box<Zeroizing<C::Scalar>>,
+    /// Every proof needs it. Unlocking many keys should not wait for it.
+    commitment: OnceLock<Commitment<C>>,
 }
 
 impl<C: Curve> MasterSecret<C> {
@@ -43,9 +46,11 @@ impl<C: Curve> MasterSecret<C> {
 
     /// `C = s * G1`.
     pub fn commitment(&self) -> Commitment<C> {
-        Commitment {
-            point: C::g1_mul(&C::g1_generator(), &self.scalar),
-        }
+        *self.commitment.get_or_init(|| {
+            let mut point = C::g1_generator_mul(&self.scalar);
+            C::g1_normalise([&mut point]);
+            Commitment { point }
+        })
     }
 
     /// `s * A`. Deterministic: asking again gives the same share.
@@ -58,6 +63,13 @@ impl<C: Curve> MasterSecret<C> {
         TimePermit::new(C::g1_mul(&permit.point, &self.scalar))
     }
 
+    /// [`MasterSecret::time_permit`] for each point. They are quicker to encode than single ones.
+    pub fn time_permits(&self, points: &[PermitPoint<C>]) -> Vec<TimePermit<C>> {
+        let mut permits = Vec::from_iter(points.iter().map(|point| self.time_permit(point)));
+        C::g1_normalise(permits.iter_mut().map(|permit| &mut **permit.point));
+        permits
+    }
+
     /// `s * Q`. Deterministic.
     pub fn server_share(&self) -> ServerShare<C> {
         ServerShare::new(C::g2_mul(&C::g2_generator(), &self.scalar))
@@ -66,6 +78,7 @@ impl<C: Curve> MasterSecret<C> {
     pub(crate) fn new(scalar: C::Scalar) -> Self {
         Self {
             scalar: Box::new(Zeroizing::new(scalar)),
+            commitment: OnceLock::new(),
         }
     }
 }

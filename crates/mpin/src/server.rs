@@ -194,7 +194,7 @@ impl<C: Curve> Verifier<C> {
         y: &C::Scalar,
         (v, q): (&LoginPoint<C>, &C::Prepared),
     ) -> Login {
-        let commitment = C::g1_add(&u.point, &C::g1_public_sum([(base, y)]));
+        let commitment = C::g1_add(&u.point, &C::g1_public_sum(&[(base, y)]));
         let holds = C::prepared_cancel([(&v.point, q), (&commitment, &self.share)]);
         if holds {
             Login::Accepted

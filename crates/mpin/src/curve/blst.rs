@@ -2,6 +2,7 @@
 
 use zeroize::{Zeroize, Zeroizing};
 
+use super::blst_comb::{Comb, GENERATOR};
 use super::{Curve, G1_COFACTOR_LE, PointFault, blst_ffi as ffi, blst_public, sealed};
 
 /// The default backend: `blst`. A client share takes a third of [`super::Zkcrypto`]'s time.
@@ -64,6 +65,7 @@ impl Curve for Blst {
     type G1 = G1;
     type G2 = G2;
     type Prepared = Lines;
+    type Comb = Comb;
 
     fn scalar_from_be_bytes(bytes: &[u8; 32]) -> Option<Scalar> {
         ffi::scalar_from_be(bytes).map(Scalar)
@@ -134,9 +136,31 @@ impl Curve for Blst {
         G1(ffi::g1_mul(&a.0, &scalar.0))
     }
 
-    fn g1_public_sum<const N: usize>(terms: [(&G1, &Scalar); N]) -> G1 {
-        let terms = terms.iter().map(|(point, scalar)| (&point.0, &scalar.0));
-        G1(blst_public::sum_of_multiples(terms))
+    fn g1_generator_mul(scalar: &Scalar) -> G1 {
+        Self::g1_comb_mul(&GENERATOR, scalar)
+    }
+
+    fn g1_comb(a: &G1) -> Comb {
+        Comb::of(&a.0)
+    }
+
+    fn g1_comb_mul(a: &Comb, scalar: &Scalar) -> G1 {
+        G1(a.times(&scalar.0))
+    }
+
+    fn g1_public_sum(terms: &[(&G1, &Scalar)]) -> G1 {
+        let terms = Vec::from_iter(terms.iter().map(|(point, scalar)| (&point.0, &scalar.0)));
+        G1(blst_public::sum_of_multiples(&terms))
+    }
+
+    fn g1_normalise<'a>(points: impl IntoIterator<Item = &'a mut G1>) {
+        let points = Vec::from_iter(points);
+        let mut affine = ffi::g1s_to_affine(points.iter().map(|point| &point.0));
+        for (point, affine) in points.into_iter().zip(&mut affine) {
+            point.0 = ffi::g1_from_affine(affine);
+            affine.x.l.zeroize();
+            affine.y.l.zeroize();
+        }
     }
 
     fn g1_is_identity(a: &G1) -> bool {
@@ -157,6 +181,14 @@ impl Curve for Blst {
 
     fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<G1, PointFault> {
         ffi::g1_deserialize(bytes).map(G1)
+    }
+
+    fn g1_on_curve(bytes: &[u8; 48]) -> Option<G1> {
+        ffi::g1_uncompress_unchecked(bytes).map(G1)
+    }
+
+    fn g1_is_in_subgroup(a: &G1) -> bool {
+        ffi::g1_is_in_subgroup(&a.0)
     }
 
     fn g2_generator() -> G2 {

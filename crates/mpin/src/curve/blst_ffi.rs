@@ -13,16 +13,18 @@
 use ::blst::{
     BLST_ERROR, blst_bendian_from_scalar, blst_encode_to_g1, blst_fp, blst_fp_add, blst_fp_cneg,
     blst_fp_inverse, blst_fp_mul, blst_fp6, blst_fp12, blst_fp12_is_one, blst_fp12_mul_by_xy00z0,
-    blst_fp12_sqr, blst_hash_to_g1, blst_p1, blst_p1_add_or_double, blst_p1_affine,
-    blst_p1_affine_in_g1, blst_p1_cneg, blst_p1_compress, blst_p1_deserialize, blst_p1_double,
-    blst_p1_from_affine, blst_p1_generator, blst_p1_is_inf, blst_p1_mult, blst_p1_serialize,
-    blst_p1_to_affine, blst_p1_uncompress, blst_p2, blst_p2_add_or_double, blst_p2_affine,
-    blst_p2_affine_in_g2, blst_p2_compress, blst_p2_deserialize, blst_p2_from_affine,
-    blst_p2_generator, blst_p2_is_inf, blst_p2_mult, blst_p2_serialize, blst_p2_to_affine,
-    blst_p2_uncompress, blst_precompute_lines, blst_scalar, blst_scalar_fr_check,
-    blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check, blst_sk_inverse,
-    blst_sk_mul_n_check, blst_sk_sub_n_check,
+    blst_fp12_sqr, blst_hash_to_g1, blst_p1, blst_p1_add_or_double, blst_p1_add_or_double_affine,
+    blst_p1_affine, blst_p1_affine_in_g1, blst_p1_cneg, blst_p1_compress, blst_p1_deserialize,
+    blst_p1_double, blst_p1_from_affine, blst_p1_generator, blst_p1_in_g1, blst_p1_is_inf,
+    blst_p1_mult, blst_p1_serialize, blst_p1_to_affine, blst_p1_uncompress,
+    blst_p1s_mult_pippenger, blst_p1s_mult_pippenger_scratch_sizeof, blst_p1s_to_affine, blst_p2,
+    blst_p2_add_or_double, blst_p2_affine, blst_p2_affine_in_g2, blst_p2_compress,
+    blst_p2_deserialize, blst_p2_from_affine, blst_p2_generator, blst_p2_is_inf, blst_p2_mult,
+    blst_p2_serialize, blst_p2_to_affine, blst_p2_uncompress, blst_precompute_lines, blst_scalar,
+    blst_scalar_fr_check, blst_scalar_from_be_bytes, blst_scalar_from_bendian, blst_sk_add_n_check,
+    blst_sk_inverse, blst_sk_mul_n_check, blst_sk_sub_n_check, limb_t,
 };
+use subtle::Choice;
 
 use super::PointFault;
 
@@ -35,6 +37,14 @@ pub(super) fn fp_mul(a: &blst_fp, b: &blst_fp) -> blst_fp {
     let mut out = blst_fp::default();
     // SAFETY: reads two elements, writes one.
     unsafe { blst_fp_mul(&mut out, a, b) };
+    out
+}
+
+/// No branch depends on `choice`. Zero stays zero.
+pub(super) fn fp_neg_if(a: &blst_fp, choice: Choice) -> blst_fp {
+    let mut out = blst_fp::default();
+    // SAFETY: reads one element, writes one.
+    unsafe { blst_fp_cneg(&mut out, a, choice.into()) };
     out
 }
 
@@ -141,6 +151,14 @@ pub(super) fn g1_add(a: &blst_p1, b: &blst_p1) -> blst_p1 {
     out
 }
 
+/// Either may be infinity, which is `(0, 0)` in affine coordinates, and they may be equal.
+pub(super) fn g1_add_affine(a: &blst_p1, b: &blst_p1_affine) -> blst_p1 {
+    let mut out = blst_p1::default();
+    // SAFETY: reads two points, writes one.
+    unsafe { blst_p1_add_or_double_affine(&mut out, a, b) };
+    out
+}
+
 pub(super) fn g1_double(a: &blst_p1) -> blst_p1 {
     let mut out = blst_p1::default();
     // SAFETY: reads one point, writes one.
@@ -155,7 +173,7 @@ pub(super) fn g1_neg(a: &blst_p1) -> blst_p1 {
     out
 }
 
-/// For points of the subgroup only: blst uses the endomorphism here.
+/// Right only for a point's part in the subgroup: blst uses the endomorphism here.
 pub(super) fn g1_mul(a: &blst_p1, scalar: &blst_scalar) -> blst_p1 {
     let mut out = blst_p1::default();
     // SAFETY: reads one point and ceil(255 / 8) = 32 bytes of the scalar.
@@ -176,10 +194,48 @@ pub(super) fn g1_is_identity(a: &blst_p1) -> bool {
     unsafe { blst_p1_is_inf(a) }
 }
 
+pub(super) fn g1_is_in_subgroup(a: &blst_p1) -> bool {
+    // SAFETY: reads one point.
+    unsafe { blst_p1_in_g1(a) }
+}
+
 pub(super) fn g1_to_affine(a: &blst_p1) -> blst_p1_affine {
     let mut out = blst_p1_affine::default();
     // SAFETY: reads one point, writes one.
     unsafe { blst_p1_to_affine(&mut out, a) };
+    out
+}
+
+/// With one inversion for them all, in constant time.
+pub(super) fn g1s_to_affine<'a>(points: impl Iterator<Item = &'a blst_p1>) -> Vec<blst_p1_affine> {
+    let points = Vec::from_iter(points.map(std::ptr::from_ref));
+    let mut out = vec![blst_p1_affine::default(); points.len()];
+    // SAFETY: reads `len` pointers, none of them null, and their points; writes `len` points.
+    unsafe { blst_p1s_to_affine(out.as_mut_ptr(), points.as_ptr(), points.len()) };
+    out
+}
+
+/// The sum of `scalar * point` by Pippenger's method, whose time depends on the scalars.
+///
+/// # Panics
+/// Without a term.
+pub(super) fn g1_pippenger(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
+    let bytes =
+        |scalar: &blst_scalar| scalar.b.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
+    let longest = terms.iter().map(|(_, scalar)| bytes(scalar)).max();
+    let bits = SCALAR_BITS.min(8 * longest.expect("a sum has terms"));
+    let affine = g1s_to_affine(terms.iter().map(|(point, _)| *point));
+    let points = Vec::from_iter(affine.iter().map(std::ptr::from_ref));
+    let scalars = Vec::from_iter(terms.iter().map(|(_, scalar)| scalar.b.as_ptr()));
+    let (mut out, count) = (blst_p1::default(), terms.len());
+    // SAFETY: reads `count` pointers of each kind, none of them null, their points, and at most 32 bytes of each
+    // scalar. It writes one point, and as many bytes of scratch space as it has asked for.
+    unsafe {
+        let mut scratch =
+            vec![0; blst_p1s_mult_pippenger_scratch_sizeof(count).div_ceil(size_of::<limb_t>())];
+        let (points, scalars) = (points.as_ptr(), scalars.as_ptr());
+        blst_p1s_mult_pippenger(&mut out, points, count, scalars, bits, scratch.as_mut_ptr());
+    }
     out
 }
 
@@ -237,7 +293,7 @@ fn check(error: BLST_ERROR) -> Result<(), PointFault> {
     }
 }
 
-fn g1_from_affine(affine: &blst_p1_affine) -> blst_p1 {
+pub(super) fn g1_from_affine(affine: &blst_p1_affine) -> blst_p1 {
     let mut out = blst_p1::default();
     // SAFETY: reads one point, writes one.
     unsafe { blst_p1_from_affine(&mut out, affine) };

@@ -1,40 +1,35 @@
 //! Sums of multiples for scalars that everybody may know. The time depends on them.
 //!
 //! blst uses the curve's endomorphism only for one point, and shares doublings only without it. Doing both saves a third
-//! for two points.
+//! for two points. For many points, its Pippenger's method is faster.
 
-use std::sync::LazyLock;
+use ::blst::{blst_p1, blst_scalar};
 
-use ::blst::{blst_fp, blst_p1, blst_scalar};
+use super::blst_ffi as ffi;
+use super::blst_halves::{BETA, halves};
 
-use super::blst_ffi::{self as ffi, PARAMETER};
-
+/// From this many terms on, blst's own sum is used.
+const MANY: usize = 8;
 /// Digits are odd and below 16 in size, with at least four zeros between two of them.
 const WINDOW: u32 = 5;
 /// A half of a scalar has 128 bits, and a negative digit can carry into one more.
 const DIGITS: usize = 129;
 
-/// The factor by which `x` grows when a point is multiplied by the square of the parameter. `y` only changes its sign.
-static BETA: LazyLock<blst_fp> = LazyLock::new(|| {
-    let (generator, square) = (ffi::g1_generator(), u128::from(PARAMETER).pow(2));
-    let multiple = ffi::g1_to_affine(&ffi::g1_mul_128(&generator, &square.to_le_bytes()));
-    ffi::fp_mul(&multiple.x, &ffi::fp_invert(&generator.x))
-});
-
-/// For points of the subgroup only.
-pub(super) fn sum_of_multiples<'a>(
-    terms: impl Iterator<Item = (&'a blst_p1, &'a blst_scalar)>,
-) -> blst_p1 {
-    let mut halves = Vec::new();
+/// Right only for the points' parts in the subgroup.
+pub(super) fn sum_of_multiples(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
+    if terms.len() >= MANY {
+        return ffi::g1_pippenger(terms);
+    }
+    let mut parts = Vec::new();
     for (point, scalar) in terms {
-        let (multiples, [low, high]) = (odd_multiples(point), split(scalar));
-        halves.push((multiples, signed_digits(low)));
-        halves.push((multiples.map(times_square), signed_digits(high)));
+        let (multiples, [low, high]) = (odd_multiples(point), *halves(scalar));
+        parts.push((multiples, signed_digits(low)));
+        parts.push((multiples.map(times_square), signed_digits(high)));
     }
     let mut sum = blst_p1::default();
     for place in (0..DIGITS).rev() {
         sum = ffi::g1_double(&sum);
-        for (multiples, digits) in &halves {
+        for (multiples, digits) in &parts {
             let multiple = &multiples[usize::from(digits[place].unsigned_abs() / 2)];
             match digits[place] {
                 0 => {}
@@ -58,20 +53,6 @@ fn odd_multiples(point: &blst_p1) -> [blst_p1; 1 << (WINDOW - 2)] {
 fn times_square(point: blst_p1) -> blst_p1 {
     let x = ffi::fp_mul(&point.x, &BETA);
     ffi::g1_neg(&blst_p1 { x, ..point })
-}
-
-/// `low + high * PARAMETER^2`. Both are below that square, because the group's order is below its square.
-fn split(scalar: &blst_scalar) -> [u128; 2] {
-    let base = u128::from(PARAMETER);
-    let mut bytes = scalar.b;
-    let mut divide = || {
-        bytes.iter_mut().rev().fold(0, |rest, byte| {
-            let part = rest << 8 | u128::from(*byte);
-            *byte = (part / base) as u8;
-            part % base
-        })
-    };
-    [(); 2].map(|()| divide() + divide() * base)
 }
 
 /// Lowest first. `half` is far enough below 2^128 that adding a digit cannot overflow.

@@ -6,13 +6,17 @@
 //! Invariants every backend keeps:
 //! - a `Scalar` is a canonical integer below the group order `r`, zero allowed, wiped on drop;
 //! - a `G1` or `G2` lies in the subgroup of order `r`, infinity allowed; it can only come from the generator, hashing,
-//!   checked decoding or arithmetic on such points;
+//!   checked decoding or arithmetic on such points. The one exception is [`Curve::g1_on_curve`];
 //! - multiplying by a scalar takes time that does not depend on the scalar, except in [`Curve::g1_public_sum`].
 
 #[cfg(feature = "blst")]
 mod blst;
 #[cfg(feature = "blst")]
+mod blst_comb;
+#[cfg(feature = "blst")]
 mod blst_ffi;
+#[cfg(feature = "blst")]
+mod blst_halves;
 #[cfg(feature = "blst")]
 mod blst_public;
 mod zkcrypto;
@@ -72,6 +76,8 @@ pub trait Curve:
     type G2: Copy + PartialEq + Zeroize + Send + Sync;
     /// A point of G2 that is ready for many pairings. It is as secret as the point.
     type Prepared: Zeroize + Send + Sync;
+    /// A public point of G1 that is ready for several multiplications.
+    type Comb;
 
     /// Reads a canonical scalar; `None` when it is not below `r`.
     fn scalar_from_be_bytes(bytes: &[u8; 32]) -> Option<Self::Scalar>;
@@ -107,12 +113,16 @@ pub trait Curve:
     fn g1_neg(a: &Self::G1) -> Self::G1;
     /// `scalar * a`, constant time in the scalar.
     fn g1_mul(a: &Self::G1, scalar: &Self::Scalar) -> Self::G1;
-    /// The sum of `scalar * point` over a few terms. Its time may depend on the scalars, and it wipes nothing.
-    fn g1_public_sum<const N: usize>(terms: [(&Self::G1, &Self::Scalar); N]) -> Self::G1 {
-        let multiples = terms.map(|(point, scalar)| Self::g1_mul(point, scalar));
-        let sum = multiples.into_iter().reduce(|a, b| Self::g1_add(&a, &b));
-        sum.expect("a sum has terms")
-    }
+    /// `scalar * G1`, constant time in the scalar.
+    fn g1_generator_mul(scalar: &Self::Scalar) -> Self::G1;
+    /// Does the part of a multiplication that depends on `a` alone. It pays from the second multiplication on.
+    fn g1_comb(a: &Self::G1) -> Self::Comb;
+    /// As [`Curve::g1_mul`].
+    fn g1_comb_mul(a: &Self::Comb, scalar: &Self::Scalar) -> Self::G1;
+    /// The sum of `scalar * point`. Its time may depend on the scalars and the points, and it wipes nothing.
+    fn g1_public_sum(terms: &[(&Self::G1, &Self::Scalar)]) -> Self::G1;
+    /// Lets these points share the inversion that encoding each would take. They stay the same points.
+    fn g1_normalise<'a>(points: impl IntoIterator<Item = &'a mut Self::G1>);
     /// Whether `a` is infinity.
     fn g1_is_identity(a: &Self::G1) -> bool;
     /// 48 bytes.
@@ -124,6 +134,11 @@ pub trait Curve:
     fn g1_from_compressed(bytes: &[u8; 48]) -> Result<Self::G1, PointFault>;
     /// As [`Curve::g1_from_compressed`], for 96 bytes.
     fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<Self::G1, PointFault>;
+    /// As [`Curve::g1_from_compressed`], without the subgroup check. Arithmetic on the result is right for its part in
+    /// the subgroup, and unspecified for the rest. A point of order 3 may be refused.
+    fn g1_on_curve(bytes: &[u8; 48]) -> Option<Self::G1>;
+    /// The check that [`Curve::g1_on_curve`] leaves out.
+    fn g1_is_in_subgroup(a: &Self::G1) -> bool;
 
     /// The standard generator `Q` of G2.
     fn g2_generator() -> Self::G2;

@@ -58,6 +58,7 @@ impl Curve for Zkcrypto {
     type G2 = G2;
     /// The library's own prepared point cannot be wiped.
     type Prepared = G2;
+    type Comb = G1;
 
     fn scalar_from_be_bytes(bytes: &[u8; 32]) -> Option<Scalar> {
         let mut little_endian = Zeroizing::new(*bytes);
@@ -138,6 +139,33 @@ impl Curve for Zkcrypto {
         G1(a.0 * scalar.0)
     }
 
+    fn g1_generator_mul(scalar: &Scalar) -> G1 {
+        Self::g1_mul(&Self::g1_generator(), scalar)
+    }
+
+    fn g1_comb(a: &G1) -> G1 {
+        *a
+    }
+
+    fn g1_comb_mul(a: &G1, scalar: &Scalar) -> G1 {
+        Self::g1_mul(a, scalar)
+    }
+
+    /// Double and add, with the doublings shared.
+    fn g1_public_sum(terms: &[(&G1, &Scalar)]) -> G1 {
+        let terms = Vec::from_iter(terms.iter().map(|(point, by)| (point.0, by.0.to_bytes())));
+        let sum = (0..256).rev().fold(G1Projective::identity(), |sum, bit| {
+            let due = terms
+                .iter()
+                .filter(|(_, by)| by[bit / 8] >> (bit % 8) & 1 == 1);
+            due.fold(sum.double(), |sum, (point, _)| sum + point)
+        });
+        G1(sum)
+    }
+
+    /// The library inverts for each encoding anyway.
+    fn g1_normalise<'a>(_: impl IntoIterator<Item = &'a mut G1>) {}
+
     fn g1_is_identity(a: &G1) -> bool {
         a.0.is_identity().into()
     }
@@ -156,6 +184,15 @@ impl Curve for Zkcrypto {
 
     fn g1_from_uncompressed(bytes: &[u8; 96]) -> Result<G1, PointFault> {
         g1_checked(Option::from(G1Affine::from_uncompressed_unchecked(bytes)))
+    }
+
+    fn g1_on_curve(bytes: &[u8; 48]) -> Option<G1> {
+        let point = G1Affine::from_compressed_unchecked(bytes).into_option()?;
+        Some(G1(point.into()))
+    }
+
+    fn g1_is_in_subgroup(a: &G1) -> bool {
+        G1Affine::from(a.0).is_torsion_free().into()
     }
 
     fn g2_generator() -> G2 {

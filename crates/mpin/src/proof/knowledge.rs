@@ -115,7 +115,7 @@ impl<C: Curve> Relation<C> {
             challenge,
             response,
         } = &proof.0;
-        let first_move = C::g1_public_sum([(&self.base, response), (&self.image, challenge)]);
+        let first_move = C::g1_public_sum(&[(&self.base, response), (&self.image, challenge)]);
         let expected = self.challenge(&first_move);
         if !proof.0.has_challenge(&expected) {
             return Err(ProofError::Refused);

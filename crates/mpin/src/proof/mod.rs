@@ -1,7 +1,7 @@
 //! Proofs that a D-TA knows the `s` behind `C`, or a device the `x` behind `U` ([`KnowledgeProof`]), and that a D-TA
 //! made shares with that `s` ([`ShareProof`]).
 //!
-//! Both are 64 bytes: the challenge `c`, then the response `z = k - c * s`, each a canonical scalar of 32 bytes, big
+//! Both end in 64 bytes: the challenge `c`, then the response `z = k - c * s`, each a canonical scalar of 32 bytes, big
 //! endian. In what follows `f(x)` is `be16(length of x) || x`, and `H2S` is `hash_to_scalar` of RFC 9497 (RFC 9380
 //! `hash_to_field`, `L` = 48, `expand_message_xmd` with SHA-256) under the tag `HashToScalar-` followed by the context
 //! string.
@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::knowledge::Relation;
 pub use self::knowledge::{KeyContext, KnowledgeProof};
-pub use self::shares::{MAX_PROOF_STATEMENTS, ShareProof, Statement};
+pub use self::shares::{MAX_PROOF_STATEMENTS, ProofVersion, ShareProof, Statement};
 use crate::{Curve, RandomError};
 
 /// Why making, parsing or verifying a proof failed.
@@ -31,6 +31,14 @@ pub enum ProofError {
     /// The wrong number of bytes.
     #[error("a proof has 64 bytes, found {found}")]
     Length {
+        /// Bytes found.
+        found: usize,
+    },
+    /// Too long for version 1 of a share proof, and not version 2.
+    #[error(
+        "a share proof has 64 bytes, or the byte 2 and 64 more; found {found} bytes that are neither"
+    )]
+    Version {
         /// Bytes found.
         found: usize,
     },
@@ -121,11 +129,11 @@ impl<C: Curve> Response<C> {
 }
 
 /// The bytes that a hash covers, each field with its length.
-struct Transcript(Vec<u8>);
+struct Transcript(Zeroizing<Vec<u8>>);
 
 impl Transcript {
     fn new() -> Self {
-        Self(Vec::with_capacity(512))
+        Self(Zeroizing::new(Vec::with_capacity(512)))
     }
 
     /// Appends `f(bytes)`. All fields are points, hashes and constants of this crate.
@@ -142,13 +150,19 @@ impl Transcript {
         self
     }
 
-    fn hash_to_scalar<C: Curve>(mut self, purpose: &[u8], context_string: &[u8]) -> C::Scalar {
+    /// Appends what the hash is for, without its length.
+    fn end(mut self, purpose: &[u8]) -> Self {
         self.0.extend_from_slice(purpose);
-        C::hash_to_scalar(&self.0, &[b"HashToScalar-", context_string].concat())
+        self
+    }
+
+    fn hash_to_scalar<C: Curve>(self, purpose: &[u8], context_string: &[u8]) -> C::Scalar {
+        let tag = [b"HashToScalar-", context_string].concat();
+        C::hash_to_scalar(&self.end(purpose).0, &tag)
     }
 
     fn digest(&self) -> [u8; 32] {
-        Sha256::digest(&self.0).into()
+        Sha256::digest(&*self.0).into()
     }
 }
 

@@ -3,22 +3,51 @@
 use std::fmt;
 
 use sha2::{Digest, Sha256};
+use zeroize::Zeroizing;
 
 use super::{ProofError, Response, Transcript, hedged_nonce};
 use crate::{
     ClientShare, Commitment, Curve, DefaultCurve, IdentityPoint, MasterSecret, PermitPoint,
-    TimePermit, random,
+    TimePermit, UncheckedPermit, random,
 };
-
-const CONTEXT_STRING: &[u8] = b"DTA-V1-DLEQ-BLS12381G1-SHA256";
 
 /// The most shares that one proof covers: one chunk of a bulk reply.
 pub const MAX_PROOF_STATEMENTS: usize = 256;
+
+/// How a [`ShareProof`] weighs its shares. Either proves the same; the second is cheaper to make and to check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProofVersion {
+    /// Every weight is a whole scalar.
+    V1,
+    /// The first weight is 1, and the others have 128 bits.
+    V2,
+}
+
+impl ProofVersion {
+    /// Both, the older first.
+    pub const ALL: [Self; 2] = [Self::V1, Self::V2];
+
+    fn context_string(self) -> &'static [u8] {
+        match self {
+            Self::V1 => b"DTA-V1-DLEQ-BLS12381G1-SHA256",
+            Self::V2 => b"DTA-V2-DLEQ-BLS12381G1-SHA256",
+        }
+    }
+
+    /// What stands before `c || z`.
+    fn prefix(self) -> &'static [u8] {
+        match self {
+            Self::V1 => &[],
+            Self::V2 => &[2],
+        }
+    }
+}
 
 /// One claim of a [`ShareProof`]: this share is `s` times this point.
 pub struct Statement<'a, C: Curve = DefaultCurve> {
     base: &'a C::G1,
     share: &'a C::G1,
+    is_permit: bool,
 }
 
 impl<'a, C: Curve> Statement<'a, C> {
@@ -27,6 +56,7 @@ impl<'a, C: Curve> Statement<'a, C> {
         Self {
             base: &identity.point,
             share: &share.point,
+            is_permit: false,
         }
     }
 
@@ -35,29 +65,84 @@ impl<'a, C: Curve> Statement<'a, C> {
         Self {
             base: &point.point,
             share: &permit.point,
+            is_permit: true,
+        }
+    }
+
+    /// `s * A_T` is the permit's part in G1.
+    pub fn unchecked_permit(point: &'a PermitPoint<C>, permit: &'a UncheckedPermit<C>) -> Self {
+        Self {
+            base: &point.point,
+            share: &permit.point,
+            is_permit: true,
         }
     }
 }
 
 /// A proof that `log_G1(C) = log_A(share)` for up to [`MAX_PROOF_STATEMENTS`] shares, in the
-/// manner of RFC 9497, section 2.2; 64 bytes.
+/// manner of RFC 9497, section 2.2.
 ///
 /// ```text
 /// seed = SHA-256(f(C) || f(SHA-256(context)) || be16(n) || f(A_1) || f(D_1) || ... || f("Seed-" || context string))
-/// d_i  = H2S(f(seed) || be16(i) || f(A_i) || f(D_i) || "Composite")      i from 0
+/// w_i  = f(seed) || be16(i) || f(A_i) || f(D_i) || "Composite"           i from 0
+/// d_i  = H2S(w_i)                                                        in version 1
+/// d_0  = 1, d_i = the first 16 bytes of SHA-256(w_i)                     in version 2
 /// M    = sum d_i * A_i        Z = sum d_i * D_i
 /// T2   = k * G1               T3 = k * M
 /// c    = H2S(f(seed) || f(C) || f(M) || f(Z) || f(T2) || f(T3) || "Challenge")
-/// z    = k - c * s            context string DTA-V1-DLEQ-BLS12381G1-SHA256, points compressed
+/// z    = k - c * s            context string DTA-V1-DLEQ-BLS12381G1-SHA256 or DTA-V2-..., points compressed
 /// ```
 ///
 /// This proof is stronger than RFC 9497 in one respect. In the RFC, each weight depends only on its own pair, so a
 /// dishonest prover can choose errors in many pairs that cancel out. That is a generalised birthday attack, with about
-/// 2^28 work for 256 pairs. Here the seed covers all pairs, so changing one pair changes every weight.
-pub struct ShareProof<C: Curve = DefaultCurve>(Response<C>);
+/// 2^28 work for 256 pairs. Here the seed covers all pairs, so changing one pair changes every weight. That is also why
+/// short weights are enough: an error in the first share alone always shows in `Z`, and any others cancel with a
+/// probability of 2^-128 for each seed that the prover tries.
+pub struct ShareProof<C: Curve = DefaultCurve> {
+    version: ProofVersion,
+    response: Response<C>,
+}
 
 impl<C: Curve> MasterSecret<C> {
-    /// Proves that these shares were made with this secret, bound to `context`.
+    /// [`MasterSecret::client_share`] and its proof, bound to `context`. Together they cost less than apart, because
+    /// they multiply the same point.
+    pub fn proven_client_share(
+        &self,
+        identity: &IdentityPoint<C>,
+        version: ProofVersion,
+        context: &[u8],
+    ) -> Result<(ClientShare<C>, ShareProof<C>), ProofError> {
+        let comb = C::g1_comb(&identity.point);
+        let share = ClientShare::new(self.times(&comb));
+        let statements = [Statement::client_share(identity, &share)];
+        let batch = Batch::new(version, &self.commitment(), &statements, context)?;
+        let proof = self.prove_batch(&batch, Some(&comb), &*random::bytes()?);
+        Ok((share, proof))
+    }
+
+    /// [`MasterSecret::time_permits`] and one proof for them all, bound to `context`.
+    pub fn proven_time_permits(
+        &self,
+        points: &[PermitPoint<C>],
+        version: ProofVersion,
+        context: &[u8],
+    ) -> Result<(Vec<TimePermit<C>>, ShareProof<C>), ProofError> {
+        let (permits, comb) = match points {
+            [only] => {
+                let comb = C::g1_comb(&only.point);
+                (vec![TimePermit::new(self.times(&comb))], Some(comb))
+            }
+            _ => (self.time_permits(points), None),
+        };
+        let pairs = points.iter().zip(&permits);
+        let statements =
+            Vec::from_iter(pairs.map(|(at, permit)| Statement::time_permit(at, permit)));
+        let batch = Batch::new(version, &self.commitment(), &statements, context)?;
+        let proof = self.prove_batch(&batch, comb.as_ref(), &*random::bytes()?);
+        Ok((permits, proof))
+    }
+
+    /// Proves in version 1 that these shares were made with this secret, bound to `context`.
     pub fn prove(
         &self,
         statements: &[Statement<'_, C>],
@@ -74,21 +159,57 @@ impl<C: Curve> MasterSecret<C> {
         context: &[u8],
         fresh: &[u8; 32],
     ) -> Result<ShareProof<C>, ProofError> {
-        let batch = Batch::new(&self.commitment(), statements, context)?;
-        let base = batch.sum(|statement| statement.base);
-        // Equals the weighted sum of the shares, but takes one multiplication instead of n.
-        let image = C::g1_mul(&base, &self.scalar);
-        let nonce = hedged_nonce::<C>(&self.scalar, CONTEXT_STRING, fresh, &batch.seed);
-        let first_moves = [
-            C::g1_mul(&C::g1_generator(), &nonce),
-            C::g1_mul(&base, &nonce),
-        ];
-        let challenge = batch.challenge([&base, &image, &first_moves[0], &first_moves[1]]);
-        Ok(ShareProof(Response::<C>::answer(
-            &self.scalar,
-            &nonce,
-            challenge,
-        )))
+        self.prove_in(ProofVersion::V1, statements, context, fresh)
+    }
+
+    /// As [`MasterSecret::prove_with`], in any version.
+    pub fn prove_in(
+        &self,
+        version: ProofVersion,
+        statements: &[Statement<'_, C>],
+        context: &[u8],
+        fresh: &[u8; 32],
+    ) -> Result<ShareProof<C>, ProofError> {
+        let batch = Batch::new(version, &self.commitment(), statements, context)?;
+        Ok(self.prove_batch(&batch, None, fresh))
+    }
+
+    /// Normalised, because the proof and the reply both encode it.
+    fn times(&self, comb: &C::Comb) -> C::G1 {
+        let mut point = C::g1_comb_mul(comb, &self.scalar);
+        C::g1_normalise([&mut point]);
+        point
+    }
+
+    /// If the batch has one statement, `comb` may be that of its point.
+    fn prove_batch(
+        &self,
+        batch: &Batch<C>,
+        comb: Option<&C::Comb>,
+        fresh: &[u8; 32],
+    ) -> ShareProof<C> {
+        let (version, secret) = (batch.version, &**self.scalar);
+        let nonce = hedged_nonce::<C>(secret, version.context_string(), fresh, &batch.seed);
+        let [base, image, t3] = match (comb, version) {
+            (Some(comb), ProofVersion::V2) => [
+                batch.bases[0],
+                batch.shares[0],
+                C::g1_comb_mul(comb, &nonce),
+            ],
+            (Some(comb), ProofVersion::V1) => {
+                let weight = &batch.weights[0];
+                let products = [secret, &nonce].map(|factor| C::scalar_mul(weight, factor));
+                [weight, &products[0], &products[1]].map(|scalar| C::g1_comb_mul(comb, scalar))
+            }
+            // `s * M` equals the weighted sum of the shares, but takes one multiplication instead of n.
+            (None, _) => {
+                let base = batch.sum(&batch.bases);
+                [base, C::g1_mul(&base, secret), C::g1_mul(&base, &nonce)]
+            }
+        };
+        let challenge = batch.challenge([base, image, C::g1_generator_mul(&nonce), t3]);
+        let response = Response::answer(secret, &nonce, challenge);
+        ShareProof { version, response }
     }
 }
 
@@ -101,28 +222,38 @@ impl<C: Curve> ShareProof<C> {
         statements: &[Statement<'_, C>],
         context: &[u8],
     ) -> Result<(), ProofError> {
-        let batch = Batch::new(commitment, statements, context)?;
-        let base = batch.sum(|statement| statement.base);
-        let image = batch.sum(|statement| statement.share);
-        let t2 = self.0.first_move(&C::g1_generator(), &commitment.point);
-        let t3 = self.0.first_move(&base, &image);
-        if !self
-            .0
-            .has_challenge(&batch.challenge([&base, &image, &t2, &t3]))
-        {
+        let batch = Batch::new(self.version, commitment, statements, context)?;
+        let (base, image) = (batch.sum(&batch.bases), batch.sum(&batch.shares));
+        let t2 = self
+            .response
+            .first_move(&C::g1_generator(), &commitment.point);
+        let t3 = self.response.first_move(&base, &image);
+        let challenge = batch.challenge([base, image, t2, t3]);
+        if !self.response.has_challenge(&challenge) {
             return Err(ProofError::Refused);
         }
         Ok(())
     }
 
-    /// `c || z`. Send it with the shares and never store it.
-    pub fn to_bytes(&self) -> [u8; 64] {
-        self.0.to_bytes()
+    /// The version that it was made in.
+    pub fn version(&self) -> ProofVersion {
+        self.version
     }
 
-    /// Reads `c || z`; refuses scalars that are not below the group order.
+    /// `c || z`, after the byte 2 in version 2. Send it with the shares and never store it.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        [self.version.prefix(), &self.response.to_bytes()].concat()
+    }
+
+    /// Reads either version; refuses scalars that are not below the group order.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ProofError> {
-        Response::from_bytes(bytes).map(Self)
+        let (prefix, scalars) = bytes.split_at(bytes.len().saturating_sub(64));
+        let mut versions = ProofVersion::ALL.into_iter();
+        let version = versions.find(|version| version.prefix() == prefix);
+        Ok(Self {
+            version: version.ok_or(ProofError::Version { found: bytes.len() })?,
+            response: Response::from_bytes(scalars)?,
+        })
     }
 }
 
@@ -133,16 +264,21 @@ impl<C: Curve> fmt::Debug for ShareProof<C> {
 }
 
 /// Statements with their weights.
-struct Batch<'a, C: Curve> {
+struct Batch<C: Curve> {
+    version: ProofVersion,
     commitment: [u8; 48],
     seed: [u8; 32],
-    weighted: Vec<(C::Scalar, &'a Statement<'a, C>)>,
+    bases: Vec<C::G1>,
+    shares: Zeroizing<Vec<C::G1>>,
+    weights: Vec<C::Scalar>,
+    only_permits: bool,
 }
 
-impl<'a, C: Curve> Batch<'a, C> {
+impl<C: Curve> Batch<C> {
     fn new(
+        version: ProofVersion,
         commitment: &Commitment<C>,
-        statements: &'a [Statement<'a, C>],
+        statements: &[Statement<'_, C>],
         context: &[u8],
     ) -> Result<Self, ProofError> {
         let found = statements.len();
@@ -152,60 +288,74 @@ impl<'a, C: Curve> Batch<'a, C> {
             _ => return Err(ProofError::TooMany { found }),
         }
         let commitment = commitment.to_compressed();
-        let pairs: Vec<_> = statements
-            .iter()
-            .map(|s| (C::g1_to_compressed(s.base), C::g1_to_compressed(s.share)))
-            .collect();
+        let mut bases = Vec::from_iter(statements.iter().map(|one| *one.base));
+        C::g1_normalise(&mut bases);
+        let shares = Zeroizing::new(Vec::from_iter(statements.iter().map(|one| *one.share)));
+        let pairs = bases.iter().zip(shares.iter());
+        let pairs = pairs.map(|(base, share)| [base, share].map(C::g1_to_compressed));
+        let pairs = Zeroizing::new(Vec::from_iter(pairs));
         let opening = Transcript::new()
             .field(&commitment)
             .field(&Sha256::digest(context))
             .number(found);
-        let seed = pairs
-            .iter()
-            .fold(opening, |transcript, (base, share)| {
-                transcript.field(base).field(share)
-            })
-            .field(&[b"Seed-", CONTEXT_STRING].concat())
+        let seed = (pairs.iter().flatten())
+            .fold(opening, |transcript, point| transcript.field(point))
+            .field(&[b"Seed-", version.context_string()].concat())
             .digest();
-        let weighted = statements
-            .iter()
-            .zip(&pairs)
-            .enumerate()
-            .map(|(index, (statement, (base, share)))| {
-                let transcript = Transcript::new()
-                    .field(&seed)
-                    .number(index)
-                    .field(base)
-                    .field(share);
-                (
-                    transcript.hash_to_scalar::<C>(b"Composite", CONTEXT_STRING),
-                    statement,
-                )
-            })
-            .collect();
+        let weights = pairs.iter().enumerate().map(|(index, [base, share])| {
+            let transcript = Transcript::new().field(&seed).number(index);
+            let transcript = transcript.field(base).field(share);
+            match (version, index) {
+                (ProofVersion::V1, _) => {
+                    transcript.hash_to_scalar::<C>(b"Composite", version.context_string())
+                }
+                (ProofVersion::V2, 0) => short_scalar::<C>(&[1]),
+                (ProofVersion::V2, _) => {
+                    short_scalar::<C>(&transcript.end(b"Composite").digest()[..16])
+                }
+            }
+        });
         Ok(Self {
+            version,
             commitment,
             seed,
-            weighted,
+            weights: weights.collect(),
+            bases,
+            shares,
+            only_permits: statements.iter().all(|one| one.is_permit),
         })
     }
 
-    /// The weighted sum of one side of the statements.
-    fn sum(&self, side: impl Fn(&Statement<'a, C>) -> &'a C::G1) -> C::G1 {
-        self.weighted
-            .iter()
-            .map(|(weight, statement)| C::g1_mul(side(statement), weight))
-            .reduce(|sum, term| C::g1_add(&sum, &term))
-            .expect("a batch has at least one statement")
+    /// The weighted sum of the bases, or of the shares. Weights are hashed from the shares, and a hash of a client
+    /// share lets the thief of a token test PINs. So only for permits may the time depend on them.
+    fn sum(&self, points: &[C::G1]) -> C::G1 {
+        let terms = Vec::from_iter(points.iter().zip(&self.weights));
+        match (&terms[..], self.version) {
+            ([(only, _)], ProofVersion::V2) => **only,
+            _ if self.only_permits => C::g1_public_sum(&terms),
+            _ => (terms.iter())
+                .map(|(point, weight)| C::g1_mul(point, weight))
+                .reduce(|sum, term| C::g1_add(&sum, &term))
+                .expect("a batch has at least one statement"),
+        }
     }
 
-    fn challenge(&self, points: [&C::G1; 4]) -> C::Scalar {
+    /// From `M`, `Z`, `T2` and `T3`.
+    fn challenge(&self, points: [C::G1; 4]) -> C::Scalar {
+        let mut points = Zeroizing::new(points);
+        C::g1_normalise(&mut *points);
         let opening = Transcript::new().field(&self.seed).field(&self.commitment);
-        points
-            .into_iter()
+        (points.iter())
             .fold(opening, |transcript, point| {
                 transcript.field(&C::g1_to_compressed(point))
             })
-            .hash_to_scalar::<C>(b"Challenge", CONTEXT_STRING)
+            .hash_to_scalar::<C>(b"Challenge", self.version.context_string())
     }
+}
+
+/// From at most 31 bytes, big endian.
+fn short_scalar<C: Curve>(short: &[u8]) -> C::Scalar {
+    let mut bytes = [0; 32];
+    bytes[32 - short.len()..].copy_from_slice(short);
+    C::scalar_from_be_bytes(&bytes).expect("the group order is longer")
 }

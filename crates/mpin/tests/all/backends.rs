@@ -6,9 +6,10 @@
 use mpin::device::{DatedPermit, Device, Ephemeral, Factors};
 use mpin::server::{Login, PermitPolicy, Verifier};
 use mpin::{
-    Blst, Challenge, Claim, ClientShare, Commitment, Curve, Day, Encoding, Identity, IdentityPoint,
-    KnowledgeProof, LoginPoint, MasterSecret, PermitPoint, Pin, ServerShare, ShareProof, Statement,
-    Suite, TimePermit, Token, Zkcrypto,
+    Blst, Challenge, Claim, ClientShare, Commitment, Curve, Day, DecodeError, Encoding, Identity,
+    IdentityPoint, KnowledgeProof, LoginPoint, MAX_PROOF_STATEMENTS, MasterSecret, PermitPoint,
+    Pin, ProofVersion, ServerShare, ShareProof, Statement, Suite, TimePermit, Token,
+    UncheckedPermit, Zkcrypto,
 };
 use proptest::array::uniform32;
 use proptest::prelude::*;
@@ -117,16 +118,30 @@ fn issued<C: Curve>(
 }
 
 /// Both proofs, as bytes.
-fn proofs<C: Curve>(secret: &[u8; 32], identity: &Identity, fresh: &[u8; 32]) -> [[u8; 64]; 2] {
+fn proofs<C: Curve>(
+    secret: &[u8; 32],
+    identity: &Identity,
+    version: ProofVersion,
+    fresh: &[u8; 32],
+) -> [Vec<u8>; 2] {
     let master = MasterSecret::<C>::from_be_bytes(secret).unwrap();
     let point = IdentityPoint::hash(Suite::Ro, identity);
     let share = master.client_share(&point);
     let statements = [Statement::client_share(&point, &share)];
-    let proof = master.prove_with(&statements, b"context", fresh).unwrap();
+    let proof = master
+        .prove_in(version, &statements, b"context", fresh)
+        .unwrap();
     [
-        master.prove_knowledge_with(b"context", fresh).to_bytes(),
+        master
+            .prove_knowledge_with(b"context", fresh)
+            .to_bytes()
+            .into(),
         proof.to_bytes(),
     ]
+}
+
+fn version() -> impl Strategy<Value = ProofVersion> {
+    proptest::sample::select(ProofVersion::ALL.to_vec())
 }
 
 /// Moves a commitment from one backend to the other.
@@ -238,22 +253,44 @@ proptest! {
 
     #[test]
     fn proofs_agree_and_each_backend_believes_the_other(
-        secret in master(), identity in uniform32(any::<u8>()), fresh in uniform32(any::<u8>()),
+        secret in master(), identity in uniform32(any::<u8>()), fresh in uniform32(any::<u8>()), version in version(),
     ) {
         let identity = Identity::from_bytes(identity);
-        let [knowledge, proof] = proofs::<Blst>(&secret, &identity, &fresh);
-        prop_assert_eq!([knowledge, proof], proofs::<Zkcrypto>(&secret, &identity, &fresh));
+        let [knowledge, proof] = proofs::<Blst>(&secret, &identity, version, &fresh);
+        let expected = proofs::<Zkcrypto>(&secret, &identity, version, &fresh);
+        prop_assert_eq!([&knowledge, &proof], expected.each_ref());
 
         let master = MasterSecret::<Blst>::from_be_bytes(&secret).unwrap();
         let commitment: Commitment<Zkcrypto> = crossed(master.commitment());
         let knowledge = KnowledgeProof::<Zkcrypto>::from_bytes(&knowledge).unwrap();
         prop_assert!(knowledge.verify(&commitment, b"context").is_ok());
-        let share = master.client_share(&IdentityPoint::hash(Suite::Ro, &identity));
+        let point = IdentityPoint::hash(Suite::Ro, &identity);
+        let (share, combed) = master.proven_client_share(&point, version, b"context").unwrap();
         let share = ClientShare::<Zkcrypto>::from_compressed(&share.to_compressed()[..]).unwrap();
         let point = IdentityPoint::<Zkcrypto>::hash(Suite::Ro, &identity);
         let statements = [Statement::client_share(&point, &share)];
-        let proof = ShareProof::<Zkcrypto>::from_bytes(&proof).unwrap();
-        prop_assert!(proof.verify(&commitment, &statements, b"context").is_ok());
+        for proof in [proof, combed.to_bytes()] {
+            let proof = ShareProof::<Zkcrypto>::from_bytes(&proof).unwrap();
+            prop_assert!(proof.verify(&commitment, &statements, b"context").is_ok());
+        }
+    }
+
+    #[test]
+    fn the_second_backend_believes_permits_that_were_proved_together(
+        secret in master(), identity in uniform32(any::<u8>()), days in 1..12_u32, version in version(),
+    ) {
+        fn points<C: Curve>(identity: [u8; 32], days: u32) -> Vec<PermitPoint<C>> {
+            let identity = Identity::from_bytes(identity);
+            Vec::from_iter((0..days).map(|day| PermitPoint::hash(Suite::Ro, Day::new(day), &identity)))
+        }
+        let master = MasterSecret::<Blst>::from_be_bytes(&secret).unwrap();
+        let (permits, proof) = master.proven_time_permits(&points(identity, days), version, b"context").unwrap();
+        let permits = permits.iter().map(|permit| TimePermit::from_compressed(&*permit.to_compressed()).unwrap());
+        let pairs = Vec::from_iter(points::<Zkcrypto>(identity, days).into_iter().zip(permits));
+        let statements = Vec::from_iter(pairs.iter().map(|(point, permit)| Statement::time_permit(point, permit)));
+        let proof = ShareProof::from_bytes(&proof.to_bytes()).unwrap();
+        prop_assert_eq!(proof.version(), version);
+        prop_assert!(proof.verify(&crossed(master.commitment()), &statements, b"context").is_ok());
     }
 
     #[test]
@@ -278,12 +315,12 @@ fn public_sums<C: Curve>(a: &[u8; 64], b: &[u8; 64]) -> Vec<[u8; 48]> {
     let (last, opposite) = (C::scalar_sub(&zero, &one), C::g1_neg(&p));
     let infinity = C::g1_add(&p, &opposite);
     [
-        C::g1_public_sum([(&p, &a)]),
-        C::g1_public_sum([(&p, &a), (&q, &b)]),
-        C::g1_public_sum([(&p, &a), (&p, &a)]),
-        C::g1_public_sum([(&p, &a), (&opposite, &a)]),
-        C::g1_public_sum([(&infinity, &a), (&q, &last)]),
-        C::g1_public_sum([(&p, &zero), (&q, &one)]),
+        C::g1_public_sum(&[(&p, &a)]),
+        C::g1_public_sum(&[(&p, &a), (&q, &b)]),
+        C::g1_public_sum(&[(&p, &a), (&p, &a)]),
+        C::g1_public_sum(&[(&p, &a), (&opposite, &a)]),
+        C::g1_public_sum(&[(&infinity, &a), (&q, &last)]),
+        C::g1_public_sum(&[(&p, &zero), (&q, &one)]),
     ]
     .map(|sum| C::g1_to_compressed(&sum))
     .into()
@@ -296,4 +333,100 @@ proptest! {
     fn sums_with_public_scalars_agree(a in wide(), b in wide()) {
         prop_assert_eq!(public_sums::<Blst>(&a, &b), public_sums::<Zkcrypto>(&a, &b));
     }
+
+    #[test]
+    fn long_sums_agree(a in wide(), b in wide(), count in 0..80_usize, length in 1..=32_usize) {
+        prop_assert_eq!(long_sum::<Blst>(&a, &b, count, length), long_sum::<Zkcrypto>(&a, &b, count, length));
+    }
+
+    /// Half of all `x` are on the curve, and hardly any of those in the subgroup.
+    #[test]
+    fn a_check_put_off_agrees_with_decoding_at_once(x in wide(), is_permit in any::<bool>()) {
+        fn late<C: Curve>(bytes: &[u8]) -> Result<[u8; 48], DecodeError> {
+            Ok(*UncheckedPermit::<C>::from_compressed(bytes)?.check()?.to_compressed())
+        }
+        let mut bytes: [u8; 48] = x[..48].try_into().unwrap();
+        bytes[0] = bytes[0] & 0x2f | 0x80;
+        if is_permit {
+            bytes = Blst::g1_to_compressed(&Blst::hash_to_g1(&x, b"test"));
+        }
+        let at_once = TimePermit::<Zkcrypto>::from_compressed(&bytes).map(|permit| *permit.to_compressed());
+        prop_assert_eq!([late::<Blst>(&bytes), late::<Zkcrypto>(&bytes)], [at_once; 2]);
+    }
+
+    #[test]
+    fn combs_and_normalised_points_agree(message in wide(), scalar in master()) {
+        prop_assert_eq!(combed::<Blst>(&message, &scalar), combed::<Zkcrypto>(&message, &scalar));
+    }
+}
+
+#[test]
+fn a_sum_as_long_as_a_chunk_agrees() {
+    for length in [16, 32] {
+        let (a, b, count) = ([1; 64], [2; 64], MAX_PROOF_STATEMENTS);
+        assert_eq!(
+            long_sum::<Blst>(&a, &b, count, length),
+            long_sum::<Zkcrypto>(&a, &b, count, length)
+        );
+    }
+}
+
+/// The halves of a scalar are its digits to the base `z^2`. These are 0, odd, even, and the largest of each.
+#[test]
+fn combs_agree_at_the_edges_of_both_halves() {
+    let scalar = |number: u128| {
+        let mut bytes = [0; 64];
+        bytes[48..].copy_from_slice(&number.to_be_bytes());
+        Blst::scalar_reduce(&bytes)
+    };
+    let base = 0xd201_0000_0001_0000_u128.pow(2);
+    let edges = [0, 1, 2, 1 << 127, base - 2, base - 1];
+    for (low, high) in edges
+        .into_iter()
+        .flat_map(|low| edges.map(|high| (low, high)))
+    {
+        let whole = Blst::scalar_add(
+            &scalar(low),
+            &Blst::scalar_mul(&scalar(high), &scalar(base)),
+        );
+        let whole = Blst::scalar_to_be_bytes(&whole);
+        assert_eq!(
+            combed::<Blst>(b"edge", &whole),
+            combed::<Zkcrypto>(b"edge", &whole),
+            "{low} {high}"
+        );
+    }
+}
+
+/// A sum with scalars of `length` bytes. Its points repeat, and include opposite ones and infinity.
+fn long_sum<C: Curve>(a: &[u8; 64], b: &[u8; 64], count: usize, length: usize) -> [u8; 48] {
+    let (p, q) = (C::hash_to_g1(a, b"test"), C::hash_to_g1(b, b"test"));
+    let points = [
+        p,
+        q,
+        C::g1_neg(&p),
+        C::g1_add(&p, &q),
+        C::g1_add(&q, &C::g1_neg(&q)),
+    ];
+    let scalars = Vec::from_iter((0..count).map(|at| {
+        let mut bytes = C::scalar_to_be_bytes(&C::hash_to_scalar(a, &(at / 3).to_be_bytes()));
+        bytes[..32 - length].fill(0);
+        C::scalar_from_be_bytes(&bytes).unwrap()
+    }));
+    let terms = Vec::from_iter(points.iter().cycle().zip(&scalars));
+    C::g1_to_compressed(&C::g1_public_sum(&terms))
+}
+
+/// Multiples by both combs and of infinity, normalised together. The second backend has neither combs nor normal forms.
+fn combed<C: Curve>(message: &[u8], scalar: &[u8; 32]) -> [[u8; 96]; 4] {
+    let (point, scalar) = (
+        C::hash_to_g1(message, b"test"),
+        C::scalar_from_be_bytes(scalar).unwrap(),
+    );
+    let infinity = C::g1_add(&point, &C::g1_neg(&point));
+    let [of_point, of_infinity] =
+        [point, infinity].map(|base| C::g1_comb_mul(&C::g1_comb(&base), &scalar));
+    let mut points = [of_point, of_infinity, C::g1_generator_mul(&scalar), point];
+    C::g1_normalise(&mut points);
+    points.each_ref().map(C::g1_to_uncompressed)
 }

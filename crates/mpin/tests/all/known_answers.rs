@@ -301,10 +301,20 @@ struct Pinned {
     share_proof: String,
 }
 
+/// Proofs in version 2 for the record of the same suite: of its client share, and of that and its permit.
+#[derive(Deserialize)]
+struct PinnedV2 {
+    suite: String,
+    client_share: String,
+    both: String,
+}
+
 fn our_own_suites_and_proofs_are_pinned<C: Curve>() {
     let records: Vec<Pinned> = vectors("mpin_pinned.json");
-    assert_eq!(records.len(), 3);
-    for record in &records {
+    let second: Vec<PinnedV2> = vectors("share_proof_v2.json");
+    assert_eq!((records.len(), second.len()), (3, 3));
+    for (record, second) in records.iter().zip(&second) {
+        assert_eq!(record.suite, second.suite);
         let suite: Suite = record.suite.parse().unwrap();
         let secret: [u8; 32] = unhex(&record.secret).try_into().unwrap();
         let master = MasterSecret::<C>::from_be_bytes(&secret).unwrap();
@@ -341,5 +351,12 @@ fn our_own_suites_and_proofs_are_pinned<C: Curve>() {
         );
         assert_eq!(hex(&knowledge.to_bytes()), record.knowledge_proof);
         assert_eq!(hex(&proof.to_bytes()), record.share_proof);
+        for (statements, expected) in [
+            (&statements[..1], &second.client_share),
+            (&statements, &second.both),
+        ] {
+            let proof = master.prove_in(mpin::ProofVersion::V2, statements, &context, &fresh);
+            assert_eq!(hex(&proof.unwrap().to_bytes()), *expected);
+        }
     }
 }

@@ -14,3 +14,4 @@ mod miracl;
 mod one_pass;
 mod proofs;
 mod shares;
+mod timing;

@@ -2,8 +2,8 @@
 
 use mpin::{
     ClientShare, Commitment, Curve, Day, Identity, IdentityPoint, KeyContext, KnowledgeProof,
-    MAX_PROOF_STATEMENTS, MasterSecret, PermitPoint, ProofError, ShareProof, Statement, Suite,
-    TimePermit,
+    MAX_PROOF_STATEMENTS, MasterSecret, PermitPoint, ProofError, ProofVersion, ShareProof,
+    Statement, Suite, TimePermit,
 };
 
 use crate::common::{ORDER, secret, unhex};
@@ -16,6 +16,8 @@ on_both_backends!(
     a_share_under_another_key_is_refused,
     a_share_proof_holds_for_its_own_commitment_context_and_order_only,
     shares_whose_errors_cancel_are_refused,
+    a_wrong_permit_is_refused_at_every_place,
+    a_proof_does_not_pass_for_one_of_the_other_version,
     a_proof_about_nothing_or_too_much_is_refused,
     a_stuck_generator_does_not_repeat_a_nonce,
     a_live_generator_never_repeats_a_proof,
@@ -43,6 +45,19 @@ fn statements<C: Curve>(shares: &[(IdentityPoint<C>, ClientShare<C>)]) -> Vec<St
         .iter()
         .map(|(point, share)| Statement::client_share(point, share))
         .collect()
+}
+
+/// A proof in each version, as it arrives.
+fn proofs<C: Curve>(
+    master: &MasterSecret<C>,
+    statements: &[Statement<'_, C>],
+) -> [ShareProof<C>; 2] {
+    ProofVersion::ALL.map(|version| {
+        let proof = master
+            .prove_in(version, statements, CONTEXT, &[7; 32])
+            .unwrap();
+        ShareProof::from_bytes(&proof.to_bytes()).unwrap()
+    })
 }
 
 fn assert_refused(result: Result<(), ProofError>) {
@@ -105,8 +120,12 @@ fn a_changed_knowledge_proof_is_refused<C: Curve>() {
 fn a_proof_of_another_length_or_with_a_large_scalar_is_refused<C: Curve>() {
     let error = KnowledgeProof::<C>::from_bytes(&[0; 63]).unwrap_err();
     assert_eq!(error.to_string(), "a proof has 64 bytes, found 63");
-    let error = ShareProof::<C>::from_bytes(&[0; 65]).unwrap_err();
-    assert_eq!(error.to_string(), "a proof has 64 bytes, found 65");
+    let error = ShareProof::<C>::from_bytes(&[2; 63]).unwrap_err();
+    assert_eq!(error.to_string(), "a proof has 64 bytes, found 63");
+    for bytes in [&[0; 65][..], &[1; 65], &[3; 65], &[2; 66]] {
+        let error = ShareProof::<C>::from_bytes(bytes).unwrap_err();
+        assert!(matches!(error, ProofError::Version { found } if found == bytes.len()));
+    }
     for at in [0, 32] {
         let mut bytes = [0; 64];
         bytes[at..at + 32].copy_from_slice(&unhex(ORDER));
@@ -131,40 +150,77 @@ fn one_proof_covers_a_chunk_of_shares_and_permits<C: Curve>() {
             .iter()
             .map(|(point, permit)| Statement::time_permit(point, permit)),
     );
-    let proof = master.prove(&all, CONTEXT).unwrap();
-    let proof = ShareProof::<C>::from_bytes(&proof.to_bytes()).unwrap();
-    proof.verify(&master.commitment(), &all, CONTEXT).unwrap();
-    assert_eq!(format!("{proof:?}"), "ShareProof(..)");
+    for proof in proofs(&master, &all) {
+        proof.verify(&master.commitment(), &all, CONTEXT).unwrap();
+        assert_eq!(format!("{proof:?}"), "ShareProof(..)");
+    }
 }
 
 fn a_share_under_another_key_is_refused<C: Curve>() {
     let (master, stale) = (secret::<C>(1), secret::<C>(2));
     let mut shares = shares(&master, 3);
     shares[1].1 = stale.client_share(&shares[1].0);
-    let proof = master.prove(&statements(&shares), CONTEXT).unwrap();
-    assert_refused(proof.verify(&master.commitment(), &statements(&shares), CONTEXT));
-    let proof = stale.prove(&statements(&shares), CONTEXT).unwrap();
-    assert_refused(proof.verify(&master.commitment(), &statements(&shares), CONTEXT));
+    for all in [statements(&shares), statements(&shares[1..2])] {
+        for proof in [&master, &stale]
+            .into_iter()
+            .flat_map(|prover| proofs(prover, &all))
+        {
+            assert_refused(proof.verify(&master.commitment(), &all, CONTEXT));
+        }
+    }
+}
+
+/// The first place has the weight 1 in version 2, and nine permits are summed in another way than three.
+fn a_wrong_permit_is_refused_at_every_place<C: Curve>() {
+    let (master, stale) = (secret::<C>(1), secret::<C>(2));
+    for (count, wrong) in [(1, 0), (3, 0), (3, 1), (3, 2), (9, 0), (9, 8)] {
+        let points =
+            (0..count).map(|number| PermitPoint::hash(Suite::Ro, Day::new(1), &identity(number)));
+        let points = Vec::from_iter(points);
+        let mut permits = master.time_permits(&points);
+        permits[wrong] = stale.time_permit(&points[wrong]);
+        let pairs = points.iter().zip(&permits);
+        let all =
+            Vec::from_iter(pairs.map(|(point, permit)| Statement::time_permit(point, permit)));
+        for proof in proofs(&master, &all) {
+            assert_refused(proof.verify(&master.commitment(), &all, CONTEXT));
+        }
+    }
+}
+
+fn a_proof_does_not_pass_for_one_of_the_other_version<C: Curve>() {
+    let master = secret::<C>(1);
+    let shares = shares(&master, 1);
+    let [first, second] = proofs(&master, &statements(&shares)).map(|proof| proof.to_bytes());
+    assert_eq!((first.len(), second.len(), second[0]), (64, 65, 2));
+    for relabelled in [&[&[2], &first[..]].concat(), &second[1..]] {
+        let proof = ShareProof::from_bytes(relabelled).unwrap();
+        assert_refused(proof.verify(&master.commitment(), &statements(&shares), CONTEXT));
+    }
+    // One nonce under two challenges would reveal the secret.
+    let [first, second] = [&first[..], &second[1..]].map(|proof| nonce(&master, proof));
+    assert_ne!(first, second);
 }
 
 fn a_share_proof_holds_for_its_own_commitment_context_and_order_only<C: Curve>() {
     let master = secret::<C>(1);
     let commitment = master.commitment();
     let shares = shares(&master, 3);
-    let proof = master.prove(&statements(&shares), CONTEXT).unwrap();
-    proof
-        .verify(&commitment, &statements(&shares), CONTEXT)
-        .unwrap();
-    assert_refused(proof.verify(&commitment, &statements(&shares), b"another key"));
-    assert_refused(proof.verify(&commitment, &statements(&shares[..2]), CONTEXT));
-    let other: Commitment<C> = secret::<C>(2).commitment();
-    assert_refused(proof.verify(&other, &statements(&shares), CONTEXT));
-    let mut swapped = statements(&shares);
-    swapped.swap(0, 1);
-    assert_refused(proof.verify(&commitment, &swapped, CONTEXT));
-    // One user's share does not verify for another user.
-    let crossed = [Statement::client_share(&shares[0].0, &shares[1].1)];
-    assert_refused(proof.verify(&commitment, &crossed, CONTEXT));
+    for proof in proofs(&master, &statements(&shares)) {
+        proof
+            .verify(&commitment, &statements(&shares), CONTEXT)
+            .unwrap();
+        assert_refused(proof.verify(&commitment, &statements(&shares), b"another key"));
+        assert_refused(proof.verify(&commitment, &statements(&shares[..2]), CONTEXT));
+        let other: Commitment<C> = secret::<C>(2).commitment();
+        assert_refused(proof.verify(&other, &statements(&shares), CONTEXT));
+        let mut swapped = statements(&shares);
+        swapped.swap(0, 1);
+        assert_refused(proof.verify(&commitment, &swapped, CONTEXT));
+        // One user's share does not verify for another user.
+        let crossed = [Statement::client_share(&shares[0].0, &shares[1].1)];
+        assert_refused(proof.verify(&commitment, &crossed, CONTEXT));
+    }
 }
 
 fn shares_whose_errors_cancel_are_refused<C: Curve>() {
@@ -179,8 +235,9 @@ fn shares_whose_errors_cancel_are_refused<C: Curve>() {
     };
     shares[0].1 = moved(&shares[0].1, &error);
     shares[1].1 = moved(&shares[1].1, &C::g1_neg(&error));
-    let proof = master.prove(&statements(&shares), CONTEXT).unwrap();
-    assert_refused(proof.verify(&master.commitment(), &statements(&shares), CONTEXT));
+    for proof in proofs(&master, &statements(&shares)) {
+        assert_refused(proof.verify(&master.commitment(), &statements(&shares), CONTEXT));
+    }
 }
 
 fn a_proof_about_nothing_or_too_much_is_refused<C: Curve>() {
@@ -204,7 +261,7 @@ fn a_proof_about_nothing_or_too_much_is_refused<C: Curve>() {
 }
 
 /// `k = z + c * s`.
-fn nonce<C: Curve>(master: &MasterSecret<C>, proof: &[u8; 64]) -> [u8; 32] {
+fn nonce<C: Curve>(master: &MasterSecret<C>, proof: &[u8]) -> [u8; 32] {
     let scalar = |bytes: &[u8]| C::scalar_from_be_bytes(bytes.try_into().unwrap()).unwrap();
     let product = C::scalar_mul(&scalar(&proof[..32]), &scalar(&master.to_be_bytes()[..]));
     *C::scalar_to_be_bytes(&C::scalar_add(&scalar(&proof[32..]), &product))

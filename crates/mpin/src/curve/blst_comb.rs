@@ -1,0 +1,129 @@
+//! Several multiples of one public point by secret scalars, which share most of their doublings. blst's own tables
+//! are read at addresses that depend on the scalar, so they cannot be used for this.
+//!
+//! This is Hamburg's signed comb (ePrint 2012/309, section 3.3), over both [`halves`] of the scalar. An odd number is a
+//! sum of all powers of two below some bound, each with a sign. The comb's *teeth* take every `spacing`th of those
+//! signs, and the table has the point's multiple for each such pattern.
+//!
+//! No branch and no address depends on the scalar. Every step reads the whole table, and blst's addition handles
+//! infinity and equal points without a branch. `tests/all/timing.rs` measures it.
+
+use std::sync::LazyLock;
+
+use ::blst::{blst_p1, blst_p1_affine, blst_scalar};
+use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
+
+use super::blst_ffi as ffi;
+use super::blst_halves::{BETA, halves};
+
+/// The fastest for two to four multiples, counting the time to make the table.
+const TEETH: usize = 5;
+/// For the generator, whose table of 6 KiB is made only once.
+const MOST_TEETH: usize = 7;
+
+pub(super) static GENERATOR: LazyLock<Comb> =
+    LazyLock::new(|| Comb::with_teeth(&ffi::g1_generator(), MOST_TEETH));
+
+/// A point of the subgroup, ready to be multiplied. It is not wiped.
+pub struct Comb {
+    teeth: usize,
+    spacing: usize,
+    /// In entry `i`, tooth `j` is positive if `i` has bit `j`. The last tooth always is.
+    table: Vec<blst_p1_affine>,
+    opposite: blst_p1_affine,
+}
+
+impl Comb {
+    pub(super) fn of(point: &blst_p1) -> Self {
+        Self::with_teeth(point, TEETH)
+    }
+
+    fn with_teeth(point: &blst_p1, teeth: usize) -> Self {
+        let spacing = 128_usize.div_ceil(teeth);
+        let (mut tooth, mut negative, mut turns) = (*point, blst_p1::default(), Vec::new());
+        for _ in 1..teeth {
+            negative = ffi::g1_add(&negative, &ffi::g1_neg(&tooth));
+            // Adding a tooth twice turns its sign.
+            let twice = ffi::g1_double(&tooth);
+            turns.push(twice);
+            tooth = (1..spacing).fold(twice, |multiple, _| ffi::g1_double(&multiple));
+        }
+        let mut points = vec![ffi::g1_add(&tooth, &negative)];
+        for turn in &turns {
+            for at in 0..points.len() {
+                points.push(ffi::g1_add(&points[at], turn));
+            }
+        }
+        points.push(ffi::g1_neg(point));
+        let mut table = ffi::g1s_to_affine(points.iter());
+        let opposite = table.pop().expect("it was pushed last");
+        Self {
+            teeth,
+            spacing,
+            table,
+            opposite,
+        }
+    }
+
+    /// `scalar * point`.
+    pub(super) fn times(&self, scalar: &blst_scalar) -> blst_p1 {
+        let [low, high] = &*halves(scalar);
+        let add = |sum: &blst_p1, [of_low, of_high]: [blst_p1_affine; 2]| {
+            let sum = ffi::g1_add_affine(sum, &of_low);
+            ffi::g1_add_affine(&sum, &times_base(&of_high))
+        };
+        let mut sum = blst_p1::default();
+        for column in (0..self.spacing).rev() {
+            let entries = [low, high].map(|half| self.entry(half, column));
+            sum = add(&ffi::g1_double(&sum), entries);
+        }
+        // The comb has multiplied by `half | 1`.
+        let unless_odd = |half: &u128| {
+            let mut excess = blst_p1_affine::default();
+            assign_if(&mut excess, &self.opposite, Choice::from(!*half as u8 & 1));
+            excess
+        };
+        add(&sum, [low, high].map(unless_odd))
+    }
+
+    /// The multiple for the signs of `half | 1` at `column`, `column + spacing`, and so on.
+    fn entry(&self, half: &u128, column: usize) -> blst_p1_affine {
+        // The highest power is positive. Every other one is if the next higher bit of the number is set.
+        let is_positive = |tooth: usize| match column + tooth * self.spacing + 1 {
+            next if next == self.teeth * self.spacing => 1,
+            next @ ..128 => (half >> next) as u8 & 1,
+            _ => 0,
+        };
+        // The table has half of the patterns. The others are their opposites.
+        let turned = is_positive(self.teeth - 1) ^ 1;
+        let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ turned) << tooth);
+        let wanted = bits.fold(0, |index, bit| index | bit);
+        // Each choice passes a barrier to the optimiser. In the loop below, that would slow the copying.
+        let mut choices = [Choice::from(0); 1 << (MOST_TEETH - 1)];
+        for (index, choice) in (0_u8..).zip(&mut choices[..self.table.len()]) {
+            *choice = index.ct_eq(&wanted);
+        }
+        let mut entry = blst_p1_affine::default();
+        for (candidate, choice) in self.table.iter().zip(choices) {
+            assign_if(&mut entry, candidate, choice);
+        }
+        entry.y = ffi::fp_neg_if(&entry.y, Choice::from(turned));
+        entry
+    }
+}
+
+/// From a point's multiple for the high half, to what it adds to the whole.
+fn times_base(point: &blst_p1_affine) -> blst_p1_affine {
+    blst_p1_affine {
+        x: ffi::fp_mul(&point.x, &BETA),
+        y: ffi::fp_neg_if(&point.y, Choice::from(1)),
+    }
+}
+
+fn assign_if(point: &mut blst_p1_affine, other: &blst_p1_affine, choice: Choice) {
+    for (limbs, others) in [(&mut point.x.l, &other.x.l), (&mut point.y.l, &other.y.l)] {
+        for (limb, other) in limbs.iter_mut().zip(others) {
+            limb.conditional_assign(other, choice);
+        }
+    }
+}
