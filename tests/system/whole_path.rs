@@ -3,7 +3,11 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use crate::common::customer::{Customer, new_identity};
+use mpin::ProofVersion::{V1, V2};
+use mpin::ShareProof;
+use serde_json::json;
+
+use crate::common::customer::{Customer, new_identity, send_with};
 use crate::common::process::{dta, run};
 use crate::common::{Dta, write_private};
 
@@ -124,4 +128,30 @@ fn two_customers_have_independent_master_secrets() {
         |customer: &Customer| customer.client_share(&dta, &identity).json()["share"].clone();
     assert_ne!(share(&acme), share(&other));
     assert_eq!(share(&acme), share(&acme), "issuing is deterministic");
+}
+
+#[test]
+fn a_proof_is_in_version_2_only_for_a_request_that_prefers_it() {
+    let dta = Dta::unlocked("proofs");
+    let customer = Customer::of(&[&dta], "acme");
+    let (identity, today) = (new_identity(), crate::requests::day(0));
+    let share = json!({ "identity": identity, "proof": true });
+    let permits = json!({ "identities": [identity], "from": today, "days": 2, "proof": true });
+    for (path, body, at) in [
+        ("/v1/client-shares", share, "/proof"),
+        ("/v1/time-permits", permits, "/chunks/0/proof"),
+    ] {
+        for (preference, version) in [(None, V1), (Some("proof=2"), V2), (Some("proof=3"), V1)] {
+            let draft = customer.draft(&dta, path, &body);
+            let mut fields = customer.sign(&draft);
+            fields.extend(preference.map(|value| ("Prefer".to_owned(), value.to_owned())));
+            let reply = send_with(&dta, &draft, &fields).json();
+            let proof = hex::decode(reply.pointer(at).unwrap().as_str().unwrap()).unwrap();
+            assert_eq!(
+                <ShareProof>::from_bytes(&proof).unwrap().version(),
+                version,
+                "{path} {preference:?}"
+            );
+        }
+    }
 }

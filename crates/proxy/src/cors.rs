@@ -17,8 +17,8 @@ use hyper::{Method, Response, StatusCode};
 use service::routes::Call;
 use wire::{Problem, ProblemType};
 
-/// Headers that a page may send beyond the defaults: the ticket and the content type.
-const REQUEST_FIELDS: &str = "authorization, content-type";
+/// Headers that a page may send beyond the defaults: the ticket, the content type and the version of a proof.
+const REQUEST_FIELDS: &str = "authorization, content-type, prefer";
 /// Reply headers that a page may read: all it needs to verify the reply.
 const REPLY_FIELDS: &str = "content-digest, dta-checkpoint, dta-ticket-digest, ratelimit, ratelimit-policy, \
                             retry-after, signature, signature-input, x-request-id";
@@ -66,7 +66,7 @@ pub(crate) fn preflight(
     let asked = headers.get_all(ACCESS_CONTROL_REQUEST_HEADERS).iter();
     if !asked.into_iter().all(only_known) {
         return Err(denied(
-            "a page may send only the authorization and content-type headers",
+            "a page may send only the authorization, content-type and prefer headers",
         ));
     }
     let mut reply = Response::new(Full::default());
@@ -181,7 +181,8 @@ mod tests {
         assert_eq!(refused.unwrap_err(), "a page may not use this method here");
         for fields in ["signature", "authorization, signature-input", "*"] {
             let refused = asked(&[origin, method, ("access-control-request-headers", fields)]);
-            let expected = "a page may send only the authorization and content-type headers";
+            let expected =
+                "a page may send only the authorization, content-type and prefer headers";
             assert_eq!(refused.unwrap_err(), expected, "{fields}");
         }
         for path in [

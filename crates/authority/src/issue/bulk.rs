@@ -28,10 +28,11 @@ use super::decide::Arrived;
 use super::issuer::{Appended, Issuer, Party};
 use super::late_refusal;
 use super::ledger::Promise;
-use super::permits::{FEW, PermitOrder, wants_lines};
+use super::permits::{FEW, PermitOrder};
 use super::points::Issued;
 use super::rates::Standing;
 use super::reply::{Draft, head_of_lines};
+use super::wishes::wants_lines;
 use crate::problems::audit_unavailable;
 use crate::unlock::keyring::Keyring;
 

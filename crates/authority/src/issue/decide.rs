@@ -25,11 +25,12 @@ use wire::signature::{Expected, Nonce, SKEW_SECONDS, VerifiedRequest, verify_req
 use wire::ticket::{Grant, TicketDigest, VerifiedTicket, verify_ticket};
 use wire::{Problem, ProblemType};
 
-use super::permits::{PermitOrder, wants_lines};
+use super::permits::PermitOrder;
 use super::points::{Issuance, Issued};
 use super::rates::{Meter, Rates, Standing};
 use super::replay::{Burn, Once, ReplayCache};
 use super::window;
+use super::wishes::{proof_version, wants_lines};
 use crate::registry::revoke::Order;
 use crate::splits::SplitCall;
 use crate::unlock::keyring::{Caller, Keyring, Master, identity};
@@ -370,7 +371,10 @@ impl<'a> Case<'a> {
             _ => None,
         };
         let Issuance {
-            logged, context, ..
+            logged,
+            context,
+            proof_version,
+            ..
         } = self.issuance(master);
         Ok(PermitOrder {
             request,
@@ -380,6 +384,7 @@ impl<'a> Case<'a> {
             authority_id: self.names.authority_id,
             logged,
             context,
+            proof_version,
         })
     }
 
@@ -440,7 +445,7 @@ impl<'a> Case<'a> {
         Issuance {
             authority_id: &self.names.authority_id,
             master,
-
+            proof_version: proof_version(self.arrived.head),
             logged,
             context: self.credential.context(self.names.authority_id),
         }

@@ -15,3 +15,4 @@ mod replay;
 mod reply;
 mod revocations;
 mod window;
+mod wishes;

@@ -7,12 +7,9 @@
 use std::ops::Range;
 
 use audit::Request as LoggedRequest;
-use hyper::header::ACCEPT;
-use hyper::http::request::Parts;
+use mpin::ProofVersion;
 use state::{CustomerStatus, Operation, Policy};
-use wire::api::{
-    AuthorityIdHex, KeyVersion, NDJSON_MEDIA_TYPE, RevokedIdentity, TimePermitRequest,
-};
+use wire::api::{AuthorityIdHex, KeyVersion, RevokedIdentity, TimePermitRequest};
 use wire::chunk_line::{ChunkLine, Position};
 use wire::keys::SigningKey;
 use wire::sealed::ReplyContext;
@@ -40,6 +37,7 @@ pub(crate) struct PermitOrder {
     pub(crate) authority_id: AuthorityIdHex,
     pub(crate) logged: LoggedRequest,
     pub(crate) context: ReplyContext,
+    pub(crate) proof_version: ProofVersion,
 }
 
 impl PermitOrder {
@@ -100,7 +98,7 @@ impl PermitOrder {
         let issuance = Issuance {
             authority_id: &self.authority_id,
             master,
-
+            proof_version: self.proof_version,
             logged: self.logged.clone(),
             context: self.context,
         };
@@ -132,15 +130,4 @@ impl PermitOrder {
         let position = Position { number, last };
         ChunkLine::sign(&self.context, position, content, key).map_err(|error| internal(&error))
     }
-}
-
-/// Whether the request asks for a line-by-line reply. `Accept` is not signed, but tampering with it changes only the
-/// format.
-pub(crate) fn wants_lines(head: &Parts) -> bool {
-    let ranges = head.headers.get_all(ACCEPT).iter();
-    ranges
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(','))
-        .filter_map(|range| range.split(';').next())
-        .any(|range| range.trim().eq_ignore_ascii_case(NDJSON_MEDIA_TYPE))
 }

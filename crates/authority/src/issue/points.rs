@@ -3,7 +3,7 @@
 //! This module neither decides nor sends. The caller logs the event, and sends the body only once the entry is durable.
 
 use audit::{Event, IdentityTag, Request as LoggedRequest};
-use mpin::{Day, IdentityPoint, PermitPoint, Statement};
+use mpin::{Day, IdentityPoint, PermitPoint, ProofError, ProofVersion, ShareProof};
 use wire::api::{
     AuthorityIdHex, Blind, ClientShareReply, ClientShareRequest, Encoding, IdentityHex,
     IssuedPermit, PermitChunk, ProofHex, RecipientHex, RevokedIdentity, ServerShareReply,
@@ -26,7 +26,8 @@ pub(crate) struct Issued {
 pub(crate) struct Issuance<'a> {
     pub(crate) authority_id: &'a AuthorityIdHex,
     pub(crate) master: &'a Master,
-
+    /// For a request that asks for a proof.
+    pub(crate) proof_version: ProofVersion,
     pub(crate) logged: LoggedRequest,
     /// What a sealed reply is bound to.
     pub(crate) context: ReplyContext,
@@ -40,10 +41,12 @@ impl Issuance<'_> {
         point: &IdentityPoint,
         tag: IdentityTag,
     ) -> Result<Issued, Problem> {
-        let share = self.master.secret.client_share(point);
-        let proof = match request.proof {
-            true => Some(self.prove(&[Statement::client_share(point, &share)])?),
-            false => None,
+        let secret = &self.master.secret;
+        let (share, proof) = match request.proof {
+            true => {
+                self.proven(|version, context| secret.proven_client_share(point, version, context))?
+            }
+            false => (secret.client_share(point), None),
         };
         let reply = ClientShareReply {
             share: ShareHex::from_bytes(share.encode(encoding(request.encoding)).as_slice()),
@@ -94,19 +97,11 @@ impl Issuance<'_> {
             .iter()
             .map(|(id, day)| PermitPoint::hash(suite, Day::new(day.day_number()), &identity(*id)))
             .collect();
-        let shares: Vec<_> = points
-            .iter()
-            .map(|point| self.master.secret.time_permit(point))
-            .collect();
-        let proof = match request.proof && !asked.is_empty() {
-            true => {
-                let pairs = points.iter().zip(&shares);
-                let statements: Vec<_> = pairs
-                    .map(|(point, share)| Statement::time_permit(point, share))
-                    .collect();
-                Some(self.prove(&statements)?)
-            }
-            false => None,
+        let secret = &self.master.secret;
+        let (shares, proof) = match request.proof && !asked.is_empty() {
+            true => self
+                .proven(|version, context| secret.proven_time_permits(&points, version, context))?,
+            false => (secret.time_permits(&points), None),
         };
         let encoding = encoding(request.encoding);
         let permits = asked
@@ -156,13 +151,16 @@ impl Issuance<'_> {
         Ok(Zeroizing::new(sealed.to_json()))
     }
 
-    fn prove(&self, statements: &[Statement<'_>]) -> Result<ProofHex, Problem> {
+    /// Runs `issue` with the version and the context of this request's proof.
+    fn proven<T>(
+        &self,
+        issue: impl FnOnce(ProofVersion, &[u8]) -> Result<(T, ShareProof), ProofError>,
+    ) -> Result<(T, Option<ProofHex>), Problem> {
         let info = &self.master.info;
         let context = share_proof_context(self.authority_id, info.key, info.suite);
-        let proof = self.master.secret.prove(statements, &context);
-        Ok(ProofHex::from_bytes(
-            proof.map_err(|error| internal(&error))?.to_bytes(),
-        ))
+        let (issued, proof) =
+            issue(self.proof_version, &context).map_err(|error| internal(&error))?;
+        Ok((issued, Some(ProofHex::from_bytes(proof.to_bytes()))))
     }
 }
 

@@ -38,6 +38,7 @@ fn master(secret: &str) -> Master {
 
 fn issuance(master: &Master) -> Issuance<'_> {
     Issuance {
+        proof_version: mpin::ProofVersion::V1,
         authority_id: &AUTHORITY,
         master,
         logged: LoggedRequest {
