@@ -67,7 +67,12 @@ pub(super) fn enrol(
         .map(std::path::absolute)
         .transpose()
         .map_err(failed)?;
-    let (stored, enrolled) = portal.enrol((code, invited.user), label, &pin, ca_file)?;
+    let (stored, enrolled) = portal.enrol(
+        (code, invited.user, invited.takes_proof_v2),
+        label,
+        &pin,
+        ca_file,
+    )?;
     stored.create(out)?;
     portal.prove(&stored, &pin, Purpose::SignIn { request: None })?;
     println!(
@@ -150,7 +155,7 @@ impl Stored {
 impl Portal {
     fn enrol(
         &mut self,
-        (code, user): (Secret, UserId),
+        (code, user, proof_v2): (Secret, UserId, bool),
         label: String,
         pin: &Pin,
         ca_file: Option<PathBuf>,
@@ -165,6 +170,7 @@ impl Portal {
                 device: device.clone(),
                 label,
                 recipient: Hex(recipient.public()),
+                proof_v2,
             },
         )?;
         let enrolled = page::token(&recipient, &shares, &device.identity(), pin)
@@ -206,7 +212,8 @@ impl Portal {
                 .code
                 .ok_or_else(|| failed("the portal sent no code"))?;
             match self.enrol(
-                (code, stored.device.user()),
+                // A verifier that moves devices knows both versions of the proof.
+                (code, stored.device.user(), true),
                 String::new(),
                 pin,
                 stored.ca_file.clone(),

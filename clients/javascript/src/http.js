@@ -42,7 +42,9 @@ export function signedPost(pins, key, path, body) {
       `;keyid="${keyid(key)}";alg="${algorithm(key)}";tag="dta-v1"`,
   );
   const signature = `dta=:${sign(key, base).toString('base64')}:`;
-  return { method: 'POST', path, fields: { ...content, 'signature-input': `dta=${input}`, signature }, body, base };
+  // `prefer` asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
+  const fields = { ...content, 'signature-input': `dta=${input}`, signature, prefer: 'proof=2' };
+  return { method: 'POST', path, fields, body, base };
 }
 
 /**

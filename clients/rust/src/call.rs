@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
 use mpin::group::Combine;
-use mpin::{ClientShare, Commitment, ServerShare, TimePermit};
+use mpin::{ClientShare, Commitment, ProofVersion, ServerShare, TimePermit};
 use wire::api::{AuthorityInfo, IdentityHex, KeyVersion, PermitDate, RecipientHex, Suite};
 use wire::keys::SigningKey;
 
@@ -181,32 +181,30 @@ impl Client {
         identity: &IdentityHex,
         recipient: RecipientHex,
     ) -> Result<Vec<SealedShare>, ClientError> {
-        self.sealed_shares(*identity, recipient, false).await
+        let device = ForDevice {
+            proof: ProofVersion::V1,
+            is_patient: false,
+        };
+        self.sealed_client_shares_for(identity, recipient, device)
+            .await
     }
 
-    /// Like [`Self::sealed_client_shares`], but gives every member of a group the time of one attempt. For a recipient
-    /// that found too few good shares the first time.
+    /// Like [`Self::sealed_client_shares`], for a device of which more is known.
     ///
     /// # Errors
     /// As [`Client::client_share`].
-    pub async fn sealed_client_shares_patiently(
+    pub async fn sealed_client_shares_for(
         &self,
         identity: &IdentityHex,
         recipient: RecipientHex,
+        ForDevice { proof, is_patient }: ForDevice,
     ) -> Result<Vec<SealedShare>, ClientError> {
-        self.sealed_shares(*identity, recipient, true).await
-    }
-
-    async fn sealed_shares(
-        &self,
-        identity: IdentityHex,
-        recipient: RecipientHex,
-        is_patient: bool,
-    ) -> Result<Vec<SealedShare>, ClientError> {
+        let identity = *identity;
         let question = &self.signed(Source::All, Which::Only)?;
         let Question { group, asked, .. } = question;
         let call = |Asked { dta, by, .. }| async move {
-            dta.sealed_client_share(&by, &identity, recipient).await
+            dta.sealed_client_share(&by, &identity, recipient, proof)
+                .await
         };
         let Some(group) = group else {
             let each = asked.iter().map(|one| async move {
@@ -442,6 +440,15 @@ impl fmt::Debug for Client {
         let names: Vec<_> = self.names().collect();
         write!(f, "Client({})", names.join(", "))
     }
+}
+
+/// What is known of a device that opens and checks its own shares.
+#[derive(Clone, Copy, Debug)]
+pub struct ForDevice {
+    /// The newest version of the proof that it can check. An older D-TA sends version 1 anyway.
+    pub proof: ProofVersion,
+    /// Gives every member of a group the time of one attempt, because the device found too few good shares before.
+    pub is_patient: bool,
 }
 
 /// One D-TA to ask, the credential for it, and the key version to request.

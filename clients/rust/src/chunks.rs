@@ -6,7 +6,7 @@ use wire::api::{
 };
 
 use crate::call::{Asked, Client, DayRange, Issued, Keys, Permit, Question, failed};
-use crate::dta::{PermitStream, Verified, VerifiedChunk};
+use crate::dta::{PermitStream, SharedPoints, Verified, VerifiedChunk};
 use crate::error::{ClientError, DtaError};
 use crate::race::{self, Errand};
 
@@ -154,14 +154,16 @@ impl<'a> PermitChunks<'a> {
         &self,
         request: TimePermitRequest,
     ) -> Result<(Replies, Vec<Verified<VerifiedChunk>>), ClientError> {
+        let (points, is_group) = (SharedPoints::default(), self.question.group.is_some());
         let call = |Asked { dta, by, version }| {
+            let points = points.clone();
             let request = TimePermitRequest {
                 key: version,
                 ..request.clone()
             };
             async move {
-                let mut stream = dta.permit_stream(&by, &request).await?;
-                let first = stream.next().await?;
+                let mut stream = dta.permit_stream(&by, &request, &points).await?;
+                let first = next_chunk(&mut stream, is_group).await?;
                 Ok((stream, first))
             }
         };
@@ -175,7 +177,8 @@ impl<'a> PermitChunks<'a> {
         &mut self,
         mut replies: Replies,
     ) -> Result<(Replies, Vec<Verified<VerifiedChunk>>), ClientError> {
-        let results = join_all(replies.streams.iter_mut().map(PermitStream::next)).await;
+        let (streams, is_group) = (replies.streams.iter_mut(), self.question.group.is_some());
+        let results = join_all(streams.map(|stream| next_chunk(stream, is_group))).await;
         let (is_cut, mut chunks) = (results.iter().any(is_cut), Vec::new());
         for (stream, result) in replies.streams.iter().zip(results) {
             match (result, self.question.group) {
@@ -221,13 +224,25 @@ impl<'a> PermitChunks<'a> {
                 }
             }
         }
-        let permits = combine_permits(&keys, of_dtas, &revoked)?;
+        let permits = combine_permits(&keys, streams, of_dtas, &revoked)?;
         Ok(keys.issued(Chunk {
             identities: request.identities_of(request.first_chunk).len(),
             permits,
             revoked,
         }))
     }
+}
+
+/// A group can do without a member that sends a bad point, so there each must show before the sum is made.
+async fn next_chunk(
+    stream: &mut PermitStream,
+    is_group: bool,
+) -> Result<Verified<VerifiedChunk>, DtaError> {
+    let chunk = stream.next().await?;
+    if is_group {
+        chunk.value.check_each()?;
+    }
+    Ok(chunk)
 }
 
 /// Whether the reply was cut short, in which case another attempt may succeed.
@@ -242,6 +257,7 @@ fn is_cut<T>(result: &Result<T, DtaError>) -> bool {
 /// Combines the D-TAs' permits for each identity and day. Skips identities that any D-TA has revoked.
 fn combine_permits(
     keys: &Keys,
+    streams: &[PermitStream],
     of_dtas: Vec<VerifiedChunk>,
     revoked: &[Revoked],
 ) -> Result<Vec<Permit>, ClientError> {
@@ -264,10 +280,16 @@ fn combine_permits(
             return Err(ClientError::Permits);
         }
         let permits: Vec<_> = row.into_iter().map(|permit| permit.permit).collect();
+        let permit = keys.combine(permits.clone())?.check().map_err(|error| {
+            let mut parts = streams.iter().zip(&permits);
+            let found = parts.find(|(_, part)| part.check().is_err());
+            let (stream, _) = found.expect("points of a group add up to one of it");
+            failed(&stream.dta, error.into())
+        })?;
         combined.push(Permit {
             identity,
             day,
-            permit: keys.combine(permits)?,
+            permit,
         });
     }
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 use base::time::unix_seconds;
 use exchange::Ask;
 use mpin::{
-    ClientShare, Commitment, Identity, IdentityPoint, KeyContext, KnowledgeProof, ServerShare,
-    ShareProof, Statement,
+    ClientShare, Commitment, Identity, IdentityPoint, KeyContext, KnowledgeProof, ProofVersion,
+    ServerShare, ShareProof, Statement,
 };
 use tokio::sync::{Mutex, watch};
 use wire::api::{
@@ -36,7 +36,7 @@ use crate::seen::{SeenLog, SeenResponseKey};
 use crate::tickets::TicketOrder;
 
 pub(crate) use exchange::By;
-pub(crate) use permits::{PermitStream, VerifiedChunk};
+pub(crate) use permits::{PermitStream, SharedPoints, VerifiedChunk};
 
 /// One configured D-TA.
 pub(crate) struct Dta {
@@ -195,6 +195,7 @@ impl Dta {
         by: &By,
         identity: &IdentityHex,
         recipient: RecipientHex,
+        proof: ProofVersion,
     ) -> Result<SealedShare, DtaError> {
         let (key, pin) = self.pins.keys.last_key_value().ok_or(DtaError::Request)?;
         let request = ClientShareRequest {
@@ -205,7 +206,10 @@ impl Dta {
             proof: true,
         };
         let answer = self
-            .call(by, Ask::post(CLIENT_SHARES_PATH, request.to_json()))
+            .call(
+                by,
+                Ask::proven(CLIENT_SHARES_PATH, request.to_json(), proof),
+            )
             .await?;
         Ok(SealedShare {
             dta: self.name().to_owned(),

@@ -53,7 +53,7 @@ mod tickets;
 mod tls;
 mod together;
 
-pub use call::{Client, DayRange, Issued, KeyOf, Permit, Source};
+pub use call::{Client, DayRange, ForDevice, Issued, KeyOf, Permit, Source};
 pub use chunks::{Chunk, PermitChunks, Revoked};
 pub use config::{Config, Endpoint};
 #[doc(hidden)]

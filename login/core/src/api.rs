@@ -87,6 +87,9 @@ pub struct Invited {
     pub name: String,
     pub label: Option<String>,
     pub pin_digits: u32,
+    /// Absent at an earlier release, which would refuse an [`Enrol`] with `proof_v2`.
+    #[serde(default)]
+    pub takes_proof_v2: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -97,6 +100,9 @@ pub struct Enrol {
     pub label: String,
     /// The X25519 key that the D-TAs seal their shares to.
     pub recipient: Hex<32>,
+    /// Whether the device can check version 2 of the D-TAs' proofs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proof_v2: bool,
 }
 
 /// Why the user types the PIN.

@@ -164,6 +164,7 @@ impl Login<'_> {
             name: user.name,
             label: pass.label,
             pin_digits: self.settings.pin_digits,
+            takes_proof_v2: true,
         })
     }
 

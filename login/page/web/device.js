@@ -15,7 +15,7 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
  * @typedef {{ identity: string, label: string, state: string, descends_from: ?string, enrolled_at: number, last_login: number }} Device
- * @typedef {{ user: string, name: string, label: ?string, pin_digits: number }} Invited
+ * @typedef {{ user: string, name: string, label: ?string, pin_digits: number, takes_proof_v2?: boolean }} Invited
  * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
  * @typedef {{ name: string, wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {{ memory: WebAssembly.Memory, reserve(length: number): number, run(): number, address(): number }} Library
@@ -68,14 +68,15 @@ export const newLock = (name, isPersonal) => (isPersonal ? personalLock(name).ca
 /** Enrols the device that takes the place of `local`, and keeps its third factor. @param {Local} local @param {string} code @param {string} label @param {string} pin */
 export const succeed = async (local, code, label, pin) => enrol(code, local, label, pin, await (local.token.credential ? open(local) : plainLock()));
 
-/** @param {string} code @param {{ user: string, name: string }} invited @param {string} label @param {string} pin @param {TokenKey} lock @returns {Promise<Local>} */
+/** @param {string} code @param {{ user: string, name: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin @param {TokenKey} lock @returns {Promise<Local>} */
 export async function enrol(code, invited, label, pin, lock) {
   const { subtle } = crypto;
   const pair = await subtle.generateKey({ name: 'ECDSA', namedCurve: 'P-256' }, false, ['sign']);
   const device = { mpin_id: invited.user + random(16), public_key: hex(await subtle.exportKey('raw', pair.publicKey)) };
   const identity = hex(await subtle.digest('SHA-256', bytes(device.mpin_id + device.public_key)));
   const seed = random(32);
-  const shares = await call('enrol', { code, device, label, recipient: await compute({ recipient: { seed } }) });
+  const recipient = await compute({ recipient: { seed } });
+  const shares = await call('enrol', { code, device, label, recipient, proof_v2: invited.takes_proof_v2 });
   const token = await wrap(lock, bytes(await compute({ token: { seed, shares, identity, pin } })));
   const { user, name } = invited;
   const before = (await locals()).find((one) => one.user === user);

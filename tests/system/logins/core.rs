@@ -190,3 +190,31 @@ fn the_database_opens_whole_wherever_the_verifier_is_killed() {
     }
     site.log_in("alice", "pin").ok();
 }
+
+#[test]
+fn a_device_gets_version_2_of_the_proof_only_if_it_says_that_it_can_check_it() {
+    let site = LoginSite::start();
+    let invitation = site.run("user add alice").ok();
+    let code = invitation.trim().split_once("code=").unwrap().1;
+    let mut browser = Visitor::of(&site);
+    let invited = browser.api("invitation", &json!({ "code": code }));
+    assert_eq!(invited["takes_proof_v2"], true);
+    let key = wire::sealed::RecipientKey::derive(&[1; 32]);
+    let [earlier, newer] = [false, true].map(|proof_v2| {
+        let mpin_id = format!(
+            "{}{}",
+            invited["user"].as_str().unwrap(),
+            login::random::<16>()
+        );
+        let device = json!({ "mpin_id": mpin_id, "public_key": login::random::<65>() });
+        let mut order =
+            json!({ "code": code, "device": device, "label": "", "recipient": key.public() });
+        if proof_v2 {
+            order["proof_v2"] = true.into();
+        }
+        let shares = browser.api("enrol", &order);
+        shares[0]["ciphertext"].as_str().unwrap().len()
+    });
+    // One more byte, in hex inside the reply and in hex again outside.
+    assert_eq!(newer, earlier + 4);
+}

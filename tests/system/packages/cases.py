@@ -68,16 +68,28 @@ def is_silent(stream: socket.socket, _: bytes) -> None:
         pass
 
 
-def forwards_late(stream: socket.socket, request: bytes) -> None:
-    """Takes two seconds for each request to the real D-TA."""
+def forwards(stream: socket.socket, request: bytes, seconds: int = 0) -> None:
+    """Passes the request on to the real D-TA, after that long."""
     host, port = pinned("url").removeprefix("https://").split(":")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.load_verify_locations(pinned("ca_file"))
     with tls.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host) as dta:
-        time.sleep(2)
+        time.sleep(seconds)
         dta.sendall(request.replace(b"\r\n", b"\r\nconnection: close\r\n", 1))
         while piece := dta.recv(65536):
             stream.sendall(piece)
+
+
+def forwards_late(stream: socket.socket, request: bytes) -> None:
+    forwards(stream, request, 2)
+
+
+def wants_the_second_proof(stream: socket.socket, request: bytes) -> None:
+    """Refuses a call that prefers it, which shows that it did."""
+    if request.startswith(b"GET "):
+        return forwards(stream, request)
+    prefers = b"\r\nprefer: proof=2\r\n" in request.lower()
+    (problem(401, "unknown-key") if prefers else replies(400, ""))(stream, request)
 
 
 def tunnels(stream: socket.socket, request: bytes) -> None:
@@ -308,6 +320,7 @@ CASES = [
     gives_up("a body that drips", Server(drips("HTTP/1.1 200 OK\r\ncontent-length: 9999\r\n\r\n", " "))),
     gives_up("a body without a length that drips", Server(drips("HTTP/1.1 200 OK\r\n\r\n", " "))),
     gives_up("chunks that drip", Server(drips("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", "1\r\n \r\n"))),
+    Case("proof: version 2 is asked for", "failure", REACHED, server=Server(wants_the_second_proof)),
     gives_up("two requests that each take less", Server(forwards_late), top("attempts = 1\ntimeout_seconds = 3")),
     gives_up("the deadline ends an attempt", Server(is_silent), top("timeout_seconds = 3600\ndeadline_seconds = 1")),
     Case("time-out: a proxy that drips", "failure", TIMED_OUT, A_SECOND, proxy=drips("HTTP/1.1 200 OK\r\nx: ", "x"),

@@ -45,6 +45,8 @@ def signed_post(pins: Pins, key: _keys.PrivateKey, path: str, body: bytes) -> Re
     base = _base(covered, parameters)
     fields["signature-input"] = f"dta={parameters}"
     fields["signature"] = f"dta=:{b64encode(_keys.sign(key, base)).decode()}:"
+    # Asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
+    fields["prefer"] = "proof=2"
     fields["content-length"] = str(len(body))
     return Request("POST", path, fields, body, base)
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use base::time::unix_seconds;
 use http::Method;
-use wire::api::{AUTHORITY_PATH, AuthorityInfo, JSON_MEDIA_TYPE, RecipientHex};
+use mpin::ProofVersion;
+use wire::api::{AUTHORITY_PATH, AuthorityInfo, JSON_MEDIA_TYPE, PREFER_PROOF_V2, RecipientHex};
 use wire::keys::{SigningKey, VerifyingKey};
 use wire::problem::{MEDIA_TYPE, Problem};
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
@@ -74,6 +75,8 @@ pub(super) struct Ask {
     pub(super) query: Option<String>,
     pub(super) body: Vec<u8>,
     pub(super) repeat: Repeat,
+    /// The version to ask for, if the body asks for a proof.
+    pub(super) proof: ProofVersion,
 }
 
 impl Ask {
@@ -84,6 +87,7 @@ impl Ask {
             query: None,
             body: Vec::new(),
             repeat: Repeat::Freely,
+            proof: ProofVersion::V1,
         }
     }
 
@@ -92,6 +96,13 @@ impl Ask {
             method: Method::POST,
             body,
             ..Self::get(path)
+        }
+    }
+
+    pub(super) fn proven(path: &'static str, body: Vec<u8>, proof: ProofVersion) -> Self {
+        Self {
+            proof,
+            ..Self::post(path, body)
         }
     }
 }
@@ -106,7 +117,9 @@ impl Dta {
     ) -> Result<Zeroizing<Vec<u8>>, DtaError> {
         let recipient = by.recipient()?;
         let body = body(recipient.public());
-        let answer = self.call(by, Ask::post(path, body)).await?;
+        let answer = self
+            .call(by, Ask::proven(path, body, ProofVersion::V2))
+            .await?;
         Ok(SealedReply::parse(&answer.body)?.open(&recipient, &answer.context)?)
     }
 
@@ -145,10 +158,15 @@ impl Dta {
     /// Adds the signature or ticket to a request. Send it immediately.
     pub(super) fn allow(&self, by: &By, ask: &Ask) -> Result<AllowedRequest, DtaError> {
         let before = self.log.before()?;
-        match by {
-            By::Key(signer) => self.sign(signer, ask, before),
-            By::Ticket(ticket, _) => Ok(self.present(ticket, &ask.body, before)),
+        let mut allowed = match by {
+            By::Key(signer) => self.sign(signer, ask, before)?,
+            By::Ticket(ticket, _) => self.present(ticket, &ask.body, before),
+        };
+        if ask.proof == ProofVersion::V2 {
+            let (name, preference) = PREFER_PROOF_V2;
+            allowed.headers.push((name, preference.to_owned()));
         }
+        Ok(allowed)
     }
 
     /// Returns the body of a successful reply, after checking that the D-TA signed it for this request.

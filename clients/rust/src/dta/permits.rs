@@ -1,12 +1,12 @@
 //! Time permits of one D-TA, chunk by chunk. Each chunk is decrypted, and its signature and proof are checked, before
 //! the caller gets it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use http::Method;
-use mpin::{Day, Identity, PermitPoint, Statement, TimePermit};
+use mpin::{Day, Identity, PermitPoint, ProofVersion, Statement, UncheckedPermit};
 use wire::api::{
-    IdentityHex, KeyVersion, NDJSON_MEDIA_TYPE, PermitChunk, PermitDate, RevokedIdentity,
+    IdentityHex, KeyVersion, NDJSON_MEDIA_TYPE, PermitChunk, PermitDate, RevokedIdentity, Suite,
     TIME_PERMITS_PATH, TimePermitRequest,
 };
 use wire::chunk_line::{ChunkError, ChunkLine, Line, Position};
@@ -20,11 +20,11 @@ use crate::connection::{Lines, Message};
 use crate::error::DtaError;
 use crate::retry::Repeat;
 
-/// One verified permit.
+/// One permit whose proof is verified. Its subgroup check waits for the sum.
 pub(crate) struct VerifiedPermit {
     pub(crate) identity: IdentityHex,
     pub(crate) day: PermitDate,
-    pub(crate) permit: TimePermit,
+    pub(crate) permit: UncheckedPermit,
 }
 
 /// One verified chunk.
@@ -33,10 +33,46 @@ pub(crate) struct VerifiedChunk {
     pub(crate) revoked: Vec<RevokedIdentity>,
 }
 
+impl VerifiedChunk {
+    /// The subgroup check of each permit.
+    pub(crate) fn check_each(&self) -> Result<(), DtaError> {
+        let mut checks = self.permits.iter().map(|one| one.permit.check());
+        Ok(checks.try_for_each(|checked| checked.map(drop))?)
+    }
+}
+
+/// The points of the chunk that was checked last. The replies to one request share it, so that only the first hashes.
+#[derive(Clone, Default)]
+pub(crate) struct SharedPoints(Arc<Mutex<Option<ChunkPoints>>>);
+
+struct ChunkPoints {
+    of: (u32, Suite),
+    points: Arc<[PermitPoint]>,
+}
+
+impl SharedPoints {
+    /// One for each entry of [`TimePermitRequest::permits_of`].
+    fn of(&self, request: &TimePermitRequest, chunk: u32, pinned: Suite) -> Arc<[PermitPoint]> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let of = (chunk, pinned);
+        last.take_if(|last| last.of != of);
+        let hash = |(identity, day): (IdentityHex, PermitDate)| {
+            let identity = Identity::from_bytes(*identity.as_bytes());
+            PermitPoint::hash(suite(pinned), Day::new(day.day_number()), &identity)
+        };
+        let last = last.get_or_insert_with(|| ChunkPoints {
+            of,
+            points: request.permits_of(chunk).map(hash).collect(),
+        });
+        Arc::clone(&last.points)
+    }
+}
+
 /// A reply that is being read.
 pub(crate) struct PermitStream {
     pub(crate) dta: Arc<Dta>,
     request: TimePermitRequest,
+    points: SharedPoints,
     /// A key generated for this request or, with a ticket, the device's key.
     recipient: Arc<RecipientKey>,
     context: ReplyContext,
@@ -54,8 +90,9 @@ impl Dta {
         self: &Arc<Self>,
         by: &By,
         request: &TimePermitRequest,
+        points: &SharedPoints,
     ) -> Result<PermitStream, DtaError> {
-        let attempt = || self.open_stream(by, request);
+        let attempt = || self.open_stream(by, request, points);
         self.retry.run(Repeat::Freely, self.timeout, attempt).await
     }
 
@@ -63,6 +100,7 @@ impl Dta {
         self: &Arc<Self>,
         by: &By,
         request: &TimePermitRequest,
+        points: &SharedPoints,
     ) -> Result<PermitStream, DtaError> {
         let response_key = self.response_key().await?;
         let recipient = by.recipient()?;
@@ -70,7 +108,7 @@ impl Dta {
             recipient: Some(recipient.public()),
             ..request.clone()
         };
-        let ask = Ask::post(TIME_PERMITS_PATH, request.to_json());
+        let ask = Ask::proven(TIME_PERMITS_PATH, request.to_json(), ProofVersion::V2);
         let mut allowed = self.allow(by, &ask)?;
         let mut headers = std::mem::take(&mut allowed.headers);
         headers.push(("accept", NDJSON_MEDIA_TYPE.to_owned()));
@@ -96,6 +134,7 @@ impl Dta {
             dta: Arc::clone(self),
             next: request.first_chunk,
             request,
+            points: points.clone(),
             recipient,
             context: allowed.context,
             response_key,
@@ -183,20 +222,20 @@ impl PermitStream {
             return Err(DtaError::OtherPermits);
         }
         let mut permits = Vec::with_capacity(chunk.permits.len());
-        let mut points = Vec::with_capacity(chunk.permits.len());
         for issued in &chunk.permits {
-            let identity = Identity::from_bytes(*issued.identity.as_bytes());
-            let day = Day::new(issued.day.day_number());
-            points.push(PermitPoint::hash(suite(pin.suite), day, &identity));
             permits.push(VerifiedPermit {
                 identity: issued.identity,
                 day: issued.day,
-                permit: TimePermit::from_compressed(issued.share.as_bytes())?,
+                permit: UncheckedPermit::from_compressed(issued.share.as_bytes())?,
             });
         }
-        let pairs = points.iter().zip(&permits);
+        let points = self.points.of(&self.request, self.next, pin.suite);
+        let asked = self.request.permits_of(self.next).zip(points.iter());
+        let points =
+            asked.filter_map(|((identity, _), point)| (!revoked(&identity)).then_some(point));
+        let pairs = points.zip(&permits);
         let statements: Vec<_> = pairs
-            .map(|(point, permit)| Statement::time_permit(point, &permit.permit))
+            .map(|(point, permit)| Statement::unchecked_permit(point, &permit.permit))
             .collect();
         if !statements.is_empty() {
             self.dta

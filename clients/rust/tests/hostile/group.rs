@@ -103,6 +103,11 @@ impl Group {
     }
 }
 
+const PATIENT: client::ForDevice = client::ForDevice {
+    proof: mpin::ProofVersion::V1,
+    is_patient: true,
+};
+
 fn day(number: u32) -> PermitDate {
     PermitDate::from_day_number(number).unwrap()
 }
@@ -142,7 +147,7 @@ async fn a_member_that_answers_but_does_not_issue_is_named_until_it_issues() {
     let group = Group::of(&[1, 2, 3]).await;
     let (client, recipient) = (group.client(), RecipientKey::derive(&[7; 32]).public());
     // These calls wait for every member.
-    let issue = || client.sealed_client_shares_patiently(&ALICE, recipient);
+    let issue = || client.sealed_client_shares_for(&ALICE, recipient, PATIENT);
     group.dtas[2].play(Trick::Refuse);
     issue().await.unwrap();
     group.dtas[2].play(Trick::None);
@@ -177,6 +182,8 @@ async fn permits_go_on_without_a_member_that_fails_before_or_in_the_middle_of_it
         group.gives_the_whole_permits(&group.client()).await;
         dta.play(Trick::None);
     }
+    group.dtas[0].play(Trick::OutsideTheGroup);
+    group.gives_the_whole_permits(&group.client()).await;
     // With no party to spare, the one that was cut short is asked again.
     group.dtas[0].play(Trick::CutOnce);
     group.dtas[1].play(Trick::Sealed);
@@ -224,7 +231,7 @@ async fn sealed_shares_come_from_t_parties_at_least_and_from_all_for_the_patient
     let (client, recipient) = (group.client(), RecipientKey::derive(&[7; 32]).public());
     assert_eq!(
         client
-            .sealed_client_shares_patiently(&ALICE, recipient)
+            .sealed_client_shares_for(&ALICE, recipient, PATIENT)
             .await
             .unwrap()
             .len(),

@@ -2,7 +2,7 @@
 
 use mpin::{
     ClientShare, Day, Identity, IdentityPoint, KeyContext, MasterSecret, PermitPoint, ServerShare,
-    Statement, TimePermit,
+    Statement, TimePermit, UncheckedPermit,
 };
 use wire::api::{
     AUTHORITY_PATH, Blind, CLIENT_SHARES_PATH, ClientShareReply, ClientShareRequest, CommitmentHex,
@@ -17,6 +17,9 @@ use wire::signature::{RequestParts, VerifiedRequest};
 use wire::{Problem, ProblemType};
 
 use crate::server::{State, Trick};
+
+const GENERATOR_AND_ORDER_3: &str = "85020378a6838af221e734b3a81940eb3ff19c2a7f8cf26150dfc38fc41c37551dc92bb5593d30d4dfc2ee4bb09ad05b";
+const MINUS_GENERATOR: &str = "b7f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac586c55e83ff97a1aeffb3af00adb22c6bb";
 
 impl State {
     pub(crate) fn issue(
@@ -170,6 +173,11 @@ impl State {
         if self.trick == Trick::FewerPermits {
             issued.pop();
         }
+        let mut forged = None;
+        if self.trick == Trick::OutsideTheGroup {
+            let (at, permit, proof) = self.outside_the_group(&points, &permits);
+            (issued[at].share, forged) = (permit, Some(proof));
+        }
         let mut revoked = Vec::new();
         if self.trick == Trick::Revoked {
             let first = asked[0].0;
@@ -194,7 +202,7 @@ impl State {
             commitment: self.named_commitment(),
             proof: match statements.is_empty() {
                 true => None,
-                false => self.proof(master, &statements),
+                false => forged.or_else(|| self.proof(master, &statements)),
             },
             blind: Blind::from_bytes([3; 32]),
         };
@@ -250,6 +258,41 @@ impl State {
 
     fn version(&self) -> KeyVersion {
         KeyVersion::new(1 + u32::from(self.trick == Trick::OtherVersion)).unwrap()
+    }
+
+    /// The proof holds for about every third place, because it weighs the extra point away.
+    fn outside_the_group(
+        &self,
+        points: &[PermitPoint],
+        permits: &[TimePermit],
+    ) -> (usize, ShareHex, ProofHex) {
+        let read = |bytes: &[u8]| <UncheckedPermit>::from_compressed(bytes).unwrap();
+        let [plus, minus] =
+            [GENERATOR_AND_ORDER_3, MINUS_GENERATOR].map(|point| hex::decode(point).unwrap());
+        let context = share_proof_context(
+            &self.authority,
+            KeyVersion::FIRST,
+            self.suite.as_str().parse().unwrap(),
+        );
+        let mut parts = Vec::from_iter(permits.iter().map(|permit| read(&*permit.to_compressed())));
+        for at in 0..parts.len() {
+            let right = permits[at].to_compressed();
+            parts[at] =
+                UncheckedPermit::combine(&[read(&*right), read(&plus), read(&minus)]).unwrap();
+            let pairs = points.iter().zip(&parts);
+            let statements =
+                Vec::from_iter(pairs.map(|(point, part)| Statement::unchecked_permit(point, part)));
+            let proof = self.master.prove(&statements, &context).unwrap();
+            if proof
+                .verify(&self.master.commitment(), &statements, &context)
+                .is_ok()
+            {
+                let permit = ShareHex::from_bytes(*parts[at].to_compressed());
+                return (at, permit, ProofHex::from_bytes(proof.to_bytes()));
+            }
+            parts[at] = read(&*right);
+        }
+        panic!("too few permits for this trick");
     }
 
     fn commitment(&self) -> CommitmentHex {

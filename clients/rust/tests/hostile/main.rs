@@ -106,6 +106,33 @@ fn two_days() -> DayRange {
 }
 
 #[tokio::test]
+async fn the_second_proof_is_asked_for_only_if_its_reader_knows_it_and_the_first_is_accepted() {
+    let customer = Customer::new();
+    let alpha = customer.dta(Setup::named("alpha")).await;
+    let client = customer.client(&[&alpha]);
+    client
+        .client_share(&ALICE, None, Source::All)
+        .await
+        .unwrap();
+    let permits = client.time_permits(&[ALICE], two_days(), None, Source::All);
+    assert_eq!(permits.await.unwrap().share.len(), 2);
+    assert_eq!((alpha.calls(), alpha.preferring()), (2, 2));
+
+    let device = wire::sealed::RecipientKey::derive(&[1; 32]).public();
+    client.sealed_client_shares(&ALICE, device).await.unwrap();
+    assert_eq!((alpha.calls(), alpha.preferring()), (3, 2));
+    let newer = client::ForDevice {
+        proof: mpin::ProofVersion::V2,
+        is_patient: false,
+    };
+    client
+        .sealed_client_shares_for(&ALICE, device, newer)
+        .await
+        .unwrap();
+    assert_eq!((alpha.calls(), alpha.preferring()), (4, 3));
+}
+
+#[tokio::test]
 async fn shares_of_two_dtas_are_verified_and_combined() {
     let customer = Customer::new();
     let alpha = customer.dta(Setup::named("alpha")).await;

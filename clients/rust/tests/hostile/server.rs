@@ -89,6 +89,8 @@ pub(crate) enum Trick {
     Revoked,
     /// Sends a share that is not a point.
     NoPoint,
+    /// Adds a point of order 3 to one permit of each chunk, such that the proof holds.
+    OutsideTheGroup,
     /// Does not seal its replies, even if the request names a recipient.
     Open,
     /// Seals its replies to another key.
@@ -146,6 +148,8 @@ pub(crate) struct State {
     first_reply: Option<Reply>,
     calls: usize,
     bodies: Vec<String>,
+    /// How many signed requests asked for version 2 of the proof. Like an earlier release, it only has version 1.
+    preferring: usize,
     failures: VecDeque<Failure>,
     log: TreeHead,
 }
@@ -204,6 +208,7 @@ impl TestDta {
             first_reply: None,
             calls: 0,
             bodies: Vec::new(),
+            preferring: 0,
             failures: VecDeque::new(),
             log: TreeHead {
                 size: 3,
@@ -243,6 +248,10 @@ impl TestDta {
     /// How many signed requests were answered.
     pub(crate) fn calls(&self) -> usize {
         self.state.lock().unwrap().calls
+    }
+
+    pub(crate) fn preferring(&self) -> usize {
+        self.state.lock().unwrap().preferring
     }
 
     /// The bodies of the replies to signed requests, as sent.
@@ -350,6 +359,11 @@ impl State {
             return Some(self.public(&parts));
         }
         self.calls += 1;
+        self.preferring += usize::from(
+            head.headers
+                .get("prefer")
+                .is_some_and(|one| one == "proof=2"),
+        );
         let verified = self.verified(&parts, body);
         let result = match self.failures.pop_front() {
             None => verified.and_then(|who| self.issue(&parts, body, &who)),

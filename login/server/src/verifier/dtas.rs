@@ -85,16 +85,16 @@ impl Context {
         let _place = self.place_for_shares(order.device.user())?;
         let (client, identity) = (&self.loaded.client, at_dta(order.device.id()));
         let recipient = RecipientHex::from_bytes(order.recipient.0);
-        // Otherwise a member that is quick with a wrong share could use up all attempts.
-        let shares = match trial.is_repeated {
-            true => {
-                client
-                    .sealed_client_shares_patiently(&identity, recipient)
-                    .await
-            }
-            false => client.sealed_client_shares(&identity, recipient).await,
+        let device = client::ForDevice {
+            proof: match order.proof_v2 {
+                true => mpin::ProofVersion::V2,
+                false => mpin::ProofVersion::V1,
+            },
+            // Otherwise a member that is quick with a wrong share could use up all attempts.
+            is_patient: trial.is_repeated,
         };
-        let shares = shares.map_err(away)?;
+        let shares = client.sealed_client_shares_for(&identity, recipient, device);
+        let shares = shares.await.map_err(away)?;
         self.decide(claim)?;
         // Enrolments queue at the portal, and first logins do not. If this fails, the login asks again.
         let _ = self.permit(&order.device).await;
