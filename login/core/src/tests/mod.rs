@@ -4,6 +4,7 @@
 
 mod applications;
 mod believing;
+mod cost;
 mod endings;
 mod errands;
 mod groups;
