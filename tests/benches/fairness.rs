@@ -31,7 +31,7 @@ const ROUNDS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(8);
 
 fn main() {
-    let mut dta = Dta::unlocked_as_installed(common::process::dta());
+    let mut dta = Dta::unlocked_as_installed("bench", common::process::dta());
     dta.restart_proxy_with("max_connections_per_address = 1000\n");
     let one = Customer::of(&[&dta], "one");
     let flood = Customer::of(&[&dta], "flood");

@@ -34,7 +34,7 @@ pub struct Cost {
     /// The part of the authority's CPU time that the log's threads use.
     log_us: f64,
     arithmetic_us: f64,
-    ratio: f64,
+    pub ratio: f64,
     p50_ms: f64,
     p99_ms: f64,
     proxy_mib: u64,
@@ -46,7 +46,7 @@ impl Stand {
         let mut files = getrlimit(Resource::Nofile);
         files.current = files.maximum;
         setrlimit(Resource::Nofile, files).unwrap();
-        let mut dta = Dta::unlocked_as_installed(program);
+        let mut dta = Dta::unlocked_as_installed("bench", program);
         let config = fs::read_to_string(dta.path("proxy.toml")).unwrap();
         fs::write(
             dta.path("proxy.toml"),
@@ -142,7 +142,13 @@ impl Stand {
     fn signed(&self, operation: Operation) -> (String, Vec<u8>) {
         let (path, body) = operation.request();
         let draft = self.customer.draft(&self.dta, path, &body);
-        (head(&draft, &self.customer.sign(&draft)), draft.body)
+        let mut fields = self.customer.sign(&draft);
+        fields.extend(
+            operation
+                .preference()
+                .map(|(name, value)| (name.into(), value.into())),
+        );
+        (head(&draft, &fields), draft.body)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What each operation costs, from the customer's TLS connection to the durable log. `docs/performance.md` explains the figures.
 #![allow(clippy::unwrap_used, clippy::print_stdout, unreachable_pub)]
 
+mod check;
 #[path = "../../system/common/mod.rs"]
 mod common;
 mod growth;
@@ -12,10 +13,12 @@ use std::path::PathBuf;
 use clap::Parser;
 use serde_json::{Value, json};
 
+use check::Pair;
 use load::{Cost, Stand};
 use operation::Operation;
 
 const LOADED: usize = 32;
+const CHECK: &str = "the customer's check, two D-TAs";
 
 #[derive(Parser)]
 struct Args {
@@ -24,7 +27,7 @@ struct Args {
     /// Another `dta` to compare with; the two take turns.
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
-    /// The number of rounds; each row shows their median.
+    /// The number of rounds; each row shows the one with the median ratio to the arithmetic.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// Print one JSON object per row.
@@ -46,7 +49,7 @@ fn main() {
     let programs = [common::process::dta()]
         .into_iter()
         .chain(args.against.as_deref());
-    let stands = Vec::from_iter(programs.map(Stand::new));
+    let stands = Vec::from_iter(programs.clone().map(Stand::new));
     for operation in Operation::all() {
         let name = operation.to_string();
         for connections in [1, LOADED].into_iter().filter(|_| args.wants(&name)) {
@@ -66,6 +69,9 @@ fn main() {
         );
     }
     drop(stands);
+    if args.wants(CHECK) {
+        args.check(&Vec::from_iter(programs.map(Pair::new)));
+    }
     args.grow("customers", &[1, 1_000, 100_000], growth::customers);
     args.grow("entries of shares", &[10_000, 1_000_000], growth::shares);
     args.grow("entries of permits", &[1_000_000], growth::permits);
@@ -91,6 +97,39 @@ impl Args {
     }
 
     /// The programs take turns, so that drift in the machine's speed affects them equally.
+    fn medians<P, T: Copy>(
+        &self,
+        programs: &[P],
+        measure: impl Fn(&P) -> T,
+        by: fn(&T) -> f64,
+    ) -> Vec<T> {
+        let mut rounds = vec![Vec::new(); programs.len()];
+        for _ in 0..self.rounds {
+            for (program, costs) in programs.iter().zip(&mut rounds) {
+                costs.push(measure(program));
+            }
+        }
+        Vec::from_iter(rounds.into_iter().map(|mut costs| {
+            costs.sort_by(|a, b| by(a).total_cmp(&by(b)));
+            costs[costs.len() / 2]
+        }))
+    }
+
+    fn check(&self, pairs: &[Pair<'_>]) {
+        let medians = self.medians(pairs, Pair::measure, |check| check.ratio);
+        let (cost, against) = (medians[0], medians.get(1));
+        if self.json {
+            return println!(
+                "{}",
+                json!({ "name": CHECK, "cost": cost, "against": against })
+            );
+        }
+        println!("{CHECK:<39}{cost}");
+        if let Some(other) = against {
+            println!("{:<39}{other}", "  that of the other program");
+        }
+    }
+
     fn row(
         &self,
         name: &str,
@@ -99,16 +138,8 @@ impl Args {
         connections: usize,
         seconds: Value,
     ) {
-        let mut rounds = vec![Vec::new(); stands.len()];
-        for _ in 0..self.rounds {
-            for (stand, costs) in stands.iter().zip(&mut rounds) {
-                costs.push(stand.measure(operation, connections));
-            }
-        }
-        let medians = Vec::from_iter(rounds.into_iter().map(|mut costs: Vec<Cost>| {
-            costs.sort_by(|a, b| a.per_second.total_cmp(&b.per_second));
-            costs[costs.len() / 2]
-        }));
+        let measure = |stand: &Stand| stand.measure(operation, connections);
+        let medians = self.medians(stands, measure, |cost: &Cost| cost.ratio);
         let (cost, against) = (medians[0], medians.get(1));
         if self.json {
             let mut row = json!({ "name": name, "connections": connections, "cost": cost });

@@ -5,9 +5,9 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use base::hpke::PrivateKey;
-use mpin::{Identity, IdentityPoint, MasterSecret, Suite};
+use mpin::{Identity, IdentityPoint, MasterSecret, ProofVersion, Suite};
 use serde_json::{Value, json};
-use wire::api::PermitDate;
+use wire::api::{PREFER_PROOF_V2, PermitDate};
 use wire::keys::{Algorithm, SigningKey};
 
 use crate::common::customer::{new_identity, now};
@@ -15,7 +15,7 @@ use crate::common::customer::{new_identity, now};
 #[derive(Clone, Copy)]
 pub struct Operation {
     kind: Kind,
-    proof: bool,
+    proof: Option<ProofVersion>,
     sealed: bool,
 }
 
@@ -29,7 +29,7 @@ enum Kind {
 impl Operation {
     pub const SHARE: Self = Self {
         kind: Kind::ClientShare,
-        proof: false,
+        proof: None,
         sealed: false,
     };
 
@@ -38,8 +38,21 @@ impl Operation {
         ..Self::SHARE
     };
 
+    pub const BULK: Self = Self {
+        kind: Kind::Permits(100),
+        ..Self::SHARE
+    };
+
+    /// The form that our clients send comes first, then that of earlier releases.
     pub fn all() -> impl Iterator<Item = Self> {
-        let forms = [(false, false), (true, false), (false, true), (true, true)];
+        let [old, new] = ProofVersion::ALL.map(Some);
+        let forms = [
+            (new, true),
+            (old, true),
+            (new, false),
+            (None, true),
+            (None, false),
+        ];
         [
             Kind::ClientShare,
             Kind::Permits(1),
@@ -54,7 +67,7 @@ impl Operation {
                 sealed,
             })
         })
-        .filter(|one| !(one.proof && matches!(one.kind, Kind::ServerShare)))
+        .filter(|one| !(one.proof.is_some() && matches!(one.kind, Kind::ServerShare)))
     }
 
     /// Shares or permits in one reply.
@@ -65,9 +78,14 @@ impl Operation {
         }
     }
 
+    /// The header field that asks for its proof's version.
+    pub fn preference(self) -> Option<(&'static str, &'static str)> {
+        (self.proof == Some(ProofVersion::V2)).then_some(PREFER_PROOF_V2)
+    }
+
     /// The path and body of a request for new identities.
     pub fn request(self) -> (&'static str, Value) {
-        let proof = self.proof;
+        let proof = self.proof.is_some();
         let (path, mut body) = match self.kind {
             Kind::ClientShare => (
                 "/v1/client-shares",
@@ -118,10 +136,11 @@ impl fmt::Display for Operation {
             Kind::Permits(count) => write!(f, "{count} permits"),
         }?;
         f.write_str(match (self.proof, self.sealed) {
-            (false, false) => ", plain",
-            (true, false) => ", proof",
-            (false, true) => ", seal",
-            (true, true) => ", proof and seal",
+            (None, false) => ", plain",
+            (None, true) => ", seal",
+            (Some(_), false) => ", proof",
+            (Some(ProofVersion::V1), true) => ", old proof and seal",
+            (Some(ProofVersion::V2), true) => ", proof and seal",
         })
     }
 }

@@ -77,8 +77,8 @@ impl Dta {
 
     /// The same with the settings of an installation, for benchmarks: logging costs CPU and disk time.
     #[track_caller]
-    pub fn unlocked_as_installed(program: &Path) -> Self {
-        let mut dta = Self::before_the_ceremony("bench", 2, 3);
+    pub fn unlocked_as_installed(name: &str, program: &Path) -> Self {
+        let mut dta = Self::before_the_ceremony(name, 2, 3);
         dta.program = program.to_owned();
         dta.run_ceremony().ok();
         dta.log_level = "info";
