@@ -401,3 +401,33 @@ fn unknown_paths_and_methods_are_problems_too() {
     draft.method = "PUT";
     assert_eq!(world.send(&draft).status, 405);
 }
+
+/// Sends a body that cannot arrive with its head, twice on one connection. Returns both statuses.
+pub(crate) fn twice_with_a_long_body(ca_pem: &str, port: u16, line: &str, host: &str) -> [u16; 2] {
+    let mut connection = Connection::open(ca_pem, port).unwrap();
+    let body = vec![b' '; 60_000];
+    let head = format!(
+        "{line} HTTP/1.1\r\n{host}content-length: {}\r\n\r\n",
+        body.len()
+    );
+    [(); 2].map(|()| connection.exchange(&head, &body).expect(line).status)
+}
+
+#[test]
+fn a_refusal_that_needs_no_body_leaves_the_connection_open() {
+    let mut world = World::new("unread");
+    let statuses =
+        |dta: &Dta, line, host| twice_with_a_long_body(&dta.ca_pem, dta.port, line, host);
+    for (line, host, status) in [
+        ("PUT /v1/client-shares", "host: a\r\n", 405),
+        ("POST /v1/openapi.json", "host: a\r\n", 405),
+        ("POST /v1/nothing", "host: a\r\n", 404),
+        ("POST /v1/client-shares", "", 400),
+    ] {
+        assert_eq!(statuses(&world.dta, line, host), [status; 2], "{line}");
+    }
+    world.dta.authority = None;
+    crate::common::process::wait_for("the proxy to miss its authority", || {
+        statuses(&world.dta, "POST /v1/client-shares", "host: a\r\n") == [503; 2]
+    });
+}

@@ -135,11 +135,16 @@ impl Host for Proxy {
         request.headers_mut().insert(REQUEST_ID, id.clone());
         let call = Call::find(request.method(), request.uri().path()).ok();
         let is_head = request.method() == Method::HEAD;
-        let mut place = None;
+        let (head, body) = request.into_parts();
+        let (mut unread, mut place) = (Some(body), None);
         let mut reply = self
-            .route(request, call, visitor, &mut place)
+            .route((head, &mut unread), call, visitor, &mut place)
             .instrument(span.clone())
             .await;
+        // Otherwise the connection would end, perhaps before the caller has read why it was refused.
+        if let Some(body) = unread {
+            let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard_body(body)).await;
+        }
         span.in_scope(|| self.tallies.access.answered(call, reply.status()));
         reply.headers_mut().insert(REQUEST_ID, id);
         if reply.status() == StatusCode::UNAUTHORIZED {
@@ -153,20 +158,18 @@ impl Host for Proxy {
 }
 
 impl Proxy {
-    /// Dispatches to a document, a preflight or a call.
+    /// Dispatches to a document, a preflight or a call. Only a call that is admitted takes the body.
     async fn route(
         &self,
-        request: Request<Incoming>,
+        (head, body): (Parts, &mut Option<Incoming>),
         call: Option<Call>,
         visitor: &Visitor,
         place: &mut Option<Place<Party>>,
     ) -> Response<Either<Full<Bytes>, Incoming>> {
-        if let Err(problem) = check_host(&request) {
+        if let Err(problem) = check_host(&head) {
             return self.refuse(call, &problem).map(Either::Left);
         }
-        if let Some(document) =
-            documents::find(request.method(), request.uri().path(), request.headers())
-        {
+        if let Some(document) = documents::find(&head.method, head.uri.path(), &head.headers) {
             return document
                 .unwrap_or_else(|problem| self.refuse(None, &problem))
                 .map(Either::Left);
@@ -178,15 +181,15 @@ impl Proxy {
             .enter(visitor.place.party().clone(), HEAD_KIB)
             .ok();
         let view = Arc::clone(&self.views.borrow());
-        let (path, fields) = (request.uri().path(), request.headers());
+        let (path, fields) = (head.uri.path(), &head.headers);
         let origin = match &*view {
             View::Unlocked(_, registry) => cors::origin(path, fields, registry.origins()),
             View::Sealed(_) | View::Unreachable => None,
         };
-        let answered = if cors::is_preflight(request.method(), fields) {
+        let answered = if cors::is_preflight(&head.method, fields) {
             preflight(&view, path, fields).map(|reply| reply.map(Either::Left))
         } else {
-            self.answer(request, &view, visitor, place).await
+            self.answer((head, body), &view, visitor, place).await
         };
         let mut reply =
             answered.unwrap_or_else(|problem| self.refuse(call, &problem).map(Either::Left));
@@ -202,23 +205,20 @@ impl Proxy {
     /// `place` starts in the strangers' budget, and moves to the customer's once the signature or ticket is verified.
     async fn answer(
         &self,
-        request: Request<Incoming>,
+        (head, unread): (Parts, &mut Option<Incoming>),
         view: &View,
         visitor: &Visitor,
         place: &mut Option<Place<Party>>,
     ) -> Result<Response<Either<Full<Bytes>, Incoming>>, Problem> {
-        let call = Call::find(request.method(), request.uri().path())?;
+        let call = Call::find(&head.method, head.uri.path())?;
         let (link, registry) = usable(view)?;
-        let (head, body) = request.into_parts();
-        let size = body_kib(&body, call.body_limit());
-        let admitted = self.admit(call, &head, size, registry, (visitor, place));
-        let admitted = match admitted.await {
-            Ok(admitted) => admitted,
-            Err(problem) => {
-                let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard_body(body)).await;
-                return Err(problem);
-            }
-        };
+        let size = unread
+            .as_ref()
+            .map_or(0, |body| body_kib(body, call.body_limit()));
+        let admitted = self
+            .admit(call, &head, size, registry, (visitor, place))
+            .await?;
+        let body = unread.take().expect("nothing has read it yet");
         let body = tokio::time::timeout(self.body_time, read_body(body, call.body_limit()))
             .await
             .map_err(|_| {
@@ -341,13 +341,10 @@ enum Admitted {
 }
 
 /// RFC 9112, section 3.2. The host's value does not matter, because signatures cover `public_authority`.
-fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
-    match (
-        request.headers().get_all(HOST).iter().count(),
-        request.version(),
-    ) {
+fn check_host(head: &Parts) -> Result<(), Problem> {
+    match (head.headers.get_all(HOST).iter().count(), head.version) {
         (1, _) | (0, Version::HTTP_10) => Ok(()),
-        (0, Version::HTTP_2) if request.uri().authority().is_some() => Ok(()),
+        (0, Version::HTTP_2) if head.uri.authority().is_some() => Ok(()),
         (count, _) => Err(Problem::new(
             ProblemType::Malformed,
             format!("expected one `host` field, found {count}"),

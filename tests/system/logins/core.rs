@@ -5,9 +5,10 @@ use std::sync::mpsc;
 
 use serde_json::json;
 
-use crate::common::login_site::{DATABASE, LoginSite, PIN};
+use crate::common::login_site::{DATABASE, ETC, LoginSite, PIN};
 use crate::common::process::wait_for;
 use crate::common::visitor::Visitor;
+use crate::requests::twice_with_a_long_body;
 
 #[test]
 fn a_device_enrols_by_invitation_logs_in_and_is_locked_by_the_third_wrong_pin() {
@@ -217,4 +218,20 @@ fn a_device_gets_version_2_of_the_proof_only_if_it_says_that_it_can_check_it() {
     });
     // One more byte, in hex inside the reply and in hex again outside.
     assert_eq!(newer, earlier + 4);
+}
+
+#[test]
+fn a_refusal_of_the_portal_leaves_the_connection_open() {
+    let site = LoginSite::start();
+    let ca = site.read(&format!("{ETC}/ca.pem"));
+    for (line, host, status) in [
+        ("POST /nothing", "host: localhost\r\n", 404),
+        ("POST /token", "host: elsewhere.example\r\n", 421),
+    ] {
+        assert_eq!(
+            twice_with_a_long_body(&ca, site.port, line, host),
+            [status; 2],
+            "{line}"
+        );
+    }
 }

@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use login::Refusal;
 use login::ids::Epoch;
 use login::settings::Origin;
-use service::http::{Reply, read_body, reply, with, without_body};
+use service::http::{Reply, discard_body, read_body, reply, with, without_body};
 use service::listener::{Host, Visitor};
 use service::party::Party;
 use tokio::time::timeout;
@@ -31,6 +31,7 @@ use crate::link::{
 };
 
 const BODY_WITHIN: Duration = Duration::from_secs(15);
+const DISCARDED_WITHIN: Duration = Duration::from_secs(1);
 const REPLY_WITHIN: Duration = Duration::from_secs(30);
 /// nginx has 4 KiB for all header fields of a reply.
 const LONGEST_LOCATION: usize = 2_500;
@@ -61,10 +62,15 @@ impl Host for Portal {
 
     async fn handle(&self, request: Request<Incoming>, visitor: &Visitor) -> Reply {
         let (head, body) = request.into_parts();
+        let mut unread = Some(body);
         let mut answer = self
-            .answer(&head, body, visitor)
+            .answer(&head, &mut unread, visitor)
             .await
             .unwrap_or_else(refusal_reply);
+        // Otherwise the connection would end, and a proxy in front would report 502 in place of the refusal.
+        if let Some(body) = unread {
+            let _ = timeout(DISCARDED_WITHIN, discard_body(body)).await;
+        }
         if let Some(code) = answer.headers_mut().remove(REFUSAL)
             && matches!(Part::of(head.uri.path()), None | Some(Part::Navigation))
         {
@@ -97,7 +103,7 @@ impl Portal {
     async fn answer(
         &self,
         head: &Parts,
-        body: Incoming,
+        unread: &mut Option<Incoming>,
         visitor: &Visitor,
     ) -> Result<Reply, Refusal> {
         // A load balancer names the machine, not the site.
@@ -178,6 +184,7 @@ impl Portal {
         let place = queue
             .enter(Party::Network(caller.into()), 1)
             .map_err(|_| Refusal::TooMany)?;
+        let body = unread.take().expect("nothing has read it yet");
         let body = timeout(BODY_WITHIN, read_body(body, LONGEST_BODY))
             .await
             .ok()
