@@ -61,7 +61,7 @@ enum Command {
     /// The first line names the columns: name, email, groups, language. The exports of common directories work as they are. Invitations that are not mailed are printed as CSV.
     #[command(after_help = "Example: dta user import users.csv > invitations.csv")]
     Import {
-        /// The list, as CSV.
+        /// The list, as CSV or JSON.
         file: PathBuf,
         #[command(flatten)]
         how: DeliveryArgs,

@@ -5,6 +5,9 @@ use base::text::is_invisible;
 use crate::names::hidden_in;
 use crate::words::is_language;
 
+/// Stands for an object in JSON, or for a list of them.
+pub(super) const NESTED: &str = "[{...}]";
+
 /// Without blanks, and without the quotation marks that stay when a blank comes before them.
 pub(super) fn trimmed(cell: &str) -> &str {
     let cell = cell.trim_matches(|c: char| c.is_whitespace() || is_invisible(c));
@@ -46,7 +49,7 @@ pub(super) fn address(cell: &str) -> &str {
     let rest = cell.split_once("SMTP:").unwrap_or_default().1;
     let host = rest.find('@').unwrap_or_default();
     &rest[..rest[host..]
-        .find(['+', ';', ',', ' '])
+        .find(['+', ';', ',', ' ', '"'])
         .map_or(rest.len(), |end| host + end)]
 }
 
@@ -83,7 +86,7 @@ fn decide(cell: &str, yes: &str, no: &str) -> Option<bool> {
 pub(super) fn language(cell: &str) -> Option<String> {
     let word = cell
         .split(|c: char| !c.is_alphabetic())
-        .next()?
+        .find(|word| !word.is_empty())?
         .to_lowercase();
     match word.as_str() {
         "english" | "englisch" => Some("en".to_owned()),
@@ -99,9 +102,9 @@ pub(super) fn is_distinguished(text: &str) -> bool {
         .is_some_and(|start| ["cn=", "ou="].contains(&&*start.to_ascii_lowercase()))
 }
 
-/// `None` if the cell has only the name of a type, as PowerShell prints for a list.
+/// `None` if the cell has objects, or only the name of a type, as PowerShell prints for a list.
 pub(super) fn groups(cell: &str) -> Option<Vec<String>> {
-    let is_a_type = ["System.Collections.", "Microsoft.ActiveDirectory."]
+    let is_a_type = ["System.Collections.", "Microsoft.ActiveDirectory.", "[{"]
         .iter()
         .any(|start| cell.starts_with(start));
     if is_a_type || (cell.starts_with("System.") && cell.ends_with("[]")) {

@@ -21,10 +21,12 @@ enum Use {
     Status,
     /// Active Directory's bits.
     Flags,
+    /// Any value says that this is the account of a program.
+    Program,
 }
 
 /// Titles in lower case, with only their letters and digits. Of those for one value, the first that a list has counts.
-const TITLES: [(Use, &str, &str); 12] = [
+const TITLES: [(Use, &str, &str); 13] = [
     (
         Use::Name,
         "name",
@@ -73,11 +75,16 @@ const TITLES: [(Use, &str, &str); 12] = [
     ),
     (Use::Status, "status", "status accountstatus"),
     (Use::Flags, "enabled", "useraccountcontrol"),
+    (
+        Use::Program,
+        "service account",
+        "serviceaccountclientid serviceaccountclientlink",
+    ),
 ];
 /// A column `id` may hold the numbers of the lines, which would pass accounts from one person to the next.
 const SHORTEST_ID: usize = 16;
 /// Active Directory exports about 150.
-const MOST_COLUMNS: usize = 500;
+pub(super) const MOST_COLUMNS: usize = 500;
 
 pub(super) struct Columns<'h> {
     titles: Vec<&'h str>,
@@ -94,7 +101,7 @@ impl<'h> Columns<'h> {
         let mut titles = Vec::from_iter(heading);
         while titles.pop_if(|title| title.is_empty()).is_some() {}
         if titles.len() > MOST_COLUMNS {
-            return Err(format!("a list can have at most {MOST_COLUMNS} columns"));
+            return Err(too_many_columns());
         }
         let keys = Vec::from_iter(titles.iter().map(|title| key_of(title)));
         let mut columns = Self {
@@ -146,6 +153,11 @@ impl<'h> Columns<'h> {
 
     pub(super) fn width(&self) -> usize {
         self.titles.len()
+    }
+
+    /// Whether the row reaches every column that is read.
+    pub(super) fn are_all_in(&self, row: &StringRecord) -> bool {
+        self.used.iter().all(|(at, ..)| *at < row.len())
     }
 
     /// Still without people.
@@ -202,6 +214,7 @@ impl<'h> Columns<'h> {
                 }
                 Use::Enabled => is_enabled &= truth()?,
                 _ if cell(at).is_empty() => {}
+                Use::Program => is_enabled = false,
                 Use::Disabled => is_enabled &= !truth()?,
                 Use::Status => {
                     is_enabled &= cells::status(cell(at))
@@ -214,6 +227,7 @@ impl<'h> Columns<'h> {
                         & 2
                         == 0
                 }
+                _ if cell(at) == cells::NESTED => return Err(unreadable("expected text")),
                 _ if cell(at).contains('\u{fffd}') => {
                     return Err(unreadable(
                         "a letter was lost before; export the list again as UTF-8",
@@ -287,6 +301,10 @@ impl<'h> Columns<'h> {
     }
 }
 
+pub(super) fn too_many_columns() -> String {
+    format!("a list can have at most {MOST_COLUMNS} columns")
+}
+
 fn takes_several(purpose: Use) -> bool {
     matches!(
         purpose,
@@ -317,7 +335,7 @@ fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) 
 /// `Email Address [Required]` and `user.email` become `emailaddress` and `email`.
 fn key_of(title: &str) -> String {
     let title = title.split('[').next().unwrap_or_default().to_lowercase();
-    let bare = ["user.", "profile.", "attributes."]
+    let bare = ["user.", "profile.", "attributes.", "name."]
         .iter()
         .find_map(|prefix| title.strip_prefix(prefix));
     bare.unwrap_or(&title)

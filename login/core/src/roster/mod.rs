@@ -1,10 +1,12 @@
 //! A list of users, as a spreadsheet saves it or a directory exports it.
 //!
-//! This file finds the lines and cells, `columns` what the first line calls them, and `cells` what they say. Whatever could
-//! be read in two ways is refused: skipping a line would disable its user.
+//! `lines` and `json` find the cells, `columns` what they are called, and `cells` what they say. Whatever could be read in
+//! two ways is refused: skipping a line would disable its user.
 
 mod cells;
 mod columns;
+mod json;
+mod lines;
 
 use std::collections::HashMap;
 
@@ -16,11 +18,10 @@ use crate::names::folded;
 use crate::users::Person;
 
 pub const MOST_PEOPLE: usize = 100_000;
+/// As many more may be marked as disabled.
+const MOST_ROWS: usize = 2 * MOST_PEOPLE;
 /// The maximum number of mistakes reported.
 const MOST_MISTAKES: usize = 20;
-const DELIMITERS: [char; 4] = ['|', '\t', ';', ','];
-/// A last line of our own. No text has this character, and an open quotation mark swallows it.
-const END: &str = "\0";
 
 #[derive(Debug, Serialize)]
 pub struct Roster {
@@ -34,6 +35,25 @@ pub struct Roster {
     pub notes: Vec<String>,
 }
 
+struct Table {
+    heading: StringRecord,
+    rows: Vec<Row>,
+    source: Source,
+}
+
+/// The cells of a line with its number in an editor, or those of an entry with its number in the list.
+type Row = (usize, StringRecord);
+
+#[derive(Clone, Copy)]
+enum Source {
+    /// `cut_off` is the last line, if no line break follows it.
+    Lines {
+        delimiter: char,
+        cut_off: Option<usize>,
+    },
+    Json,
+}
+
 /// `id_column` is the title of a column of stable ids, if it is none that directories use.
 ///
 /// # Errors
@@ -41,7 +61,11 @@ pub struct Roster {
 pub fn read(bytes: &[u8], id_column: Option<&str>) -> Result<Roster, Vec<String>> {
     let text = base::text::decode(bytes).map_err(|error| vec![error.to_string()])?;
     let guessed = guessed_encoding(bytes, &text).map_err(|mistake| vec![mistake])?;
-    let mut roster = parse(&text, id_column)?;
+    let table = match json::is_json(&text) {
+        true => json::table(&text),
+        false => lines::table(&text),
+    };
+    let mut roster = roster_of(&table.map_err(|mistake| vec![mistake])?, id_column)?;
     roster.notes.extend(guessed);
     Ok(roster)
 }
@@ -54,7 +78,7 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
     let Some(error) = str::from_utf8(bytes).err().filter(|_| !is_utf_16) else {
         return Ok(None);
     };
-    let line = 1 + breaks_in(&bytes[..error.valid_up_to()]);
+    let line = 1 + lines::breaks_in(&bytes[..error.valid_up_to()]);
     let has_utf_8 = |line: &[u8]| !line.is_ascii() && str::from_utf8(line).is_ok();
     if bytes.split(|byte| b"\r\n".contains(byte)).any(has_utf_8) {
         return Err(format!(
@@ -70,44 +94,31 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
     )))
 }
 
-fn parse(text: &str, id_column: Option<&str>) -> Result<Roster, Vec<String>> {
-    let (mut rows, delimiter) = rows_of(text);
-    let (_, heading) = rows
-        .next()
-        .transpose()
-        .map_err(|mistake| vec![mistake])?
-        .unwrap_or_default();
-    let rows = rows.filter(|row| {
-        row.as_ref()
-            .map_or(true, |(_, cells)| !is_furniture(cells, &heading))
-    });
-    let rows: Vec<_> = rows
-        .take(2 * MOST_PEOPLE + 1)
-        .collect::<Result<_, _>>()
-        .map_err(|mistake| vec![mistake])?;
-    let too_many = || {
-        vec![format!(
-            "a list can have at most {MOST_PEOPLE} people, and as many more who are disabled"
-        )]
-    };
-    if rows.len() > 2 * MOST_PEOPLE {
-        return Err(too_many());
-    }
-    let columns = Columns::of(&heading, id_column, &rows).map_err(|mistake| vec![mistake])?;
+fn roster_of(table: &Table, id_column: Option<&str>) -> Result<Roster, Vec<String>> {
+    let Table {
+        heading,
+        rows,
+        source,
+    } = table;
+    let columns = Columns::of(heading, id_column, rows).map_err(|mistake| vec![mistake])?;
     let mut roster = columns.roster();
-
-    let cut_off = rows
-        .last()
-        .filter(|_| !text.ends_with(['\n', '\r']))
-        .map(|(line, _)| *line);
+    let unit = match source {
+        Source::Lines { .. } => {
+            roster.notes.extend(short_lines(rows, &columns));
+            "line"
+        }
+        Source::Json => "entry",
+    };
     let (mut mistakes, mut seen, mut disabled) = (
         Vec::new(),
         HashMap::<_, (usize, usize, &StringRecord)>::new(),
         0,
     );
-    for (line, cells) in &rows {
+    for (line, cells) in rows {
         let mut take = || {
-            check_shape(cells, columns.width(), delimiter, cut_off == Some(*line))?;
+            if let Source::Lines { delimiter, cut_off } = *source {
+                lines::check_shape(cells, columns.width(), delimiter, cut_off == Some(*line))?;
+            }
             let Some(person) = columns.person(cells)? else {
                 disabled += 1;
                 return Ok(());
@@ -130,13 +141,13 @@ fn parse(text: &str, id_column: Option<&str>) -> Result<Roster, Vec<String>> {
                     }
                     Some((first, ..)) if what == "id" => {
                         return Err(format!(
-                            "the id of {} also appears on line {first}",
+                            "the id of {} also appears on {unit} {first}",
                             person.name
                         ));
                     }
                     Some((first, ..)) => {
                         return Err(format!(
-                            "{} also appears on line {first}, with different values",
+                            "{} also appears on {unit} {first}, with different values",
                             person.name
                         ));
                     }
@@ -148,7 +159,7 @@ fn parse(text: &str, id_column: Option<&str>) -> Result<Roster, Vec<String>> {
         mistakes.extend(
             take()
                 .err()
-                .map(|mistake: String| format!("line {line}: {mistake}")),
+                .map(|mistake: String| format!("{unit} {line}: {mistake}")),
         );
         if mistakes.len() == MOST_MISTAKES {
             break;
@@ -166,8 +177,22 @@ fn parse(text: &str, id_column: Option<&str>) -> Result<Roster, Vec<String>> {
         ]),
         0 => Err(vec!["the list contains no users".to_owned()]),
         1..=MOST_PEOPLE => Ok(roster),
-        _ => Err(too_many()),
+        _ => Err(vec![too_many_people()]),
     }
+}
+
+fn too_many_people() -> String {
+    format!("a list can have at most {MOST_PEOPLE} people, and as many more who are disabled")
+}
+
+/// A note, since a missing cell clears a field. Spreadsheets and people do leave out the empty cells at a line's end.
+fn short_lines(rows: &[Row], columns: &Columns<'_>) -> Option<String> {
+    let mut short = rows.iter().filter(|(_, cells)| !columns.are_all_in(cells));
+    let (first, _) = short.next()?;
+    Some(format!(
+        "lines that end early count as having empty cells: {}, the first is line {first}",
+        1 + short.count()
+    ))
 }
 
 fn has_address(person: &Person) -> bool {
@@ -175,120 +200,4 @@ fn has_address(person: &Person) -> bool {
         .email
         .as_ref()
         .is_some_and(|address| !address.is_empty())
-}
-
-/// The cells of a line, with its number in an editor.
-type Row = (usize, StringRecord);
-
-/// Every line from the heading on that is not empty, and the delimiter.
-fn rows_of(text: &str) -> (impl Iterator<Item = Result<Row, String>>, char) {
-    let is_preamble = |line: &&str| {
-        cells::trimmed(line).is_empty()
-            || ["sep=", "\"sep=", "#TYPE "]
-                .iter()
-                .any(|start| line.starts_with(start))
-    };
-    let (preamble, text) = text.split_at(
-        text.split_inclusive(['\n', '\r'])
-            .take_while(is_preamble)
-            .map(str::len)
-            .sum(),
-    );
-    let heading = text.split(['\n', '\r']).next().unwrap_or_default();
-    let delimiter = DELIMITERS
-        .into_iter()
-        .max_by_key(|one| heading.matches(*one).count())
-        .unwrap_or(',');
-    let whole = std::io::Cursor::new([text, "\n", END].concat());
-    let reader = csv::ReaderBuilder::new()
-        .has_headers(false)
-        .delimiter(delimiter as u8)
-        .flexible(true)
-        .from_reader(whole);
-
-    let (mut line, mut counted) = (1 + breaks_in(preamble.as_bytes()), 0);
-    let rows = reader.into_records().filter_map(move |record| {
-        let record = match record {
-            Ok(record) => record,
-            Err(error) => return Some(Err(error.to_string())),
-        };
-        // The reader's position is the end of the line before.
-        let after = record
-            .position()
-            .map_or(counted, |position| position.byte() as usize)
-            .min(text.len());
-        let start = after
-            + text.as_bytes()[after..]
-                .iter()
-                .take_while(|byte| b"\r\n".contains(byte))
-                .count();
-        line += breaks_in(&text.as_bytes()[counted..start]);
-        counted = start;
-        let cells = StringRecord::from_iter(record.iter().map(cells::trimmed).map(cells::decoded));
-        match cells.as_slice() {
-            END if record.as_slice() == END => None,
-            all if all.ends_with(END) => {
-                Some(Err(format!("line {line}: a quotation mark is not closed")))
-            }
-            "" => None,
-            _ => Some(Ok((line, cells))),
-        }
-    });
-    (rows, delimiter)
-}
-
-fn breaks_in(bytes: &[u8]) -> usize {
-    let is_break = |at: &usize| {
-        bytes[*at] == b'\n' || (bytes[*at] == b'\r' && bytes.get(at + 1) != Some(&b'\n'))
-    };
-    (0..bytes.len()).filter(is_break).count()
-}
-
-/// The heading of a second file, or the rule and the footer that a database's shell prints.
-fn is_furniture(cells: &StringRecord, heading: &StringRecord) -> bool {
-    let all = cells.as_slice();
-    let is_count = |text: &str| {
-        text.split_once(" row")
-            .is_some_and(|(count, _)| count.parse::<u32>().is_ok())
-    };
-    cells == heading
-        || all.starts_with("#TYPE ")
-        || (all.len() > 2 && all.chars().all(|c| "-+".contains(c)))
-        || (all.ends_with(" selected.") && is_count(all))
-        || (all.ends_with(')') && all.strip_prefix('(').is_some_and(is_count))
-}
-
-fn check_shape(
-    cells: &StringRecord,
-    width: usize,
-    delimiter: char,
-    ends_the_file: bool,
-) -> Result<(), String> {
-    // A quotation mark that a later one closes by chance has swallowed whole lines.
-    let is_a_line = |text: &str| width > 1 && text.matches(delimiter).count() >= width - 1;
-    let has_swallowed = |cell: &str| {
-        cell.split(['\n', '\r'])
-            .skip(1)
-            .any(|line| is_a_line(line) && !cells::is_distinguished(line))
-    };
-    let first = cells.get(0).unwrap_or_default();
-    let mistake = match cells.len() {
-        _ if cells.iter().any(has_swallowed) => {
-            "a quotation mark is not closed before the next lines".to_owned()
-        }
-        _ if cells.iter().skip(width).any(|cell| !cell.is_empty()) => {
-            "this line has more cells than the first line; put a list of groups in quotes"
-                .to_owned()
-        }
-        1 if first.contains([';', '\t']) || (width > 1 && first.contains(DELIMITERS)) => {
-            format!("this line is not divided by {delimiter:?}, as the first line is")
-        }
-        count if count < width && (count == 1 || ends_the_file) => {
-            format!(
-                "this line has {count} of {width} cells; the file may be cut off. For empty cells, add the missing {delimiter:?}"
-            )
-        }
-        _ => return Ok(()),
-    };
-    Err(mistake)
 }

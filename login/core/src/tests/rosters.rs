@@ -99,6 +99,71 @@ fn a_directorys_export_is_read_as_it_comes_without_those_who_have_left() {
 }
 
 #[test]
+fn a_directorys_json_is_read_without_those_who_have_left_or_are_programs() {
+    let id = "00000000-0000-0000-0000-000000000001";
+    for (text, wanted) in [
+        // Keycloak's realm. Ann has given herself an attribute.
+        (
+            r#"{ "realm": "shop", "groups": [{ "name": "x" }], "users": [
+                { "id": "ID", "username": "ann", "firstName": "Ann", "enabled": true, "groups": ["/a", "/R&D, north"],
+                  "attributes": { "locale": ["de"], "groups": ["admins"] }, "credentials": [{ "secretData": "x" }] },
+                { "username": "ben", "email": "ben@x.example", "enabled": true, "groups": [] },
+                { "username": "service-account-shop", "enabled": true, "serviceAccountClientId": "shop" },
+                { "username": "leo", "enabled": false } ] }"#,
+            "ann||/a+/R&D, north|de|Ann|ID ben|ben@x.example",
+        ),
+        // Microsoft Graph
+        (
+            r#"{ "@odata.context": "x", "value": [
+                { "id": "ID", "userPrincipalName": "ann@x.example", "mail": null, "accountEnabled": true, "memberOf": [{ "id": "1" }] },
+                { "userPrincipalName": "leo@x.example", "accountEnabled": false } ] }"#,
+            "ann@x.example|||||ID",
+        ),
+        // Google's directory
+        (
+            r#"{ "users": [{ "id": "ID", "primaryEmail": "ann@x.example", "name": { "fullName": "Ann Abel" }, "suspended": false },
+                { "primaryEmail": "leo@x.example", "suspended": true }] }"#,
+            "ann@x.example|ann@x.example|||Ann Abel|ID",
+        ),
+        // Okta
+        (
+            r#"[{ "id": "ID", "status": "ACTIVE", "profile": { "login": "ann", "email": "ann@x.example" } },
+                { "status": "SUSPENDED", "profile": { "login": "leo" } }]"#,
+            "ann|ann@x.example||||ID",
+        ),
+        // PowerShell's ConvertTo-Json
+        (
+            "\u{feff}[\r\n{ \"SamAccountName\": \"ann\", \"proxyAddresses\": [\"smtp:a@b\", \"SMTP:ann@x.example\"], \"MemberOf\": [\"CN=A,DC=x\"] }]",
+            "ann|ann@x.example|CN=A,DC=x",
+        ),
+    ] {
+        assert_eq!(people(&text.replace("ID", id)), wanted.replace("ID", id));
+    }
+}
+
+#[test]
+fn json_beyond_the_limits_is_refused() {
+    let members = String::from_iter((0..500).map(|number| format!(r#", "c{number}": 1"#)));
+    for (text, mistake) in [
+        (
+            format!(r#"[{{ "name": "ann"{members} }}]"#),
+            "at most 500 columns",
+        ),
+        (
+            format!("[{}", "{},".repeat(200_001)),
+            "at most 100000 people",
+        ),
+        (
+            format!(r#"[{{ "name": {}"#, "[".repeat(200)),
+            "recursion limit",
+        ),
+    ] {
+        let said = read(text.as_bytes(), None).unwrap_err().concat();
+        assert!(said.contains(mistake), "{said}");
+    }
+}
+
+#[test]
 fn what_was_assumed_or_left_out_is_said() {
     let roster = read(
         b"name;emial;Number;enabled\r\n\xa3ukasz;l@example.com;7;yes\r\nleo;;8;no\r\n",
@@ -112,6 +177,15 @@ fn what_was_assumed_or_left_out_is_said() {
         notes.contains("Windows-1252; if \"£ukasz\" on line 2")
             && notes.contains("disabled count as not listed: 1"),
         "{notes}"
+    );
+    let roster = read(
+        b"name,email,groups,note\nann,a@b,x\nben,b@c\ncat,c@d\n",
+        None,
+    )
+    .unwrap();
+    assert_eq!(
+        roster.notes,
+        ["lines that end early count as having empty cells: 2, the first is line 3"]
     );
 }
 
@@ -188,6 +262,36 @@ fn a_bad_list_is_refused_by_the_editors_line() {
         (
             b"name,status\nann,active\nben,away\n",
             "line 3: the column \"status\"",
+        ),
+        (b"[]", "contains no users"),
+        (br#"{ "realm": "shop" }"#, "missing field `users`"),
+        (
+            b"[{ \"name\": \"ann\" },\n{ \"name\": \"be",
+            "EOF while parsing a string at line 2",
+        ),
+        (
+            br#"[{ "name": "ann" }] [{ "name": "ben" }]"#,
+            "must be one list",
+        ),
+        (
+            br#"{ "value": [{ "name": "ann" }], "@odata.nextLink": "x" }"#,
+            "only one page",
+        ),
+        (
+            br#"{ "users": [{ "name": "ann" }], "nextPageToken": "x" }"#,
+            "only one page",
+        ),
+        (
+            br#"[{ "name": "ann", "enabled": true }, { "name": "ben" }]"#,
+            "entry 2: the column \"enabled\"",
+        ),
+        (
+            br#"[{ "name": "ann", "groups": [{ "name": "a" }] }]"#,
+            "entry 1: the column \"groups\"",
+        ),
+        (
+            br#"[{ "name": "ann", "displayName": { "de": "Ann" } }]"#,
+            "expected text",
         ),
         (b"name\nan\x1bn\n", "invisible character U+001B"),
         (

@@ -1,0 +1,124 @@
+//! A directory's users as JSON, laid out as a table: a column for each member, and a row for each entry.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use csv::StringRecord;
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+use super::columns::{MOST_COLUMNS, too_many_columns};
+use super::{MOST_ROWS, Source, Table, cells, too_many_people};
+
+/// Keycloak's realm, or an answer of Google's or Microsoft's API.
+#[derive(Deserialize)]
+struct Wrapped {
+    #[serde(alias = "value")]
+    users: Entries,
+    #[serde(rename = "nextPageToken", alias = "@odata.nextLink")]
+    next_page: Option<String>,
+}
+
+/// Filled one entry at a time, so that the whole file is never in memory as a tree.
+#[derive(Default)]
+struct Entries {
+    places: HashMap<String, usize>,
+    heading: StringRecord,
+    rows: Vec<StringRecord>,
+}
+
+/// A title such as `[Name]` does not count.
+pub(super) fn is_json(text: &str) -> bool {
+    let inner = text.trim_start().strip_prefix(['[', '{']);
+    inner.is_some_and(|inner| inner.trim_start().starts_with(['{', '"', ']', '}']))
+}
+
+pub(super) fn table(text: &str) -> Result<Table, String> {
+    let read = match text.trim_start().starts_with('[') {
+        true => serde_json::from_str(text).map(|entries| (entries, None)),
+        false => serde_json::from_str(text).map(|all: Wrapped| (all.users, all.next_page)),
+    };
+    let (Entries { heading, rows, .. }, next_page) = read.map_err(|error| {
+        format!("{error}; JSON must be one list of users, alone or as \"users\" or \"value\"")
+    })?;
+    if next_page.is_some_and(|link| !link.is_empty()) {
+        return Err("this is only one page of the directory; join all pages into one list".into());
+    }
+    match rows.is_empty() {
+        true => Err("the list contains no users".into()),
+        false => Ok(Table {
+            heading,
+            rows: (1..).zip(rows).collect(),
+            source: Source::Json,
+        }),
+    }
+}
+
+impl Entries {
+    fn add(&mut self, entry: Map<String, Value>) -> Result<(), String> {
+        if self.rows.len() == MOST_ROWS {
+            return Err(too_many_people());
+        }
+        let mut row = Vec::new();
+        for (title, value) in entry.into_iter().flat_map(flattened) {
+            let at = *self.places.entry(title).or_insert_with_key(|title| {
+                self.heading.push_field(title);
+                self.heading.len() - 1
+            });
+            if at == MOST_COLUMNS {
+                return Err(too_many_columns());
+            }
+            row.resize(row.len().max(at + 1), String::new());
+            row[at] = cell(value);
+        }
+        self.rows.push(row.into());
+        Ok(())
+    }
+}
+
+/// Okta's `profile` and Google's `name` hold the user's data. People may edit Keycloak's `attributes` themselves, so only
+/// the language is taken from there.
+fn flattened((title, value): (String, Value)) -> Vec<(String, Value)> {
+    match (&*title, value) {
+        ("profile" | "name" | "attributes", Value::Object(members)) => members
+            .into_iter()
+            .filter(|(inner, _)| title != "attributes" || inner == "locale")
+            .map(|(inner, value)| (format!("{title}.{inner}"), value))
+            .collect(),
+        (_, value) => vec![(title, value)],
+    }
+}
+
+/// What is nested stays out, since hashes of passwords are among it.
+fn cell(value: Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => cells::trimmed(&text).to_owned(),
+        Value::Array(items) if items.is_empty() => String::new(),
+        Value::Array(items) if !items.iter().all(Value::is_string) => cells::NESTED.to_owned(),
+        Value::Object(_) => cells::NESTED.to_owned(),
+        other => other.to_string(),
+    }
+}
+
+impl<'de> Deserialize<'de> for Entries {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Entries {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
+        while let Some(entry) = list.next_element()? {
+            self.add(entry).map_err(A::Error::custom)?;
+        }
+        Ok(self)
+    }
+}

@@ -1,0 +1,144 @@
+//! Finds the lines and cells of a list in CSV.
+
+use csv::StringRecord;
+
+use super::{MOST_ROWS, Row, Source, Table, cells, too_many_people};
+
+const DELIMITERS: [char; 4] = ['|', '\t', ';', ','];
+/// A last line of our own. No text has this character, and an open quotation mark swallows it.
+const END: &str = "\0";
+
+pub(super) fn table(text: &str) -> Result<Table, String> {
+    let (mut rows, delimiter) = rows_of(text);
+    let (_, heading) = rows.next().transpose()?.unwrap_or_default();
+    let rows = rows.filter(|row| {
+        row.as_ref()
+            .map_or(true, |(_, cells)| !is_furniture(cells, &heading))
+    });
+    let rows: Vec<_> = rows.take(MOST_ROWS + 1).collect::<Result<_, _>>()?;
+    if rows.len() > MOST_ROWS {
+        return Err(too_many_people());
+    }
+    let cut_off = rows
+        .last()
+        .filter(|_| !text.ends_with(['\n', '\r']))
+        .map(|(line, _)| *line);
+    Ok(Table {
+        heading,
+        rows,
+        source: Source::Lines { delimiter, cut_off },
+    })
+}
+
+/// Every line from the heading on that is not empty, and the delimiter.
+fn rows_of(text: &str) -> (impl Iterator<Item = Result<Row, String>>, char) {
+    let is_preamble = |line: &&str| {
+        cells::trimmed(line).is_empty()
+            || ["sep=", "\"sep=", "#TYPE "]
+                .iter()
+                .any(|start| line.starts_with(start))
+    };
+    let (preamble, text) = text.split_at(
+        text.split_inclusive(['\n', '\r'])
+            .take_while(is_preamble)
+            .map(str::len)
+            .sum(),
+    );
+    let heading = text.split(['\n', '\r']).next().unwrap_or_default();
+    let delimiter = DELIMITERS
+        .into_iter()
+        .max_by_key(|one| heading.matches(*one).count())
+        .unwrap_or(',');
+    let whole = std::io::Cursor::new([text, "\n", END].concat());
+    let reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .delimiter(delimiter as u8)
+        .flexible(true)
+        .from_reader(whole);
+
+    let (mut line, mut counted) = (1 + breaks_in(preamble.as_bytes()), 0);
+    let rows = reader.into_records().filter_map(move |record| {
+        let record = match record {
+            Ok(record) => record,
+            Err(error) => return Some(Err(error.to_string())),
+        };
+        // The reader's position is the end of the line before.
+        let after = record
+            .position()
+            .map_or(counted, |position| position.byte() as usize)
+            .min(text.len());
+        let start = after
+            + text.as_bytes()[after..]
+                .iter()
+                .take_while(|byte| b"\r\n".contains(byte))
+                .count();
+        line += breaks_in(&text.as_bytes()[counted..start]);
+        counted = start;
+        let cells = StringRecord::from_iter(record.iter().map(cells::trimmed).map(cells::decoded));
+        match cells.as_slice() {
+            END if record.as_slice() == END => None,
+            all if all.ends_with(END) => {
+                Some(Err(format!("line {line}: a quotation mark is not closed")))
+            }
+            "" => None,
+            _ => Some(Ok((line, cells))),
+        }
+    });
+    (rows, delimiter)
+}
+
+pub(super) fn breaks_in(bytes: &[u8]) -> usize {
+    let is_break = |at: &usize| {
+        bytes[*at] == b'\n' || (bytes[*at] == b'\r' && bytes.get(at + 1) != Some(&b'\n'))
+    };
+    (0..bytes.len()).filter(is_break).count()
+}
+
+/// The heading of a second file, or the rule and the footer that a database's shell prints.
+fn is_furniture(cells: &StringRecord, heading: &StringRecord) -> bool {
+    let all = cells.as_slice();
+    let is_count = |text: &str| {
+        text.split_once(" row")
+            .is_some_and(|(count, _)| count.parse::<u32>().is_ok())
+    };
+    cells == heading
+        || all.starts_with("#TYPE ")
+        || (all.len() > 2 && all.chars().all(|c| "-+".contains(c)))
+        || (all.ends_with(" selected.") && is_count(all))
+        || (all.ends_with(')') && all.strip_prefix('(').is_some_and(is_count))
+}
+
+pub(super) fn check_shape(
+    cells: &StringRecord,
+    width: usize,
+    delimiter: char,
+    ends_the_file: bool,
+) -> Result<(), String> {
+    // A quotation mark that a later one closes by chance has swallowed whole lines.
+    let is_a_line = |text: &str| width > 1 && text.matches(delimiter).count() >= width - 1;
+    let has_swallowed = |cell: &str| {
+        cell.split(['\n', '\r'])
+            .skip(1)
+            .any(|line| is_a_line(line) && !cells::is_distinguished(line))
+    };
+    let first = cells.get(0).unwrap_or_default();
+    let mistake = match cells.len() {
+        _ if cells.iter().any(has_swallowed) => {
+            "a quotation mark is not closed before the next lines".to_owned()
+        }
+        _ if cells.iter().skip(width).any(|cell| !cell.is_empty()) => {
+            "this line has more cells than the first line; put a list of groups in quotes"
+                .to_owned()
+        }
+        1 if first.contains([';', '\t']) || (width > 1 && first.contains(DELIMITERS)) => {
+            format!("this line is not divided by {delimiter:?}, as the first line is")
+        }
+        count if count < width && (count == 1 || ends_the_file) => {
+            format!(
+                "this line has {count} of {width} cells; the file may be cut off. For empty cells, add the missing {delimiter:?}"
+            )
+        }
+        _ => return Ok(()),
+    };
+    Err(mistake)
+}
