@@ -10,6 +10,7 @@ use crate::api::DeviceView;
 use crate::context::EVENTS_DROPPED;
 use crate::devices::ancestors;
 use crate::ids::{DeviceId, Maker, UserId};
+use crate::moves::moved_from_revoked;
 use crate::records::{Device, State, User};
 use crate::settings::Master;
 use crate::store::{Codes, Sessions};
@@ -110,6 +111,12 @@ impl Login<'_> {
         self.change_devices(named, is_news, |mut device| {
             device.listed_by.push(dta.to_owned());
             self.shut_out(&device)?;
+            // What it has become under a new key is blocked with it.
+            let all = self.store.devices_of(&[device.user])?;
+            let barred = moved_from_revoked(&all);
+            all.iter()
+                .filter(|other| barred.contains(&other.identity))
+                .try_for_each(|successor| self.shut_out(successor))?;
             self.note("blocked", device.user, Some(device.identity), Some(dta))
         })?;
         let Listing::Whole(asked_at) = listing else {

@@ -2,10 +2,10 @@
 
 use mpin::MasterSecret;
 
-use super::world::{Phone, RIGHT, SIGN_IN, World, master_of, refused};
+use super::world::{BACK, Phone, RIGHT, SIGN_IN, World, master_of, refused, says};
 use crate::api::Purpose;
 use crate::settings::Previous;
-use crate::{DAY, Ending, Finished, Refusal, Result};
+use crate::{DAY, Ending, Finished, Listing, Refusal, Result};
 
 /// Gives the world a new key, and returns the old one, which lasts two more days.
 fn rotate(world: &mut World) -> MasterSecret {
@@ -91,19 +91,47 @@ fn the_old_device_works_until_its_successor_has_logged_in_or_its_last_day_is_ove
     world.sign_in(&next);
 }
 
+/// Ann's device under the old key, its successor, and the old key.
+fn moved(world: &mut World) -> (Phone, Phone, MasterSecret) {
+    let phone = world.enrol(&world.invite("ann"));
+    let mut old = rotate(world);
+    let moving = under(world, &mut old, &phone, RIGHT, Purpose::Move).unwrap();
+    let next = world
+        .claim_as(phone.name.user(), &moving.accepted.code.unwrap())
+        .unwrap();
+    world.sign_in(&next);
+    (phone, next, old)
+}
+
+#[test]
+fn a_list_that_names_a_device_before_its_move_signs_its_successor_out() {
+    let mut world = World::new();
+    world.settings.apps[0].backchannel_logout = Some(BACK.to_owned());
+    let (phone, next, _) = moved(&mut world);
+    let token = world.token(&world.sign_in(&next)).unwrap();
+    let heed = |named: &[_]| {
+        let (master, listing) = (
+            &world.settings.previous.as_ref().unwrap().master,
+            Listing::Whole(world.now.get() + 1),
+        );
+        world
+            .login()
+            .heed_list(master, "one", named, listing)
+            .unwrap();
+    };
+    heed(&[phone.name.id()]);
+    refused(world.type_pin(&next, RIGHT, SIGN_IN), Refusal::Revoked);
+    assert_eq!(world.login().counts().unwrap().logouts, 1);
+    heed(&[]);
+    world.sign_in(&next);
+    says(world.userinfo(&token), "invalid_token");
+}
+
 #[test]
 fn revoking_a_device_before_or_after_its_move_revokes_both() {
     for names_the_old in [true, false] {
         let mut world = World::new();
-        let phone = world.enrol(&world.invite("ann"));
-        let old = &mut rotate(&mut world);
-        let code = under(&mut world, old, &phone, RIGHT, Purpose::Move)
-            .unwrap()
-            .accepted
-            .code
-            .unwrap();
-        let next = world.claim_as(phone.name.user(), &code).unwrap();
-        world.sign_in(&next);
+        let (phone, next, mut old) = moved(&mut world);
         let named = if names_the_old { &phone } else { &next };
         world
             .login()
@@ -111,7 +139,7 @@ fn revoking_a_device_before_or_after_its_move_revokes_both() {
             .unwrap();
         refused(world.type_pin(&next, RIGHT, SIGN_IN), Refusal::Revoked);
         refused(
-            under(&mut world, old, &phone, RIGHT, SIGN_IN),
+            under(&mut world, &mut old, &phone, RIGHT, SIGN_IN),
             Refusal::Revoked,
         );
     }
