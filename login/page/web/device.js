@@ -65,8 +65,13 @@ async function open(local) {
 /** @param {string} name @param {boolean} isPersonal Whether it asks for a fingerprint or face. */
 export const newLock = (name, isPersonal) => (isPersonal ? personalLock(name).catch(() => Promise.reject(new Refusal('no-third-factor'))) : plainLock());
 
-/** Enrols the device that takes the place of `local`, and keeps its third factor. @param {Local} local @param {string} code @param {string} label @param {string} pin */
-export const succeed = async (local, code, label, pin) => enrol(code, local, label, pin, await (local.token.credential ? open(local) : plainLock()));
+/**
+ * Enrols the device that takes the place of `local`, and keeps its third factor.
+ * @param {Local} local @param {{ code: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin
+ */
+export async function succeed(local, { code, takes_proof_v2 }, label, pin) {
+  return enrol(code, { ...local, takes_proof_v2 }, label, pin, await (local.token.credential ? open(local) : plainLock()));
+}
 
 /** @param {string} code @param {{ user: string, name: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin @param {TokenKey} lock @returns {Promise<Local>} */
 export async function enrol(code, invited, label, pin, lock) {

@@ -185,7 +185,8 @@ async function afterMoving(local, pin, then) {
   const { moves, new_pin } = context.moving ? await call('key', local.device).catch((error) => (is(error, ...FINAL) ? {} : Promise.reject(error))) : {};
   if (!moves) return then(local, pin);
   const move = async (/** @type {string} */ code, /** @type {string} */ chosen) => {
-    const next = await succeed(local, code, '', chosen).catch(() => null);
+    // A verifier that moves devices knows both versions of the proof.
+    const next = await succeed(local, { code, takes_proof_v2: true }, '', chosen).catch(() => null);
     if (next && (await call('permit', next.device).then(() => true, () => false))) {
       // Whatever fails from here on, the next attempt is the successor's.
       return Promise.resolve(then(next, chosen)).catch((error) => signIn(next).then(() => Promise.reject(error)));
@@ -419,7 +420,7 @@ function changePin(local, mine) {
   const choose = async (/** @type {string} */ old, /** @type {Accepted} */ { code }) => {
     const invited = await call('invitation', { code });
     const finish = async (/** @type {string} */ pin) => {
-      const next = await succeed(local, code, label, pin).catch((error) => Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error));
+      const next = await succeed(local, { ...invited, code }, label, pin).catch((error) => Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error));
       await logIn(next, pin, { to: 'sign-in' });
       show(t('change.done'), p(t('change.after')), button(t('done'), home, 'main'));
     };
