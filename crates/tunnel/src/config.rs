@@ -106,6 +106,9 @@ impl Config {
             return Err(usage(format!("whoever reaches {} would speak in this machine's name", config.listen))
                 .remedy_is("set `listen` to a loopback address; if a firewall guards it, set `anybody_may_connect = true`"));
         }
+        if config.allow.is_empty() {
+            tracing::warn!("`allow` is empty, so every peer is refused");
+        }
         Ok(config)
     }
 
