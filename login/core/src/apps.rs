@@ -154,8 +154,10 @@ impl App {
         };
         match (url.scheme(), url.host()) {
             ("https", _) => false,
-            // A web application on a developer's machine, unless it has taken another port.
-            ("http", Some(Host::Domain(_))) => self.redirect.iter().all(|known| known != redirect),
+            // A web application on a developer's machine has registered its port.
+            ("http", Some(Host::Domain(_))) if url.port().is_some() => {
+                self.redirect.iter().all(|known| known != redirect)
+            }
             _ => self.public,
         }
     }

@@ -144,6 +144,15 @@ impl Login<'_> {
         })
     }
 
+    /// As [`Self::follow_apps`] at a start, when nobody knows which groups were admitted before.
+    pub fn follow_groups(&self) -> Result<()> {
+        let open_to_all = |app: &App| App {
+            groups: Vec::new(),
+            ..app.clone()
+        };
+        self.follow_apps(&Vec::from_iter(self.settings.apps.iter().map(open_to_all)))
+    }
+
     /// For a logout without the cookie. It does nothing a second time.
     pub(crate) fn end_session_named(&self, user: UserId, sid: SessionId) -> Result<()> {
         let find = || self.store.device_of_session(user, sid);

@@ -111,6 +111,29 @@ fn a_logout_token_reaches_the_back_channel_after_a_failure_and_a_restart() {
     });
 }
 
+#[test]
+fn groups_that_were_narrowed_while_the_verifier_was_stopped_end_the_session_at_its_start() {
+    let mut site = LoginSite::start();
+    // It never answers, so the logout stays in the outbox.
+    let application = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = application.local_addr().unwrap();
+    let secret = site.app(&format!(
+        "app --redirect https://app.example/cb --group interns --backchannel-logout http://{address}/out"
+    ));
+    let phone = Phone::enrol(
+        &site,
+        "alice",
+        &site.run("user add alice --group interns").ok(),
+    );
+    phone.code_flow(&mut Visitor::of(&site), &secret).unwrap();
+    assert_eq!(site.json("user status")["logouts"].as_u64().unwrap_or(0), 0);
+
+    let file = format!("{ETC}/verifier.toml");
+    site.write(&file, &site.read(&file).replace("interns", "staff"));
+    site.start_verifier();
+    wait_for("the logout", || site.json("user status")["logouts"] == 1);
+}
+
 /// Returns the status, the address of a redirect, and the body.
 fn curl(site: &LoginSite, flags: &str, url: &str) -> String {
     let mut curl = site.command(

@@ -292,9 +292,14 @@ fn a_native_application_takes_any_port_and_gets_no_code_without_a_person() {
     let (mut world, phone) = shop();
     let app = &mut world.settings.apps[0];
     app.public = true;
-    app.redirect = ["http://127.0.0.1/cb", "http://localhost:1/cb", "notes://in"]
-        .map(str::to_owned)
-        .into();
+    app.redirect = [
+        "http://127.0.0.1/cb",
+        "http://localhost:1/cb",
+        "http://localhost/cb",
+        "notes://in",
+    ]
+    .map(str::to_owned)
+    .into();
     let browser = world.sign_in(&phone);
     let ask = |address| {
         ask(
@@ -311,6 +316,7 @@ fn a_native_application_takes_any_port_and_gets_no_code_without_a_person() {
         "http://127.0.0.1/cb",
         "http://127.0.0.1:49152/cb",
         "http://localhost:2/cb",
+        "http://localhost/cb",
         "notes://in",
     ] {
         assert!(ask(address).unwrap().contains("#request="), "{address}");

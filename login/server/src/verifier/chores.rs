@@ -18,6 +18,8 @@ pub(super) fn start(verifier: &Arc<Verifier>) {
     tokio::spawn(stock_up(Arc::clone(verifier)));
     tokio::spawn(repeat(Arc::clone(verifier), "", Context::attend));
     tokio::spawn(repeat(Arc::clone(verifier), "import", sweep));
+    let context = verifier.context("");
+    tokio::spawn(async move { context.on_store(|login| login.follow_groups()) });
 }
 
 /// The pause between two rounds of a chore that calls the D-TAs.
