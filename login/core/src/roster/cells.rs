@@ -43,7 +43,11 @@ pub(super) fn real_name(cell: &str) -> String {
 
 /// Of Microsoft's `SMTP:ann@a.example+smtp:ann@b.example`, the one after capitals. Any other cell is an address.
 pub(super) fn address(cell: &str) -> &str {
-    if !cell.to_ascii_lowercase().contains("smtp:") {
+    let lower = cell.to_ascii_lowercase();
+    if !["smtp:", "sip:", "x500:"]
+        .iter()
+        .any(|kind| lower.contains(kind))
+    {
         return cell;
     }
     let rest = cell.split_once("SMTP:").unwrap_or_default().1;
@@ -102,16 +106,26 @@ pub(super) fn is_distinguished(text: &str) -> bool {
         .is_some_and(|start| ["cn=", "ou="].contains(&&*start.to_ascii_lowercase()))
 }
 
-/// `None` if the cell has objects, or only the name of a type, as PowerShell prints for a list.
+/// Also what PowerShell prints in place of one.
+fn is_an_object(text: &str) -> bool {
+    let starts = [
+        "[{",
+        "@{",
+        "System.Collections.",
+        "Microsoft.ActiveDirectory.",
+        "Microsoft.Graph.",
+    ];
+    starts.iter().any(|start| text.starts_with(start))
+        || (text.starts_with("System.") && text.ends_with("[]"))
+}
+
+/// `None` if the cell has objects, and not names.
 pub(super) fn groups(cell: &str) -> Option<Vec<String>> {
-    let is_a_type = ["System.Collections.", "Microsoft.ActiveDirectory.", "[{"]
-        .iter()
-        .any(|start| cell.starts_with(start));
-    if is_a_type || (cell.starts_with("System.") && cell.ends_with("[]")) {
+    if is_an_object(cell) {
         return None;
     }
-    if let Ok(groups) = serde_json::from_str(cell) {
-        return Some(groups);
+    if let Ok(groups) = serde_json::from_str::<Vec<String>>(cell) {
+        return Some(groups).filter(|groups| !groups.iter().any(|group| is_an_object(group)));
     }
     // As Python, PowerShell and PostgreSQL print a list.
     let inner = [('[', ']'), ('{', '}')]

@@ -2,7 +2,7 @@
 
 use csv::StringRecord;
 
-use super::{Roster, Row, cells};
+use super::{Roster, Source, Table, cells};
 use crate::names::shortened;
 use crate::users::Person;
 
@@ -21,12 +21,12 @@ enum Use {
     Status,
     /// Active Directory's bits.
     Flags,
-    /// Any value says that this is the account of a program.
-    Program,
+    /// Any value says that nobody may log in as this account.
+    Excluded,
 }
 
 /// Titles in lower case, with only their letters and digits. Of those for one value, the first that a list has counts.
-const TITLES: [(Use, &str, &str); 13] = [
+const TITLES: [(Use, &str, &str); 14] = [
     (
         Use::Name,
         "name",
@@ -71,15 +71,16 @@ const TITLES: [(Use, &str, &str); 13] = [
     (
         Use::Disabled,
         "disabled",
-        "disabled accountdisabled isdisabled suspended archived blockcredential signinblocked",
+        "disabled accountdisabled isdisabled suspended archived blocked blockcredential signinblocked",
     ),
     (Use::Status, "status", "status accountstatus"),
     (Use::Flags, "enabled", "useraccountcontrol"),
     (
-        Use::Program,
+        Use::Excluded,
         "service account",
         "serviceaccountclientid serviceaccountclientlink",
     ),
+    (Use::Excluded, "deleted", "deleteddatetime deletiontime"),
 ];
 /// A column `id` may hold the numbers of the lines, which would pass accounts from one person to the next.
 const SHORTEST_ID: usize = 16;
@@ -93,11 +94,12 @@ pub(super) struct Columns<'h> {
 }
 
 impl<'h> Columns<'h> {
-    pub(super) fn of(
-        heading: &'h StringRecord,
-        id_column: Option<&str>,
-        rows: &[Row],
-    ) -> Result<Self, String> {
+    pub(super) fn of(table: &'h Table, id_column: Option<&str>) -> Result<Self, String> {
+        let Table {
+            heading,
+            rows,
+            source,
+        } = table;
         let mut titles = Vec::from_iter(heading);
         while titles.pop_if(|title| title.is_empty()).is_some() {}
         if titles.len() > MOST_COLUMNS {
@@ -142,13 +144,15 @@ impl<'h> Columns<'h> {
                 }
             }
         }
-        match columns.place(Use::Name).or(columns.place(Use::Email)) {
-            Some(_) => Ok(columns),
-            None => Err(format!(
-                "the first line must name the columns, such as: name,email,groups. It has {}",
-                columns.found()
-            )),
-        }
+        let wanted = match (
+            columns.place(Use::Name).or(columns.place(Use::Email)),
+            source,
+        ) {
+            (Some(_), _) => return Ok(columns),
+            (None, Source::Json) => "the list must have users, each with a username or an email",
+            (None, _) => "the first line must name the columns, such as: name,email,groups",
+        };
+        Err(format!("{wanted}. It has {}", columns.found()))
     }
 
     pub(super) fn width(&self) -> usize {
@@ -176,7 +180,9 @@ impl<'h> Columns<'h> {
                 .filter(is_ignored)
                 .map(|at| shortened(self.titles[at]))
                 .collect(),
-            notes: Vec::new(),
+            notes: Vec::from_iter(self.hides_who_is_disabled().then(|| {
+                "the list does not say who is disabled, so all in it count as enabled; export `accountEnabled` or `enabled` with its values".to_owned()
+            })),
         }
     }
 
@@ -214,7 +220,7 @@ impl<'h> Columns<'h> {
                 }
                 Use::Enabled => is_enabled &= truth()?,
                 _ if cell(at).is_empty() => {}
-                Use::Program => is_enabled = false,
+                Use::Excluded => is_enabled = false,
                 Use::Disabled => is_enabled &= !truth()?,
                 Use::Status => {
                     is_enabled &= cells::status(cell(at))
@@ -227,7 +233,11 @@ impl<'h> Columns<'h> {
                         & 2
                         == 0
                 }
-                _ if cell(at) == cells::NESTED => return Err(unreadable("expected text")),
+                Use::Language => {}
+                Use::Email if cells::address(cell(at)) != cell(at) => {}
+                _ if cell(at) == cells::NESTED || cell(at).starts_with("[\"") => {
+                    return Err(unreadable("expected one text"));
+                }
                 _ if cell(at).contains('\u{fffd}') => {
                     return Err(unreadable(
                         "a letter was lost before; export the list again as UTF-8",
@@ -266,6 +276,18 @@ impl<'h> Columns<'h> {
             )),
             true => person.check().map(|()| Some(person)),
         }
+    }
+
+    /// Microsoft's tools leave that out unless they are asked for it, or write the column without values.
+    fn hides_who_is_disabled(&self) -> bool {
+        let telling = [Use::Enabled, Use::Disabled, Use::Status, Use::Flags];
+        let expected = "userprincipalname samaccountname enabled accountenabled status";
+        telling.iter().all(|purpose| self.place(*purpose).is_none())
+            && self
+                .titles
+                .iter()
+                .map(|title| key_of(title))
+                .any(|key| expected.split(' ').any(|one| one == key))
     }
 
     /// From the first such column that has one.
@@ -308,7 +330,7 @@ pub(super) fn too_many_columns() -> String {
 fn takes_several(purpose: Use) -> bool {
     matches!(
         purpose,
-        Use::Groups | Use::Language | Use::Enabled | Use::Disabled | Use::Status
+        Use::Groups | Use::Language | Use::Enabled | Use::Disabled | Use::Status | Use::Excluded
     )
 }
 
@@ -323,11 +345,11 @@ fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) 
         (Use::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
         // Exporters write these columns even where they have not fetched the values.
         (Use::Enabled, _) => values.next().is_some(),
-        (Use::Groups, "memberof") => values
-            .next()
-            .is_none_or(|first| cells::groups(first).is_some()),
+        (Use::Groups, "memberof") => values.any(|cell| cells::groups(cell).is_some()),
         (Use::Email, "proxyaddresses") => values.any(|cell| cell.contains("SMTP:")),
-        (Use::Status, _) => values.any(|word| cells::status(word).is_some()),
+        (Use::Status, _) => {
+            values.any(|word| word == cells::NESTED || cells::status(word).is_some())
+        }
         _ => true,
     }
 }

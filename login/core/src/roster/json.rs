@@ -11,12 +11,20 @@ use serde_json::{Map, Value};
 use super::columns::{MOST_COLUMNS, too_many_columns};
 use super::{MOST_ROWS, Source, Table, cells, too_many_people};
 
+/// What is read below an entry's own members. People may be allowed to edit Okta's and Keycloak's custom attributes.
+const INNER: &str = "attributes.locale name.fullName name.givenName name.familyName profile.login profile.email \
+    profile.displayName profile.firstName profile.lastName profile.preferredLanguage profile.locale profile.employeeNumber";
+
 /// Keycloak's realm, or an answer of Google's or Microsoft's API.
 #[derive(Deserialize)]
 struct Wrapped {
     #[serde(alias = "value")]
     users: Entries,
-    #[serde(rename = "nextPageToken", alias = "@odata.nextLink")]
+    #[serde(
+        rename = "nextPageToken",
+        alias = "@odata.nextLink",
+        alias = "odata.nextLink"
+    )]
     next_page: Option<String>,
 }
 
@@ -39,9 +47,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         true => serde_json::from_str(text).map(|entries| (entries, None)),
         false => serde_json::from_str(text).map(|all: Wrapped| (all.users, all.next_page)),
     };
-    let (Entries { heading, rows, .. }, next_page) = read.map_err(|error| {
-        format!("{error}; JSON must be one list of users, alone or as \"users\" or \"value\"")
-    })?;
+    let (Entries { heading, rows, .. }, next_page) = read.map_err(explained)?;
     if next_page.is_some_and(|link| !link.is_empty()) {
         return Err("this is only one page of the directory; join all pages into one list".into());
     }
@@ -55,13 +61,28 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
     }
 }
 
+fn explained(error: serde_json::Error) -> String {
+    let mut what = error.to_string();
+    // serde quotes the text, which may be a whole export with the hashes of its passwords.
+    if what.starts_with("invalid type: string") {
+        what = format!(
+            "unexpected text at line {} column {}",
+            error.line(),
+            error.column()
+        );
+    }
+    format!("{what}; JSON must be one list of users in [ ], alone or as \"users\" or \"value\"")
+}
+
 impl Entries {
     fn add(&mut self, entry: Map<String, Value>) -> Result<(), String> {
         if self.rows.len() == MOST_ROWS {
             return Err(too_many_people());
         }
         let mut row = Vec::new();
-        for (title, value) in entry.into_iter().flat_map(flattened) {
+        // Exporters write null for what they have not fetched, so null alone makes no column.
+        let members = entry.into_iter().flat_map(flattened);
+        for (title, value) in members.filter(|(_, value)| !value.is_null()) {
             let at = *self.places.entry(title).or_insert_with_key(|title| {
                 self.heading.push_field(title);
                 self.heading.len() - 1
@@ -70,33 +91,35 @@ impl Entries {
                 return Err(too_many_columns());
             }
             row.resize(row.len().max(at + 1), String::new());
-            row[at] = cell(value);
+            row[at] = cell(&value);
         }
         self.rows.push(row.into());
         Ok(())
     }
 }
 
-/// Okta's `profile` and Google's `name` hold the user's data. People may edit Keycloak's `attributes` themselves, so only
-/// the language is taken from there.
 fn flattened((title, value): (String, Value)) -> Vec<(String, Value)> {
     match (&*title, value) {
-        ("profile" | "name" | "attributes", Value::Object(members)) => members
+        ("attributes" | "name" | "profile", Value::Object(members)) => members
             .into_iter()
-            .filter(|(inner, _)| title != "attributes" || inner == "locale")
             .map(|(inner, value)| (format!("{title}.{inner}"), value))
+            .filter(|(title, _)| INNER.split(' ').any(|known| known == title))
             .collect(),
         (_, value) => vec![(title, value)],
     }
 }
 
-/// What is nested stays out, since hashes of passwords are among it.
-fn cell(value: Value) -> String {
+/// What is nested stays out, since hashes of passwords are among it. LDAP's tools write each value as a list of one.
+fn cell(value: &Value) -> String {
     match value {
-        Value::Null => String::new(),
-        Value::String(text) => cells::trimmed(&text).to_owned(),
-        Value::Array(items) if items.is_empty() => String::new(),
-        Value::Array(items) if !items.iter().all(Value::is_string) => cells::NESTED.to_owned(),
+        Value::String(text) => cells::trimmed(text).to_owned(),
+        Value::Array(items) => match &items[..] {
+            [] | [Value::Null] => String::new(),
+            [one @ Value::String(text)] if !text.contains([',', ';', '|']) => cell(one),
+            _ if items.iter().all(Value::is_string) => value.to_string(),
+            _ => cells::NESTED.to_owned(),
+        },
+        Value::Object(members) if members.is_empty() => String::new(),
         Value::Object(_) => cells::NESTED.to_owned(),
         other => other.to_string(),
     }

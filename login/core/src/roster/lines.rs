@@ -11,6 +11,9 @@ const END: &str = "\0";
 pub(super) fn table(text: &str) -> Result<Table, String> {
     let (mut rows, delimiter) = rows_of(text);
     let (_, heading) = rows.next().transpose()?.unwrap_or_default();
+    if heading.as_slice().contains("{\"") {
+        return Err("this looks like JSON after other text; remove that text".to_owned());
+    }
     let rows = rows.filter(|row| {
         row.as_ref()
             .map_or(true, |(_, cells)| !is_furniture(cells, &heading))

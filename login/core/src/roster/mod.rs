@@ -95,12 +95,8 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
 }
 
 fn roster_of(table: &Table, id_column: Option<&str>) -> Result<Roster, Vec<String>> {
-    let Table {
-        heading,
-        rows,
-        source,
-    } = table;
-    let columns = Columns::of(heading, id_column, rows).map_err(|mistake| vec![mistake])?;
+    let Table { rows, source, .. } = table;
+    let columns = Columns::of(table, id_column).map_err(|mistake| vec![mistake])?;
     let mut roster = columns.roster();
     let unit = match source {
         Source::Lines { .. } => {

@@ -127,9 +127,16 @@ fn a_directorys_json_is_read_without_those_who_have_left_or_are_programs() {
         ),
         // Okta
         (
-            r#"[{ "id": "ID", "status": "ACTIVE", "profile": { "login": "ann", "email": "ann@x.example" } },
+            r#"[{ "id": "ID", "status": "ACTIVE", "profile": { "login": "ann", "email": "ann@x.example", "userName": "ben", "groups": ["admins"] } },
                 { "status": "SUSPENDED", "profile": { "login": "leo" } }]"#,
             "ann|ann@x.example||||ID",
+        ),
+        // A tool for LDAP
+        (
+            r#"[{ "uid": ["ann"], "givenName": ["Ann"], "memberOf": [null], "proxyAddresses": ["SIP:a@b"] },
+                { "uid": ["ben"], "memberOf": ["CN=A,DC=x"], "proxyAddresses": ["SMTP:b@c"] },
+                { "uid": ["leo"], "deletedDateTime": "2026-01-01" }, { "uid": ["max"], "blocked": true }]"#,
+            "ann||||Ann ben|b@c|CN=A,DC=x",
         ),
         // PowerShell's ConvertTo-Json
         (
@@ -138,6 +145,47 @@ fn a_directorys_json_is_read_without_those_who_have_left_or_are_programs() {
         ),
     ] {
         assert_eq!(people(&text.replace("ID", id)), wanted.replace("ID", id));
+    }
+}
+
+#[test]
+fn what_microsofts_tools_have_not_fetched_changes_no_group_and_is_said() {
+    for text in [
+        r#"{ "value": [{ "userPrincipalName": "ann" }] }"#,
+        r#"[{ "UserPrincipalName": "ann", "AccountEnabled": null, "MemberOf": null, "Groups": null }]"#,
+        "UserPrincipalName,AccountEnabled,MemberOf\nann,,\n",
+    ] {
+        let roster = read(text.as_bytes(), None).unwrap();
+        assert_eq!(roster.people[0].groups, None, "{text}");
+        assert!(
+            roster
+                .notes
+                .concat()
+                .contains("does not say who is disabled"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_refusal_of_json_repeats_no_hash() {
+    for (text, mistake) in [
+        (
+            r#"{ "value": "[{\"password\":\"HASH\"}]" }"#,
+            "unexpected text at line 1",
+        ),
+        (r#"["ann:HASH"]"#, "unexpected text"),
+        (
+            r#"Connected. [{"name":"ann","password":"HASH"}]"#,
+            "JSON after other text",
+        ),
+        (
+            r#"[{ "value": [{ "password": "HASH" }] }]"#,
+            "must have users",
+        ),
+    ] {
+        let said = read(text.as_bytes(), None).unwrap_err().concat();
+        assert!(said.contains(mistake) && !said.contains("HASH"), "{said}");
     }
 }
 
@@ -263,6 +311,15 @@ fn a_bad_list_is_refused_by_the_editors_line() {
             b"name,status\nann,active\nben,away\n",
             "line 3: the column \"status\"",
         ),
+        (br#"[{ "name": ["ann", "ben"] }]"#, "expected one text"),
+        (
+            br#"[{ "name": "leo", "status": { "Value": "SUSPENDED" } }]"#,
+            "the column \"status\"",
+        ),
+        (
+            br#"[{ "name": "ann", "groups": ["a", "@{name=b}"] }]"#,
+            "the column \"groups\"",
+        ),
         (b"[]", "contains no users"),
         (br#"{ "realm": "shop" }"#, "missing field `users`"),
         (
@@ -291,7 +348,7 @@ fn a_bad_list_is_refused_by_the_editors_line() {
         ),
         (
             br#"[{ "name": "ann", "displayName": { "de": "Ann" } }]"#,
-            "expected text",
+            "expected one text",
         ),
         (b"name\nan\x1bn\n", "invisible character U+001B"),
         (
