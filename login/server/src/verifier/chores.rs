@@ -18,8 +18,7 @@ pub(super) fn start(verifier: &Arc<Verifier>) {
     tokio::spawn(stock_up(Arc::clone(verifier)));
     tokio::spawn(repeat(Arc::clone(verifier), "", Context::attend));
     tokio::spawn(repeat(Arc::clone(verifier), "import", sweep));
-    let context = verifier.context("");
-    tokio::spawn(async move { context.on_store(|login| login.follow_groups()) });
+    tokio::spawn(follow_groups(Arc::clone(verifier)));
 }
 
 /// The pause between two rounds of a chore that calls the D-TAs.
@@ -42,6 +41,17 @@ async fn stock_up(verifier: Arc<Verifier>) {
             }
         }
         rest(&mut wake, is_known).await;
+    }
+}
+
+/// Only once, since each reload does it too.
+async fn follow_groups(verifier: Arc<Verifier>) {
+    while verifier
+        .context("")
+        .on_store(|login| login.follow_groups())
+        .is_err()
+    {
+        sleep(EVERY).await;
     }
 }
 
