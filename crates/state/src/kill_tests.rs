@@ -340,6 +340,13 @@ fn a_change_of_hsms_killed_at_any_moment_leaves_the_old_manifest_with_its_wraps_
         for master in registry.master_keys() {
             killed.world.key().open_master(master).unwrap();
         }
+        // A longer chain takes longer to open, so the kills would come ever later and lengthen it ever more.
+        if manifests > 50 {
+            killed = Killed {
+                kills: killed.kills,
+                ..Killed::founded()
+            };
+        }
     }
 }
 
