@@ -340,7 +340,7 @@ fn a_change_of_hsms_killed_at_any_moment_leaves_the_old_manifest_with_its_wraps_
         for master in registry.master_keys() {
             killed.world.key().open_master(master).unwrap();
         }
-        // A longer chain takes longer to open, so the kills would come ever later and lengthen it ever more.
+        // Start afresh. A long chain opens slowly, which delays the kills, which lets the chain grow faster still.
         if manifests > 50 {
             killed = Killed {
                 kills: killed.kills,

@@ -111,7 +111,7 @@ impl Login<'_> {
         self.change_devices(named, is_news, |mut device| {
             device.listed_by.push(dta.to_owned());
             self.shut_out(&device)?;
-            // What it has become under a new key is blocked with it.
+            // If it has moved to a new key, its successors are signed out too.
             let all = self.store.devices_of(&[device.user])?;
             let barred = moved_from_revoked(&all);
             all.iter()

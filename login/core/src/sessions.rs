@@ -144,7 +144,7 @@ impl Login<'_> {
         })
     }
 
-    /// As [`Self::follow_apps`] at a start, when nobody knows which groups were admitted before.
+    /// For a start: the earlier groups are unknown, so it assumes that each application admitted everybody.
     pub fn follow_groups(&self) -> Result<()> {
         let open_to_all = |app: &App| App {
             groups: Vec::new(),

@@ -106,7 +106,7 @@ pub(super) fn is_distinguished(text: &str) -> bool {
         .is_some_and(|start| ["cn=", "ou="].contains(&&*start.to_ascii_lowercase()))
 }
 
-/// Also what PowerShell prints in place of one.
+/// Whether it is a list of objects in JSON, or the text that PowerShell prints for an object.
 fn is_an_object(text: &str) -> bool {
     let starts = [
         "[{",

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::columns::{MOST_COLUMNS, too_many_columns};
 use super::{MOST_ROWS, Source, Table, cells, too_many_people};
 
-/// What is read below an entry's own members. People may be allowed to edit Okta's and Keycloak's custom attributes.
+/// The only nested members that are read. People may be allowed to edit Okta's and Keycloak's custom attributes.
 const INNER: &str = "attributes.locale name.fullName name.givenName name.familyName profile.login profile.email \
     profile.displayName profile.firstName profile.lastName profile.preferredLanguage profile.locale profile.employeeNumber";
 
@@ -36,7 +36,7 @@ struct Entries {
     rows: Vec<StringRecord>,
 }
 
-/// A title such as `[Name]` does not count.
+/// A CSV file whose first title is `[Name]` also begins with a bracket, so the next character decides.
 pub(super) fn is_json(text: &str) -> bool {
     let inner = text.trim_start().strip_prefix(['[', '{']);
     inner.is_some_and(|inner| inner.trim_start().starts_with(['{', '"', ']', '}']))

@@ -44,7 +44,7 @@ async fn stock_up(verifier: Arc<Verifier>) {
     }
 }
 
-/// Only once, since each reload does it too.
+/// The groups may have changed while this verifier was stopped. A reload handles later changes.
 async fn follow_groups(verifier: Arc<Verifier>) {
     while verifier
         .context("")
