@@ -1,5 +1,8 @@
-//! The two processes of the login service. [`portal`] faces the public and holds no secret but its TLS key. [`verifier`]
-//! holds the secrets and `login.db`. [`link`] is the protocol between them.
+//! The two processes of the login service. [`portal`] faces the public, and [`verifier`] holds the secrets and
+//! `login.db`. [`link`] is the protocol between them.
+//!
+//! The portal stores no secret but its TLS key, yet it has to be trusted: it serves the page, and the keys by which
+//! applications check ID tokens.
 #![forbid(unsafe_code)]
 
 pub mod link;

@@ -1,7 +1,7 @@
 //! The process `dta portal`: the public side of the login service.
 //!
-//! It terminates TLS, serves the PIN page, limits each address, and forwards the rest to the verifier. Its only secret
-//! is its TLS key. It logs neither request URLs nor bodies, since they carry codes.
+//! It terminates TLS, serves the PIN page, limits each address, and forwards the rest to the verifier. It stores no
+//! secret but its TLS key, though every code and token passes through it. So it logs neither request URLs nor bodies.
 
 mod config;
 pub mod files;
