@@ -480,6 +480,7 @@ def fault_in(case: Case, client: str) -> str | None:
             **{name: text.format(proxy=proxy, port=port) for name, text in case.environment.items()},
             "LD_PRELOAD": str(Path("resolver.so").absolute()),
             "PYTHONPATH": f"{ROOT}/clients/python/src",
+            "COMPILED_WASM": str(Path("compiled").absolute()),
         }
         try:
             ran = subprocess.run(command(client), env=environment, capture_output=True, text=True, timeout=PATIENCE)

@@ -11,7 +11,7 @@ use crate::common::process::Ran;
 use crate::common::typed::says;
 
 const DRIVERS: [&str; 2] = [
-    "env PYTHONPATH=$ROOT/clients/python/src $ROOT/target/clients/bin/python -B $ROOT/clients/python/tests/drive.py",
+    "env COMPILED_WASM=$PWD/compiled PYTHONPATH=$ROOT/clients/python/src $ROOT/target/clients/bin/python -B $ROOT/clients/python/tests/drive.py",
     "node $ROOT/clients/javascript/tests/drive.mjs",
 ];
 
