@@ -1,14 +1,24 @@
 # The commands of this project. `make help` lists them.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-.PHONY: help demo demo-clean test test-long fuzz bench lint docs licences advisories release package clients
+# It would put the program for tests in the place of the one for users.
+unexport CARGO_TARGET_DIR
+.PHONY: help release program package clients demo demo-clean test-tools test-programs test test-login test-long fuzz bench lint docs licences advisories
+
+# How everything is compiled that is only checked or tested. That file explains it.
+CHECKED := --release --config .cargo/checked.toml --workspace --locked
 
 help: ## what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-release: ## build target/release/dta
+release: ## build target/release/dta as the package has it
 	@packaging/scripts/prerequisites.sh
 	cargo build --release --locked
+
+# The same without link-time optimisation, so that the tests can use its compiled dependencies.
+program:
+	@packaging/scripts/prerequisites.sh
+	CARGO_PROFILE_RELEASE_LTO=off cargo build --release --locked
 
 package: ## the Debian package, in target/deb
 	@packaging/scripts/prerequisites.sh package
@@ -17,24 +27,29 @@ package: ## the Debian package, in target/deb
 clients: ## mpin.wasm, page.wasm, and the type declarations of the Python and JavaScript packages
 	@packaging/scripts/clients.sh build
 
-demo: release ## three D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end)
+demo: program ## three D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end)
 	@target/release/dta demo --dir target/demo $(if $(ONCE),--once)
 
 demo-clean: ## stop the demo and remove its files
 	@packaging/scripts/demo.sh clean
 
-test: ## every test, and target/release/dta
+test-tools:
 	@packaging/scripts/prerequisites.sh tests
 	@packaging/scripts/schemathesis.sh
 	@packaging/scripts/clients.sh install
-	cargo build --release --locked
+	@packaging/scripts/ci-tools.sh cargo-nextest
+
+test-programs:
+	cargo test $(CHECKED) --no-run
+
+test: test-tools program ## every test, and target/release/dta
 	@packaging/scripts/test.sh
 
-test-long: ## the same with 1,000 or more repetitions, plus a timing test, other HSMs and OpenID clients, the package, old processors and the image
+test-login: test-tools ## only the login's tests, on SQLite and on PostgreSQL
+	@packaging/scripts/test.sh login
+
+test-long: test-tools program ## every test with 1,000 or more repetitions, plus a timing test, other HSMs and OpenID clients, the package, old processors and the image
 	@packaging/scripts/prerequisites.sh long-tests
-	@packaging/scripts/schemathesis.sh
-	@packaging/scripts/clients.sh install
-	cargo build --release --locked
 	@DTA_TEST_LONG=1 packaging/scripts/test.sh
 	cargo test --release --locked -p mpin --test all timing -- --ignored --nocapture | tee /dev/stderr | grep -c " 1 passed; 0 failed" >/dev/null
 	@packaging/scripts/hsms.sh
@@ -54,16 +69,16 @@ bench: ## what the issuing path costs, as ratios within one run
 
 lint: ## formatting, clippy, and the linters and type checkers of the packages
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings
 	@packaging/scripts/clients.sh lint
+	cargo clippy $(CHECKED) --all-targets -- -D warnings
 
 docs: ## the API documentation, warnings denied
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --document-private-items
+	RUSTDOCFLAGS="-D warnings" cargo doc $(CHECKED) --no-deps --document-private-items
 
 licences: ## licences, sources and duplicates of all dependencies
-	@packaging/scripts/ci-tools.sh
+	@packaging/scripts/ci-tools.sh cargo-deny
 	cargo deny --locked check bans licenses sources
 
 advisories: ## RustSec advisories
-	@packaging/scripts/ci-tools.sh
+	@packaging/scripts/ci-tools.sh cargo-audit
 	@packaging/scripts/advisories.sh

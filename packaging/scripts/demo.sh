@@ -118,8 +118,8 @@ stop() {
 port_is_open() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 free_port() {
   local port
-  # Below the ports that the system gives to outgoing connections.
-  while port=$((20000 + RANDOM % 12000)); do port_is_open "$port" || { echo "$port"; return; }; done
+  # Below the ports that the system gives to outgoing connections, and above those of the tests.
+  while port=$((29000 + RANDOM % 3000)); do port_is_open "$port" || { echo "$port"; return; }; done
 }
 
 # --- A clean start -------------------------------------------------------------------------------

@@ -25,6 +25,7 @@ mod bounds;
 mod brought;
 mod bulk;
 mod ceremony_flow;
+mod cheap_keys;
 mod clocks;
 mod compat;
 mod docs;

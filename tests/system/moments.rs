@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use crate::common::kills::Kills;
 use crate::common::process::{Server, dta as dta_binary, run};
 use crate::common::search::{Search, files_of};
+use crate::common::shims::compiled;
 use crate::common::{Dta, write_private};
 use crate::secrets::share_value;
 
@@ -139,24 +140,7 @@ fn a_disk_that_is_full_at_any_write_of_an_unlock_opens_nothing_and_loses_nothing
 
 fn shim() -> &'static Path {
     static SHIM: OnceLock<PathBuf> = OnceLock::new();
-    SHIM.get_or_init(|| compiled("full-disk.so", "ceremony/tests/faults/full_disk.c"))
-}
-
-/// Compiles a library for preloading, from its source in this repository.
-fn compiled(name: &str, source: &str) -> PathBuf {
-    let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let new = library.with_extension(std::process::id().to_string());
-    let built = Command::new("cc")
-        .args(["-shared", "-fPIC", "-O2", "-o"])
-        .arg(&new)
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(source))
-        .arg("-ldl")
-        .status()
-        .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
-    assert!(built.success());
-    // Another run of these tests may be loading it.
-    std::fs::rename(&new, &library).unwrap();
-    library
+    SHIM.get_or_init(|| compiled("ceremony/tests/faults/full_disk.c", &[]))
 }
 
 #[test]
@@ -165,7 +149,7 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
     dta.hsm.start_with(dta_binary()).unwrap();
     let disk = |says: &str| std::fs::write(dta.path("disk"), says).unwrap();
     disk("-");
-    let shim = compiled("slow-disk.so", "crates/audit/tests/faults/shim.c");
+    let shim = compiled("crates/audit/tests/faults/shim.c", &[]);
     let mut authority = dta.spawn_authority(&[
         ("LD_PRELOAD", &shim.display().to_string()),
         ("DTA_FAULT", &dta.arg("disk")),

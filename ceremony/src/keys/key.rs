@@ -22,12 +22,15 @@ use control::holder::{BadName, HolderName, HolderPublic};
 use quorum::{HolderSignature, HolderSigningKey, Purpose};
 use zeroize::Zeroizing;
 
+use super::cheap;
 use super::identity::{MissingPlugin, OwnIdentity, PluginIdentity};
 use super::passphrase::Passphrase;
 
 const FIRST_LINE: &str = "dta holder v1";
 /// scrypt N = 2^18, r = 8: 256 MiB and about a second. This is what age itself chooses on current machines.
 const WORK_FACTOR: u8 = 18;
+/// For tests only.
+const CHEAP_WORK_FACTOR: u8 = 2;
 /// Files that demand more than N = 2^20 are refused, as an attempt to tie up the machine.
 const MOST_WORK: u8 = 20;
 const LONGEST_FILE: u64 = 256 * 1024;
@@ -139,7 +142,7 @@ impl HolderSecrets {
         dir: &Path,
         passphrase: &Passphrase,
     ) -> Result<(PathBuf, PathBuf), HolderSecretsError> {
-        self.write_with(dir, passphrase, WORK_FACTOR)
+        self.write_with(dir, passphrase, work_factor())
     }
 
     /// Like [`HolderSecrets::write`], but with scrypt N = 2^2 to keep tests fast. Not in release builds.
@@ -149,7 +152,7 @@ impl HolderSecrets {
         dir: &Path,
         passphrase: &Passphrase,
     ) -> Result<(PathBuf, PathBuf), HolderSecretsError> {
-        self.write_with(dir, passphrase, 2)
+        self.write_with(dir, passphrase, CHEAP_WORK_FACTOR)
     }
 
     /// Atomically re-encrypts the key file at `path` with a new passphrase. A link to the file stays a link.
@@ -159,7 +162,7 @@ impl HolderSecrets {
             path: path.to_owned(),
             source,
         };
-        let sealed = seal(&self.plaintext(), passphrase, WORK_FACTOR).map_err(failed)?;
+        let sealed = seal(&self.plaintext(), passphrase, work_factor()).map_err(failed)?;
         // This may be the only copy, so check that the new file opens before replacing the old one.
         unseal(path, &sealed, passphrase.secret())?;
         Ok(files::replace(
@@ -293,6 +296,13 @@ impl HolderSecrets {
 impl fmt::Debug for HolderSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "HolderSecrets({}, ..)", self.name())
+    }
+}
+
+fn work_factor() -> u8 {
+    match cheap::is_asked_for() {
+        true => CHEAP_WORK_FACTOR,
+        false => WORK_FACTOR,
     }
 }
 

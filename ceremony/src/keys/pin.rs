@@ -164,15 +164,18 @@ impl PinCost {
         passes: 16,
         lanes: 16,
     };
+    /// For tests only.
+    pub(super) const CHEAP: Self = Self {
+        kib: 16,
+        passes: 1,
+        lanes: 1,
+    };
 
-    /// A minimal cost that keeps tests fast. Not available in release builds.
-    #[cfg(any(test, debug_assertions))]
-    #[must_use]
-    pub fn weak() -> Self {
-        Self {
-            kib: 16,
-            passes: 1,
-            lanes: 1,
+    /// The cost of a layer that is made now.
+    pub(super) fn of_a_new_layer() -> Self {
+        match super::cheap::is_asked_for() {
+            true => Self::CHEAP,
+            false => Self::STANDARD,
         }
     }
 
@@ -312,6 +315,11 @@ mod tests {
     use super::*;
     use crate::testing::Dealt;
 
+    #[test]
+    fn a_new_layer_has_the_standard_cost() {
+        assert_eq!(PinCost::of_a_new_layer(), PinCost::STANDARD);
+    }
+
     fn pin(text: &str) -> SharePin {
         SharePin::entered(text.into()).unwrap()
     }
@@ -355,7 +363,7 @@ mod tests {
     #[test]
     fn every_changed_byte_of_a_layer_is_refused_before_or_by_the_cipher() {
         let encoded = Dealt::new(1, 1).shares[0].encode();
-        let layer = seal(&encoded, &pin("2468"), PinCost::weak()).unwrap();
+        let layer = seal(&encoded, &pin("2468"), PinCost::CHEAP).unwrap();
         for at in 0..layer.len() {
             let mut changed = layer.clone();
             changed[at] ^= 1;
@@ -375,7 +383,7 @@ mod tests {
     #[test]
     fn a_layer_that_asks_for_too_much_work_is_refused_before_any_is_done() {
         let encoded = Dealt::new(1, 1).shares[0].encode();
-        let mut layer = seal(&encoded, &pin("2468"), PinCost::weak()).unwrap();
+        let mut layer = seal(&encoded, &pin("2468"), PinCost::CHEAP).unwrap();
         layer[1..5].copy_from_slice(&u32::MAX.to_be_bytes());
         assert_eq!(
             PinnedShare::parse(&layer).unwrap_err().to_string(),
@@ -394,7 +402,7 @@ mod tests {
         #[test]
         fn a_pin_round_trips_and_another_never_yields_a_share(right in "[0-9]{4,48}", wrong in ".{1,20}") {
             let encoded = Dealt::new(1, 1).shares[0].encode();
-            let layer = seal(&encoded, &pin(&right), PinCost::weak()).unwrap();
+            let layer = seal(&encoded, &pin(&right), PinCost::CHEAP).unwrap();
             let pinned = PinnedShare::parse(&layer).unwrap();
             prop_assert_eq!(pinned.open(&pin(&right)).unwrap().unwrap(), encoded);
             if wrong != right {

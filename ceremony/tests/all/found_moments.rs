@@ -216,19 +216,7 @@ fn a_disk_that_is_full_at_any_write_leaves_no_d_ta_and_says_so() {
 
 fn shim() -> &'static Path {
     static SHIM: OnceLock<PathBuf> = OnceLock::new();
-    SHIM.get_or_init(|| {
-        let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk.so");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/full_disk.c");
-        let built = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O2", "-o"])
-            .arg(&library)
-            .arg(&source)
-            .arg("-ldl")
-            .status()
-            .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
-        assert!(built.success());
-        library
-    })
+    SHIM.get_or_init(|| crate::shims::compiled("tests/faults/full_disk.c", &[]))
 }
 
 /// A prompter that disconnects the HSM after a given step.

@@ -17,6 +17,8 @@ mod recover;
 mod recover_kills;
 mod recover_log;
 mod sets;
+#[path = "../../../tests/system/common/shims.rs"]
+mod shims;
 mod verify;
 
 hsm::enable_test_server!();

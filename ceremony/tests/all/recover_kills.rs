@@ -65,7 +65,7 @@ fn a_recovery_killed_at_any_moment_is_not_done_or_done() {
 fn a_disk_full_at_any_write_of_a_recovery_leaves_no_d_ta_and_nothing_half_done() {
     let lost = Lost::new();
     write_for_children(&lost);
-    let shim = shim();
+    let shim = crate::shims::compiled("tests/faults/full_disk.c", &[]);
     let full = |at: usize| {
         let name = format!("full-{at}");
         let count = lost.path("count");
@@ -103,20 +103,6 @@ fn a_disk_full_at_any_write_of_a_recovery_leaves_no_d_ta_and_nothing_half_done()
     }
     lost.recover("last").unwrap();
     assert_eq!(lost.opened("last"), lost.commitments);
-}
-
-/// The preloaded library that makes writes fail.
-fn shim() -> PathBuf {
-    let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk-of-a-recovery.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/full_disk.c");
-    let built = Command::new("cc")
-        .args(["-shared", "-fPIC", "-O2", "-o"])
-        .args([&library, &source])
-        .arg("-ldl")
-        .status()
-        .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
-    assert!(built.success());
-    library
 }
 
 /// Not a real test: the child process that the parent kills.

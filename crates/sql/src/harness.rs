@@ -21,6 +21,35 @@ pub fn is_chosen() -> bool {
     std::env::var("DTA_TEST_DATABASE").is_ok_and(|kind| kind == "postgres")
 }
 
+/// Has `make` fill `directories`, unless an earlier test of this run has made the template `name`. Then it copies that.
+///
+/// `packaging/scripts/test.sh` gives each run an empty directory for templates, so none is older than the program under
+/// test. Without that directory, `make` runs each time.
+pub fn made_once(name: &str, directories: &[&Path], make: impl FnOnce()) {
+    let Some(templates) = std::env::var_os("DTA_TEST_TEMPLATES") else {
+        return make();
+    };
+    let template = Path::new(&templates).join(name);
+    let lock = File::create(template.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let copy = |from: &Path, to: &Path| {
+        said(Command::new("cp").arg("-aT").args([from, to])).unwrap();
+    };
+    if template.exists() {
+        drop(lock);
+        for (at, directory) in directories.iter().enumerate() {
+            copy(&template.join(at.to_string()), directory);
+        }
+        return;
+    }
+    make();
+    let new = tempfile::tempdir_in(templates).unwrap().keep();
+    for (at, directory) in directories.iter().enumerate() {
+        copy(directory, &new.join(at.to_string()));
+    }
+    fs::rename(new, template).unwrap();
+}
+
 /// It has the role `dta`, and listens on a Unix socket in its directory.
 pub struct Cluster {
     directory: tempfile::TempDir,
@@ -46,10 +75,10 @@ impl Cluster {
     /// Not started yet. Over TCP it will want TLS and a password.
     pub fn made(port: u16) -> Self {
         let cluster = Self::empty(port);
-        cluster.tool(
-            "initdb",
-            "-D data -U postgres -E UTF8 --no-locale --no-sync -A trust",
-        );
+        made_once("postgres", &[&cluster.path("data")], || {
+            let flags = "-D data -U postgres -E UTF8 --no-locale --no-sync -A trust";
+            cluster.tool("initdb", flags);
+        });
         cluster.put(
             "data/pg_hba.conf",
             "local all all trust\nlocal replication all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n",
@@ -96,7 +125,9 @@ impl Cluster {
             .args(["-c", SUPERVISOR, "sh"])
             .arg(program("postgres"))
             .envs(environment.iter().cloned())
-            .stdin(Stdio::piped());
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         self.supervisor = Some(command.spawn().unwrap());
         let began = Instant::now();
         while self.try_sql("postgres", "SELECT").is_err() {

@@ -17,6 +17,7 @@ pub mod process;
 pub mod proxy;
 pub mod pty;
 pub mod search;
+pub(crate) mod shims;
 pub mod typed;
 pub mod visitor;
 pub mod watched;

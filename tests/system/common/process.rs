@@ -1,8 +1,11 @@
 //! Runs the real binary, either to completion or as a server that stops on drop.
 
 use std::fs::File;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long a process may take to start or stop on a slow, busy machine.
@@ -240,13 +243,17 @@ pub fn wait_for(what: &str, mut come: impl FnMut() -> bool) {
 /// An unused port below the kernel's ephemeral range. Within that range, another test's connection could take it during
 /// a restart.
 pub fn free_port() -> u16 {
-    use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
-        let next = std::process::id() * 131 % 18_000 + NEXT.fetch_add(1, Ordering::Relaxed);
-        // Stay below 28443, which the fixtures in `tests/compat` use.
-        let port = u16::try_from(10_000 + next % 18_000).unwrap();
-        if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        let next = std::process::id() * 131 % 14_000 + NEXT.fetch_add(1, Ordering::Relaxed);
+        // Stay below the ports of the fixtures in `tests/compat`, which begin at 24441.
+        let port = u16::try_from(10_000 + next % 14_000).unwrap();
+        // Tests in other processes choose ports too. A socket's name reserves this one until the process ends.
+        let name = SocketAddr::from_abstract_name(format!("dta-test-port-{port}")).unwrap();
+        if let Ok(reserved) = UnixListener::bind_addr(&name)
+            && std::net::TcpListener::bind(("127.0.0.1", port)).is_ok()
+        {
+            std::mem::forget(reserved);
             return port;
         }
     }

@@ -80,6 +80,8 @@ dta() {
   local typed=() argument
   case "$1 ${2:-} ${3:-}" in
     "setup "*) typed=(--root "$MACHINE") ;;
+    # The tests' keys are cheap. Hans gets one at full strength, which a founding, a drill and a recovery open.
+    "holder new hans") typed=(--passphrase-file passphrase); env -u DTA_TEST_CHEAP_KEYS dta "$@" "${typed[@]}"; return ;;
     "holder new "*) typed=(--passphrase-file passphrase) ;;
     "ceremony run "* | "ceremony recover "* | "ceremony drill --domain" | "hsm add add.toml" | \
       "ceremony admin reset-pin" | "ceremony admin renew") typed=("${room[@]}") ;;

@@ -102,7 +102,7 @@ pub struct Page {
 impl Page {
     /// Seals `share` for paper, as copy number `copy`.
     pub fn seal(share: &Share, copy: u8, protection: Protection<'_>) -> Result<Self, PaperError> {
-        Self::seal_at(share, copy, protection, PinCost::STANDARD)
+        Self::seal_at(share, copy, protection, PinCost::of_a_new_layer())
     }
 
     /// Like [`Page::seal`], but with minimal key derivation for the PIN to keep tests fast. Not in release builds.
@@ -112,7 +112,7 @@ impl Page {
         copy: u8,
         protection: Protection<'_>,
     ) -> Result<Self, PaperError> {
-        Self::seal_at(share, copy, protection, PinCost::weak())
+        Self::seal_at(share, copy, protection, PinCost::CHEAP)
     }
 
     fn seal_at(

@@ -53,7 +53,7 @@ impl<'a> ShareCopy<'a> {
     pub fn new(number: u8, pin: Option<&'a SharePin>) -> Self {
         Self {
             number,
-            pin: pin.map(|pin| (pin, PinCost::STANDARD)),
+            pin: pin.map(|pin| (pin, PinCost::of_a_new_layer())),
             label: None,
         }
     }
@@ -73,7 +73,7 @@ impl<'a> ShareCopy<'a> {
     pub fn weakly(number: u8, pin: &'a SharePin) -> Self {
         Self {
             number,
-            pin: Some((pin, PinCost::weak())),
+            pin: Some((pin, PinCost::CHEAP)),
             label: None,
         }
     }

@@ -186,18 +186,7 @@ impl Faulty {
 
 fn shim() -> &'static Path {
     static SHIM: OnceLock<PathBuf> = OnceLock::new();
-    SHIM.get_or_init(|| {
-        let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("audit-fault-shim.so");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/shim.c");
-        let built = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o"])
-            .args([&library, &source])
-            .arg("-ldl")
-            .status()
-            .expect("these tests need a C compiler named cc");
-        assert!(built.success());
-        library
-    })
+    SHIM.get_or_init(|| crate::shims::compiled("tests/faults/shim.c", &["-Wall", "-Werror"]))
 }
 
 fn created() -> Place {

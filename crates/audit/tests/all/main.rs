@@ -28,6 +28,8 @@ mod revocations;
 mod rewritten;
 mod schema;
 mod shards;
+#[path = "../../../../tests/system/common/shims.rs"]
+mod shims;
 mod splits;
 mod tamper;
 mod tickets;
