@@ -10,10 +10,9 @@ dta() { "$DTA" "$@"; }
 # What systemd and the installation of slapd would do.
 systemctl() {
   /usr/sbin/service saslauthd start
-  printf 'include /etc/ldap/schema/%s.schema\n' core cosine >/run/slapd.conf
-  printf '%s\n' 'modulepath /usr/lib/ldap' 'moduleload back_mdb' 'database mdb' 'suffix dc=example' 'directory /var/lib/ldap' \
-    'rootdn cn=admin,dc=example' 'rootpw admin' >>/run/slapd.conf
-  /usr/sbin/slapd -u openldap -g openldap -f /run/slapd.conf -h "$LDAP"
+  sed 's/@SUFFIX@/dc=example/; s/@PASSWORD@/admin/' /usr/share/slapd/slapd.init.ldif | /usr/sbin/slapadd -n 0 -F /etc/ldap/slapd.d
+  chown -R openldap /etc/ldap/slapd.d /var/lib/ldap
+  /usr/sbin/slapd -u openldap -g openldap -F /etc/ldap/slapd.d -h "$LDAP ldapi:///"
   printf 'dn: dc=example\nobjectClass: domain\n' | ldapadd
 }
 ldapadd() { command ldapadd -x -H "$LDAP" -D cn=admin,dc=example -w admin; }
