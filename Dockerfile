@@ -26,7 +26,7 @@ RUN apt-get update \
               --shell /usr/sbin/nologin "${user#*:}" || exit; \
     done \
  && useradd --non-unique --uid 10001 --gid dta --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin dta \
- && for user in 10004:dta-verifier 10005:dta-portal; do \
+ && for user in 10004:dta-verifier 10005:dta-portal 10006:dta-console; do \
       groupadd --gid "${user%:*}" "${user#*:}" \
       && useradd --uid "${user%:*}" --gid "${user#*:}" --home-dir /nonexistent --no-create-home \
                  --shell /usr/sbin/nologin "${user#*:}" || exit; \

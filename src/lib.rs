@@ -236,7 +236,7 @@ fn run(command: Command) -> Result {
         Command::Proxy { config } => proxy::run(config),
         Command::Verifier { config } => login_server::verifier::run(config),
         Command::Portal { config } => login_server::portal::run(config),
-        Command::Console { config } => login_cli::console::run(&config),
+        Command::Console { config } => login_console::run(&config),
         Command::User(command) => login_cli::run_user(command),
         Command::App(command) => login_cli::run_app(command),
         Command::Ceremony(command) => ceremony::command::run_ceremony(command),

@@ -26,7 +26,7 @@ fn documents<T: DeserializeOwned>(sample: &str) {
 #[test]
 fn the_samples_document_every_key_and_can_be_used() {
     documents::<authority::Config>(include_str!("../docs/samples/authority.toml"));
-    documents::<crate::login_cli::console::Config>(include_str!("../docs/samples/console.toml"));
+    documents::<login_console::Config>(include_str!("../docs/samples/console.toml"));
     documents::<tunnel::Config>(include_str!("../docs/samples/tunnel.toml"));
     documents::<proxy::Config>(include_str!("../docs/samples/proxy.toml"));
 }

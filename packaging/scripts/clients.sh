@@ -27,7 +27,7 @@ case ${1:-} in
     packaging/scripts/wasm.sh check
     python_tools
     page_tools
-    (cd login/page; npx tsc; npx eslint --max-warnings 0 .)
+    (cd login/page; npx prettier --log-level warn --check web/*.js tests/*.js; npx tsc; npx eslint --max-warnings 0 .)
     "$home/bin/ruff" check --no-cache tests/system/logins tests/system/hardware_keys/age-plugin-stick
     cd clients/python
     sources=(src tests "$root/tests/system/packages")

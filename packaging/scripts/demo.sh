@@ -377,8 +377,9 @@ log_in bob
 why "A help desk gets a console of its own. Bob is not in its group."
 CONSOLE_PORT=$(free_port)
 CONSOLE=http://localhost:$CONSOLE_PORT/
-printf 'listen = "127.0.0.1:%s"\nurl = "%s"\ngroup = "helpdesk"\nissuer = "%s"\noperator_socket = "operator.sock"\n' \
+printf 'listen = "127.0.0.1:%s"\nurl = "%s"\nissuer = "%s"\nverifier_socket = "console.sock"\n' \
   "$CONSOLE_PORT" "$CONSOLE" "$ISSUER" >"$ETC/console.toml"
+sed -i '1i help_desk.group = "helpdesk"' "$ETC/verifier.toml"
 run dta app add console --public --name Console --group helpdesk --redirect "$CONSOLE"
 start console dta console --config "$ETC/console.toml"
 await console listening port_is_open "$CONSOLE_PORT"

@@ -11,8 +11,8 @@ use base::{Error, Exit, Hex, Result};
 use login::api::{
     Accepted, Begin, Begun, Code, DeviceName, Enrol, Finish, Invited, Moving, Purpose, signed_text,
 };
+use login::applications::Form;
 use login::ids::UserId;
-use login::oidc::Form;
 use login::settings::Origin;
 use login::{Refusal, Secret};
 use mpin::{Challenge, Pin, Token};

@@ -8,14 +8,14 @@ use base::error::failed;
 use base::html::{escape, escape_lines};
 use http::request::Parts;
 use login::Secret;
-use login::oidc::Form;
+use login::applications::Form;
 use login::settings::Origin;
+use login_console::party::{Entered, Party};
 use login_server::link::HTML;
 use login_server::portal::files::FILES;
 use service::http::{Reply, reply, see_other, serve_one};
 use tokio::net::TcpListener;
 
-use super::party::{Entered, Party};
 use crate::request::wait;
 
 const PAYMENT: &str = "Pay 25.00 EUR to Example Books\nOrder 1042";
@@ -78,18 +78,18 @@ async fn answer(party: &Party, head: Parts) -> Reply {
                 FILES["/page.css"].content.to_vec(),
                 None,
             )),
-            ("/phone", _) => party.send_to_login(&[("prompt", "login")]).await,
+            ("/phone", _) => party.send_to_login(&[("prompt", "login")], "/").await,
             ("/sign", _) => {
                 let details = serde_json::json!([{ "type": "sign", "text": PAYMENT }]).to_string();
                 party
-                    .send_to_login(&[("authorization_details", &details)])
+                    .send_to_login(&[("authorization_details", &details)], "/")
                     .await
             }
             _ if query.get("error") == Some("access_denied") => Ok(page(
                 200,
                 "<h1>Nothing was signed</h1>\n<p><a href=\"/\">Back</a></p>",
             )),
-            (_, None) => party.send_to_login(&[]).await,
+            (_, None) => party.send_to_login(&[], "/").await,
             (_, Some(state)) => match party.receive(&head, &query, state).await? {
                 Some(entered) => {
                     Ok(party.set_cookie(welcome(party, &entered).await?, state, "", 0))

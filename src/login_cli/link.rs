@@ -75,19 +75,8 @@ impl Common {
 }
 
 pub(crate) fn ask<T: DeserializeOwned>(config: &Config, order: &Order) -> Result<T> {
-    wait(ask_for(&config.operator_socket, None, order))?
-}
-
-/// The events name `person`, if there is one.
-pub(super) async fn ask_for<T: DeserializeOwned>(
-    socket: &Path,
-    person: Option<&str>,
-    order: &Order,
-) -> Result<T> {
     let mut body = Vec::new();
-    ask_into(socket, person, order, &mut body)
-        .await?
-        .map_err(failed)?;
+    wait(ask_into(&config.operator_socket, order, &mut body))??.map_err(failed)?;
     serde_json::from_slice(&body).map_err(|error| match error.is_eof() {
         true => failed("the verifier's answer broke off").remedy_is("its log has the cause"),
         false => failed(error),
@@ -97,16 +86,12 @@ pub(super) async fn ask_for<T: DeserializeOwned>(
 /// Writes the result to `out` as it arrives. The inner error is one of writing.
 pub(super) async fn ask_into(
     socket: &Path,
-    person: Option<&str>,
     order: &Order,
     out: &mut impl Write,
 ) -> Result<io::Result<()>> {
-    let person =
-        person.map(|name| String::from_iter(url::form_urlencoded::byte_serialize(name.as_bytes())));
-    let request =
-        Request::post(person.map_or_else(|| "/".to_owned(), |name| format!("/?for={name}")))
-            .body(serde_json::to_vec(order).map_err(failed)?.into())
-            .map_err(failed)?;
+    let request = Request::post("/")
+        .body(serde_json::to_vec(order).map_err(failed)?.into())
+        .map_err(failed)?;
     // An import has to wait for all its mails to be sent, and a backup or a list takes as long as the database is large.
     let patience = match order {
         Order::Import { .. } | Order::Backup | Order::List => Duration::MAX,

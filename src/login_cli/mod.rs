@@ -2,11 +2,9 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod app;
-pub(crate) mod console;
 mod example;
 mod link;
-mod party;
-pub(crate) mod report;
+mod report;
 mod user;
 
 pub(crate) use app::{AppCommand, run_app};

@@ -6,16 +6,12 @@ use login::api::DeviceView;
 use login::imports::shared_address;
 use login::mail::moment;
 use login::roster::Roster;
-use login::{Durability, Event, Restored, State};
+use login::{Event, Restored, State};
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
+use login_server::verifier::summary::{FEW_LISTS, NO_LOSS, VERIFIERS_DIFFER, risk, room};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
-
-pub(crate) const FEW_LISTS: &str =
-    "too few parties have sent their revocations since the start, so some may be unknown here";
-pub(crate) const NO_LOSS: &str = "each commit waits for a standby";
-pub(crate) const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
 
 pub(super) fn list(owners: &[Owner]) {
     for Owner { user, devices, .. } in owners {
@@ -72,7 +68,7 @@ pub(super) fn owner(
             device
                 .added_by
                 .device()
-                .map_or_else(|| device.added_by.to_string(), short)
+                .map_or_else(|| device.added_by.for_people(), short)
         );
         println!(
             "          last used {}",
@@ -316,40 +312,6 @@ pub(super) fn status(
     }
     if !cluster.agrees() {
         println!("warning   {VERIFIERS_DIFFER}");
-    }
-}
-
-/// What PostgreSQL can lose with these settings, if anything.
-pub(crate) fn risk(durability: &Durability) -> Option<&'static str> {
-    match durability {
-        Durability { fsync: false, .. } => Some("fsync is off, so a power cut can lose anything"),
-        Durability {
-            synchronous: true,
-            standbys: 0,
-            ..
-        } => Some("commits wait for a standby, and none is connected"),
-        Durability {
-            synchronous: true, ..
-        } => None,
-        Durability { standbys: 0, .. } => {
-            Some("it has no standby, so logins stop with its machine")
-        }
-        _ => Some(
-            "its standby is asynchronous, so a fail-over can lose tries, sign-outs and the use of invitations",
-        ),
-    }
-}
-
-/// What a group's number of spare parties means.
-pub(crate) fn room(spare: i32) -> String {
-    match spare {
-        ..0 => format!(
-            "too few parties serve: nobody can enrol without {} more",
-            -spare
-        ),
-        0 => "no more parties may be away".to_owned(),
-        1 => "1 more party may be away".to_owned(),
-        _ => format!("{spare} more parties may be away"),
     }
 }
 

@@ -363,7 +363,6 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             let draft = Draft::of(&out, Privacy::Secret)?;
             wait(ask_into(
                 &config.operator_socket,
-                None,
                 &Order::Backup,
                 &mut Paced::new(draft.file()),
             ))??

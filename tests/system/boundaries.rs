@@ -50,6 +50,7 @@ fn no_process_reaches_what_it_must_not_even_through_another_crate() {
         ("authority", "ceremony client login page clap rpassword"),
         ("proxy", "state hsm quorum control mpin"),
         ("login-server", "state hsm ceremony control"),
+        ("login-console", "state hsm ceremony control"),
     ] {
         let reached = workspace.reach(name);
         assert!(reached.contains("base"), "{name}: {reached:?}");

@@ -127,6 +127,8 @@ pub enum Purpose {
     },
     /// A code that enrols this device's successor under the new master key.
     Move,
+    /// The same under any key, for a device that wants another signing key. It works once.
+    Renew,
     /// Lets another screen in, which shows `code`.
     Approve {
         code: Secret,
@@ -135,6 +137,30 @@ pub enum Purpose {
     Sign {
         request: String,
         signature: String,
+    },
+}
+
+/// Asks whether a right PIN on this device would get it what it wants.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Admission {
+    pub device: DeviceName,
+    pub wanted: Wanted,
+}
+
+/// The purposes that an application's groups can refuse, without what only the PIN's step adds.
+#[derive(Deserialize)]
+#[serde(tag = "to", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Wanted {
+    GetPassword {
+        application: Option<String>,
+        state: Option<String>,
+    },
+    Approve {
+        code: Secret,
+    },
+    Sign {
+        request: String,
     },
 }
 

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use base::Hash;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use subtle::ConstantTimeEq;
 use url::{Host, Url};
 
@@ -162,8 +163,9 @@ impl App {
         }
     }
 
+    /// Only `access` asks this.
     pub(crate) fn admits(&self, user: &User) -> bool {
-        self.groups.is_empty() || self.groups.iter().any(|group| user.groups.contains(group))
+        self.groups.is_empty() || self.groups.iter().any(|group| user.is_in(group))
     }
 
     pub(crate) fn may_see(&self, scope: &str) -> bool {
@@ -172,6 +174,35 @@ impl App {
                 .scopes
                 .as_ref()
                 .is_none_or(|scopes| scopes.iter().any(|one| one == scope))
+    }
+
+    /// What the application may know of `user` by these scopes.
+    pub(crate) fn claims(&self, user: &User, scopes: &[String]) -> Value {
+        let mut claims = json!({ "sub": user.id });
+        for scope in scopes.iter().filter(|scope| self.may_see(scope)) {
+            match (scope.as_str(), &user.email) {
+                ("profile", _) => {
+                    claims["preferred_username"] = json!(user.name);
+                    for (claim, known) in [
+                        ("name", &user.display_name()),
+                        ("given_name", &user.given_name),
+                        ("family_name", &user.family_name),
+                    ] {
+                        if known.is_some() {
+                            claims[claim] = json!(known);
+                        }
+                    }
+                }
+                ("groups", _) => claims["groups"] = json!(user.groups),
+                // No user can set an address: the operator or the site vouches for it.
+                ("email", Some(email)) => {
+                    claims["email"] = json!(email);
+                    claims["email_verified"] = json!(true);
+                }
+                _ => {}
+            }
+        }
+        claims
     }
 
     pub(crate) fn has_secret(&self, secret: &str) -> bool {

@@ -1,7 +1,8 @@
 //! How much one user, or a stranger, can use up of what belongs to all. `docs/login.md` has the same numbers.
 
 use crate::ids::{DeviceId, UserId};
-use crate::store::Budget;
+use crate::settings::App;
+use crate::store::{Budget, Room};
 use crate::{DAY, HOUR, MINUTE, Seconds};
 
 /// Active devices.
@@ -11,9 +12,6 @@ pub(crate) const SESSIONS: u32 = 100;
 pub(crate) const OPEN_CODES: u32 = 64;
 pub(crate) const TOKENS: u32 = 1_000;
 pub(crate) const VISITS: u32 = 1_000;
-/// Open at once: codes for a phone from one network, and pushed requests of one application.
-pub(crate) const PHONE_CODES: u32 = 5;
-pub(crate) const PUSHED: u32 = 2_000;
 /// In one day. After that, only events that have a budget of their own are recorded.
 pub(crate) const EVENTS: u32 = 1_000;
 
@@ -39,7 +37,8 @@ pub(crate) fn unproven_tries(user: UserId) -> Budget {
     budget("unproven-pin", user, 10, MONTH)
 }
 
-/// Each one is an entry in every D-TA's log, and a row here for good. An operator's invitation does not count.
+/// Each one is an entry in every D-TA's log, and a row here for good. An invitation by an operator or the help desk
+/// does not count.
 pub(crate) fn enrolments(user: UserId) -> Budget {
     budget("enrolment", user, 100, MONTH)
 }
@@ -69,13 +68,56 @@ pub(crate) fn asked_mails(user: UserId, network: &str, per_hour: u32) -> [Budget
     ]
 }
 
-/// Anybody can cause a complaint. One that repeats is recorded once in a while, and no kind or application crowds out another.
-pub(crate) fn complaints(kind: &str, detail: &str) -> [Budget; 2] {
+/// Anybody can cause a complaint. One that repeats is recorded once in a while, and no kind, application or network
+/// crowds out another.
+pub(crate) fn complaints(kind: &str, detail: &str, network: &str) -> [Budget; 4] {
     let same = base::sha256(format!("{kind} {detail}").as_bytes());
     [
         budget("complaint", same, 1, 10 * MINUTE),
         budget("complaint", kind, 30, HOUR),
+        budget("complaint-from", network, 100, HOUR),
+        budget("complaint-from", "everybody", 1_000, HOUR),
     ]
+}
+
+/// Events about a refusal before the PIN. Whoever knows the name of a user's device can cause one.
+pub(crate) fn early_refusals(user: UserId) -> Budget {
+    budget("early-refusal", user, 50, DAY)
+}
+
+/// The codes of screens that wait for a phone.
+pub(crate) fn phone_codes(network: &str) -> Room<'_> {
+    Room {
+        kind: "phone",
+        owner: network,
+        most_each: 5,
+        most: 2_000,
+    }
+}
+
+/// Requests under a public application's id. A browser fetches its own at once, so few are open at a time.
+pub(crate) fn pushed_by_strangers(network: &str) -> Room<'_> {
+    Room {
+        kind: "public",
+        owner: network,
+        most_each: 10,
+        most: 200,
+    }
+}
+
+/// The requests of an application that has shown its secret.
+pub(crate) fn pushed_by(app: &App) -> Room<'_> {
+    Room {
+        kind: "app",
+        owner: &app.id,
+        most_each: 2_000,
+        most: 50_000,
+    }
+}
+
+/// Only a record: while it is spent, this member of the help desk may have invitations open.
+pub(crate) fn invitations_by(member: UserId) -> Budget {
+    budget("inviter", member, 1, MONTH)
 }
 
 /// Only a record: while it is spent, the page can say that this invitation was used.

@@ -1,18 +1,20 @@
 //! What every decision has at hand: the store, the settings, the time, and who is asking.
 
 use std::fs::File;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use sql::{Access, End, Unconfirmed};
 
+use crate::access::Flow;
+use crate::events::What;
 use crate::ids::{DeviceId, Epoch, Era, UserId};
 use crate::records::{Event, Tally};
-use crate::settings::Settings;
+use crate::secrets::Label;
+use crate::settings::{App, Settings};
 use crate::store::{Budget, Database, Note, Store};
 use crate::{DAY, Key, Refusal, Result, Seconds, budgets};
 
-/// The event after which a user's routine events are not recorded, until midnight UTC.
-pub(crate) const EVENTS_DROPPED: &str = "events-dropped";
 /// A login may wait for one or two of these at each of its commits.
 const TURN: Duration = Duration::from_millis(4);
 const MOST_IN_A_TURN: usize = 200;
@@ -40,36 +42,18 @@ impl<'a> Login<'a> {
         })
     }
 
-    /// When this returns `Ok`, all of `work` is on disk. A nested call joins the outer transaction.
+    /// When this returns `Ok`, all of `work` is on disk. After an error none of it is, except after
+    /// [`Refusal::NotAllowed`], whose event must stay. A nested call joins the outer transaction.
     pub fn atomically<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.store.atomically(work)
+        self.store.atomically(|| match work() {
+            Err(error) if !error.commits() => Err(error),
+            outcome => Ok(outcome),
+        })?
     }
 
     /// See [`sql::Session::ahead_of_commit`].
     pub fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
         self.store.ahead_of_commit(work)
-    }
-
-    /// Like [`Self::atomically`], with the lock on all that belongs to `user`. What `work` checks, it must read itself.
-    pub(crate) fn as_user<T>(&self, user: UserId, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.atomically(|| {
-            self.store.lock_user(user)?;
-            work()
-        })
-    }
-
-    /// For something whose user is not known yet: finds it, locks its user, and finds it again for `work`.
-    pub(crate) fn with_locked<F, T>(
-        &self,
-        find: impl Fn() -> Result<Option<F>>,
-        user_of: impl FnOnce(&F) -> UserId,
-        work: impl FnOnce(F) -> Result<T>,
-    ) -> Result<Option<T>> {
-        match find()? {
-            Some(found) if self.store.is_exclusive() => work(found).map(Some),
-            Some(found) => self.as_user(user_of(&found), || find()?.map(work).transpose()),
-            None => Ok(None),
-        }
     }
 
     /// Long work as many short transactions, between which logins get their turn.
@@ -113,7 +97,7 @@ impl<'a> Login<'a> {
     /// Authenticates logins in progress. They end with the era, because the record of their use may be lost.
     pub(crate) fn fleeting(&self) -> Key {
         let era = self.era().to_string();
-        Key::derive(&*self.settings.key.bytes(&["fleeting", &era]))
+        Key::derive(&*self.settings.key.bytes(Label::Fleeting, &[&era]))
     }
 
     pub fn today(&self) -> u32 {
@@ -167,6 +151,24 @@ impl<'a> Login<'a> {
         format!("{}{path}", self.settings.page)
     }
 
+    pub(crate) fn apps_with(&self, flow: Flow) -> impl Iterator<Item = &'a App> {
+        let apps = self.settings.apps.iter();
+        apps.filter(move |app| flow.is_on_at(app, self))
+    }
+
+    /// The caller's network, for the budgets of people without an account: an IPv4 address, or a /64 of IPv6.
+    pub(crate) fn network(&self) -> String {
+        match self
+            .address
+            .parse()
+            .map(|address: IpAddr| address.to_canonical())
+        {
+            Ok(IpAddr::V4(address)) => address.to_string(),
+            Ok(IpAddr::V6(address)) => format!("{:016x}", address.to_bits() >> 64),
+            Err(_) => String::new(),
+        }
+    }
+
     pub(crate) fn can_afford(&self, budgets: &[Budget]) -> Result<bool> {
         for budget in budgets {
             if self.store.left_of(budget, self.now)? == 0 {
@@ -188,7 +190,7 @@ impl<'a> Login<'a> {
     }
 
     pub(crate) fn spend_or_refuse(&self, user: UserId, budget: Budget) -> Result<()> {
-        match self.as_user(user, || self.afford(&[budget]))? {
+        match self.as_user(user, |_| self.afford(&[budget]))? {
             true => Ok(()),
             false => Err(Refusal::TooMany.into()),
         }
@@ -196,7 +198,7 @@ impl<'a> Login<'a> {
 
     pub(crate) fn note(
         &self,
-        what: &str,
+        what: What,
         user: UserId,
         device: Option<DeviceId>,
         client: Option<&str>,
@@ -210,12 +212,11 @@ impl<'a> Login<'a> {
         })
     }
 
-    pub(crate) fn note_with(&self, what: &str, user: UserId, detail: &str) -> Result<()> {
+    pub(crate) fn note_with(&self, what: What, user: UserId, detail: &str) -> Result<()> {
         self.record(&Note {
-            what,
             user: Some(user),
             detail: Some(detail),
-            ..Note::default()
+            ..Note::of(what)
         })
     }
 
@@ -227,7 +228,7 @@ impl<'a> Login<'a> {
     /// beyond the budget one event says that the rest are missing.
     pub(crate) fn note_routine(
         &self,
-        what: &str,
+        what: What,
         user: UserId,
         device: Option<DeviceId>,
         client: Option<&str>,
@@ -238,10 +239,10 @@ impl<'a> Login<'a> {
         }
         match self
             .store
-            .has_event(user, EVENTS_DROPPED, midnight, self.now)?
+            .has_event(user, What::EventsDropped, midnight, self.now)?
         {
             true => Ok(()),
-            false => self.note(EVENTS_DROPPED, user, None, None),
+            false => self.note(What::EventsDropped, user, None, None),
         }
     }
 }

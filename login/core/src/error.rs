@@ -8,9 +8,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub enum Error {
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// An OAuth 2.0 error code and its description.
-    #[error("{0}: {1}")]
-    OAuth(&'static str, &'static str),
+    /// With its description.
+    #[error("{code}: {1}", code = .0.code())]
+    OAuth(OAuth, &'static str),
     /// A mistake in an operator's or a site's request.
     #[error("{0}")]
     Mistake(String),
@@ -55,6 +55,76 @@ impl Error {
     /// Whether the service is at fault, and not its caller.
     pub fn is_failure(&self) -> bool {
         !matches!(self, Self::Refused(_) | Self::OAuth(..) | Self::Mistake(_))
+    }
+
+    /// The gate's refusal of somebody outside an application's groups comes with an event. So the transaction commits all
+    /// the same, with what it has used up or refunded.
+    pub(crate) fn commits(&self) -> bool {
+        matches!(self, Self::Refused(Refusal::NotAllowed))
+    }
+
+    pub(crate) fn is_rolled_back_refusal(&self) -> bool {
+        !self.is_failure() && !self.commits()
+    }
+}
+
+/// `None` in place of a refusal.
+pub(crate) fn unless_refused<T>(outcome: Result<T>) -> Result<Option<T>> {
+    match outcome {
+        Err(Error::Refused(_)) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+/// The error that an application receives (RFC 6749, sections 4.1.2.1 and 5.2, and the specifications that add to them).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OAuth {
+    AccessDenied,
+    InvalidAuthorizationDetails,
+    InvalidClient,
+    InvalidGrant,
+    /// An `invalid_grant` for another `redirect_uri` than that of the code.
+    OtherRedirect,
+    InvalidRequest,
+    /// An `invalid_request` for a `redirect_uri` that is not registered.
+    UnknownRedirect,
+    InvalidScope,
+    InvalidToken,
+    /// An `invalid_token` for a request without one, whose challenge names no error (RFC 6750, section 3.1).
+    NoToken,
+    LoginRequired,
+    RegistrationNotSupported,
+    RequestNotSupported,
+    RequestUriNotSupported,
+    TemporarilyUnavailable,
+    UnauthorizedClient,
+    UnsupportedGrantType,
+    UnsupportedResponseType,
+}
+
+impl OAuth {
+    pub const fn because(self, description: &'static str) -> Error {
+        Error::OAuth(self, description)
+    }
+
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::AccessDenied => "access_denied",
+            Self::InvalidAuthorizationDetails => "invalid_authorization_details",
+            Self::InvalidClient => "invalid_client",
+            Self::InvalidGrant | Self::OtherRedirect => "invalid_grant",
+            Self::InvalidRequest | Self::UnknownRedirect => "invalid_request",
+            Self::InvalidScope => "invalid_scope",
+            Self::InvalidToken | Self::NoToken => "invalid_token",
+            Self::LoginRequired => "login_required",
+            Self::RegistrationNotSupported => "registration_not_supported",
+            Self::RequestNotSupported => "request_not_supported",
+            Self::RequestUriNotSupported => "request_uri_not_supported",
+            Self::TemporarilyUnavailable => "temporarily_unavailable",
+            Self::UnauthorizedClient => "unauthorized_client",
+            Self::UnsupportedGrantType => "unsupported_grant_type",
+            Self::UnsupportedResponseType => "unsupported_response_type",
+        }
     }
 }
 
@@ -124,6 +194,14 @@ impl Refusal {
             .as_str()
             .unwrap_or_default()
             .to_owned()
+    }
+
+    /// Whether the device or its user may not log in at all.
+    pub fn is_about_the_device(self) -> bool {
+        matches!(
+            self,
+            Self::Locked | Self::Revoked | Self::Removed | Self::Disabled
+        )
     }
 
     pub fn status(self) -> u16 {

@@ -9,8 +9,10 @@ use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse, ThumbprintHash};
 use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use zeroize::Zeroizing;
 
+use crate::access::Minted;
 use crate::{Error, Key, Result};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +102,7 @@ impl IdTokenKey {
     }
 
     /// A JWS in its compact form (RFC 7515, section 7.1).
-    fn sign(&self, kind: Kind, claims: &impl Serialize) -> Option<String> {
+    fn sign(&self, kind: Kind, claims: &Value) -> Option<String> {
         let mut header = Header::new(self.algorithm.into());
         let typ = match kind {
             Kind::Identity => "JWT",
@@ -157,7 +159,7 @@ impl IdTokenKeys {
         &self,
         algorithm: Algorithm,
         kind: Kind,
-        claims: &impl Serialize,
+        claims: &Minted<Value>,
     ) -> Result<String> {
         let signed = self
             .0
@@ -180,5 +182,16 @@ impl IdTokenKeys {
                     .claims,
             )
         })
+    }
+
+    /// The claims of a token that names a key which is none of these. Nothing vouches for them.
+    pub(crate) fn read_under_another_key<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
+        let named = jsonwebtoken::decode_header(token).ok()?.kid?;
+        let is_named = |key: &IdTokenKey| key.public.common.key_id.as_ref() == Some(&named);
+        let claims = token
+            .split('.')
+            .nth(1)
+            .filter(|_| !self.0.iter().any(is_named))?;
+        serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
     }
 }

@@ -38,7 +38,7 @@ id!(
     DeviceId, 32
 );
 id!(
-    /// The `sid`. Unlike the cookie, it stays the same when the same user logs in again.
+    /// The `sid`. Unlike the cookie, it stays the same when the same device logs in again.
     SessionId, 16
 );
 id!(
@@ -70,6 +70,28 @@ impl From<DeviceId> for Identity {
     }
 }
 
+impl SessionId {
+    /// How the id of a session begins that no browser has. The store tells the two kinds apart by it.
+    pub(crate) const OF_ITS_OWN: &str = "00000000";
+
+    pub(crate) fn of_a_browser() -> Self {
+        let mut id = crate::random();
+        id.0[0] |= 0x10;
+        Self(id)
+    }
+
+    /// For a PIN that was typed for one code: at a phone, or for a signature.
+    pub(crate) fn of_its_own() -> Self {
+        let mut id = crate::random();
+        id.0[..Self::OF_ITS_OWN.len() / 2].fill(0);
+        Self(id)
+    }
+
+    pub(crate) fn is_of_a_browser(self) -> bool {
+        !self.to_string().starts_with(Self::OF_ITS_OWN)
+    }
+}
+
 impl Epoch {
     /// `/e/EPOCH/`
     pub fn path(self) -> String {
@@ -84,7 +106,7 @@ impl Epoch {
     }
 }
 
-/// Who made an invitation. As text: `operator`, `mail`, `app:ID`, or a device's identity.
+/// Who made an invitation. As text: `operator`, `mail`, `app:ID`, `app:ID:SUB:NAME`, or a device's identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Maker {
@@ -92,6 +114,13 @@ pub enum Maker {
     /// Somebody who typed the user's name on the page.
     Mail,
     App(String),
+    /// A member of the help desk, by the name that they had then. An earlier release reads this as an application that
+    /// it does not know, and so refuses the invitation and can still show the device.
+    Member {
+        app: String,
+        id: UserId,
+        name: String,
+    },
     Device(DeviceId),
 }
 
@@ -102,6 +131,28 @@ impl Maker {
             _ => None,
         }
     }
+
+    /// As events and lists name the maker.
+    pub fn for_people(&self) -> String {
+        match self {
+            Self::Member { name, .. } => format!("console {name}"),
+            other => other.to_string(),
+        }
+    }
+
+    fn through(app: &str) -> Self {
+        let member = || {
+            let (app, rest) = app.split_once(':')?;
+            let (text, name) = rest.split_once(':')?;
+            let id = text
+                .parse()
+                .ok()
+                .filter(|id: &UserId| id.to_string() == text)?;
+            let [app, name] = [app, name].map(str::to_owned);
+            Some(Self::Member { app, id, name })
+        };
+        member().unwrap_or_else(|| Self::App(app.to_owned()))
+    }
 }
 
 impl fmt::Display for Maker {
@@ -110,6 +161,7 @@ impl fmt::Display for Maker {
             Self::Operator => f.write_str("operator"),
             Self::Mail => f.write_str("mail"),
             Self::App(id) => write!(f, "app:{id}"),
+            Self::Member { app, id, name } => write!(f, "app:{app}:{id}:{name}"),
             Self::Device(device) => device.fmt(f),
         }
     }
@@ -122,7 +174,7 @@ impl FromStr for Maker {
         Ok(match (text, text.strip_prefix("app:")) {
             ("operator", _) => Self::Operator,
             ("mail", _) => Self::Mail,
-            (_, Some(id)) => Self::App(id.to_owned()),
+            (_, Some(app)) => Self::through(app),
             _ => Self::Device(text.parse()?),
         })
     }

@@ -3,9 +3,11 @@
 
 use sql::Access;
 
+use crate::events::What;
 use crate::ids::{DeviceId, LetterId};
 use crate::mail::Mail;
 use crate::records::{Letter, Use, User};
+use crate::secrets::Label;
 use crate::{DAY, Error, HOUR, Login, MINUTE, Result, Seconds, Secret, random};
 
 /// An invitation ends sooner, with its code.
@@ -30,7 +32,7 @@ impl Login<'_> {
             self.store.lock("the outbox")?;
             while let Some(mut letter) = self.due_letter(duty)? {
                 if self.now - letter.made_at > GIVE_UP_AFTER {
-                    self.note("mail-dropped", letter.user, letter.device, None)?;
+                    self.note(What::MailDropped, letter.user, letter.device, None)?;
                 } else if let Some(mail) = self.write_out(&letter)? {
                     // Longer than a mail command may take, so that two mailers do not send it at once.
                     letter.due = Some(self.now + (MINUTE << letter.tries.min(6)).min(HOUR));
@@ -88,7 +90,11 @@ impl Login<'_> {
 
     /// The code that this letter carries. It needs the signing key, so a copy of the database does not give it.
     pub(crate) fn code_of(&self, letter: &Letter) -> Secret {
-        Secret::derived(&self.settings.key, &letter.id.to_string())
+        Secret::derived(
+            &self.settings.key,
+            Label::LetterCode,
+            &letter.id.to_string(),
+        )
     }
 
     fn due_letter(&self, duty: Duty) -> Result<Option<Letter>> {
@@ -112,7 +118,7 @@ impl Login<'_> {
             open => Ok(Mail::invitation(
                 &user,
                 &self.address_of(&code, &user),
-                open?.pass.expires,
+                open?.code.expires,
                 site,
             )),
         }

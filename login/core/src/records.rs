@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Seconds;
 use crate::ids::{DeviceId, Era, LetterId, Maker, MasterId, SessionId, UserId};
+use crate::names::mailbox;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
@@ -50,7 +51,11 @@ impl User {
     pub fn has_address(&self, address: &str) -> bool {
         self.email
             .as_ref()
-            .is_some_and(|own| own.eq_ignore_ascii_case(address))
+            .is_some_and(|own| mailbox(own) == mailbox(address))
+    }
+
+    pub fn is_in(&self, group: &str) -> bool {
+        self.groups.iter().any(|own| own == group)
     }
 }
 
@@ -139,6 +144,11 @@ impl Device {
             false => State::Revoked,
         }
     }
+
+    /// What it was before its move.
+    pub(crate) fn predecessor(&self) -> Option<DeviceId> {
+        self.moved.and(self.added_by.device())
+    }
 }
 
 /// What a single-use code is good for.
@@ -150,7 +160,7 @@ pub(crate) enum Use {
     Move,
     /// A password for one application, which `label` names.
     Password,
-    /// The steps of [`crate::miracl`], in their order. None of them enrols a PIN page device.
+    /// The steps of [`crate::stock`], in their order. None of them enrols a PIN page device.
     QuickCode,
     Activation,
     FirstLogin,
@@ -160,7 +170,7 @@ pub(crate) enum Use {
 
 /// An invitation or another single-use code.
 #[derive(Clone, Debug)]
-pub(crate) struct Pass {
+pub(crate) struct SingleUse {
     /// Keyed, so a copy of the database gives no code.
     pub(crate) hash: String,
     pub(crate) user: UserId,
@@ -174,7 +184,8 @@ pub(crate) struct Pass {
     /// The last device that began to enrol by it.
     pub(crate) device: Option<DeviceId>,
     pub(crate) attempts: u32,
-    /// Names the secret of the application that made it, so that a stolen secret's invitations end with the secret.
+    /// What gave the maker its right, so that the invitation ends with that: a name for an application's secret, or the
+    /// group of a member of the help desk.
     pub(crate) made_with: Option<String>,
 }
 
@@ -191,8 +202,8 @@ pub(crate) struct Session {
     pub(crate) expires: Seconds,
 }
 
-/// An authorization code, and later the tokens that it bought. It repeats its session's fields, because a token
-/// outlasts a session that merely went idle.
+/// An approval, or an authorization code and later the tokens that it bought. `access::grants` has a type for each. The
+/// row repeats its session's fields, because a token outlasts a session that has merely run out.
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
     /// Of the code, keyed. It stays, so that a second use of the code can end the token.
@@ -202,7 +213,7 @@ pub(crate) struct Grant {
     pub(crate) user: UserId,
     pub(crate) device: DeviceId,
     pub(crate) began: Seconds,
-    pub(crate) terms: Terms,
+    pub(crate) authorization: Authorization,
     pub(crate) expires: Seconds,
     /// Of the one refresh token that is good now, keyed.
     pub(crate) refresh_hash: Option<String>,
@@ -212,9 +223,9 @@ pub(crate) struct Grant {
     pub(crate) offline: Option<bool>,
 }
 
-/// What a code is bound to.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Terms {
+/// What an application has asked for, and what its code is bound to.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Authorization {
     pub(crate) client: String,
     pub(crate) redirect: String,
     pub(crate) scopes: Vec<String>,
@@ -224,14 +235,23 @@ pub(crate) struct Terms {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) era: Option<Era>,
     /// Only if the PIN was typed for this code alone.
+    #[serde(default, rename = "occasion", skip_serializing_if = "Option::is_none")]
+    pub(crate) via: Option<Via>,
+    /// The scopes of the access token, if its refresh has asked for fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) occasion: Option<Occasion>,
+    pub(crate) narrowed: Option<Vec<String>>,
 }
 
-/// Why a code came without a session.
+impl Authorization {
+    pub(crate) fn scopes_of_token(&self) -> &[String] {
+        self.narrowed.as_ref().unwrap_or(&self.scopes)
+    }
+}
+
+/// How a code came without a browser's session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Occasion {
+pub(crate) enum Via {
     /// A phone has approved it for another screen.
     Phone,
     /// With the device's signature, a JWS.
@@ -251,9 +271,10 @@ pub(crate) enum Detail {
 
 /// A request that waits for a person.
 #[derive(Clone, Debug)]
-pub(crate) struct Errand {
+pub(crate) struct Waiting {
     /// Of its code or address, under the key of the era.
     pub(crate) hash: String,
+    /// Whose room it takes.
     pub(crate) owner: String,
     pub(crate) content: String,
     pub(crate) expires: Seconds,

@@ -1,5 +1,6 @@
 //! Codes and tokens, and the key that hashes them and authenticates data held by a browser.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -46,9 +47,8 @@ impl Secret {
     }
 
     /// As long as [`Self::long`], but whoever has `key` can make it again from `name`.
-    pub(crate) fn derived(key: &Key, name: &str) -> Self {
-        let halves =
-            Zeroizing::new(["1", "2"].map(|half| *key.bytes(&["derived code", half, name])));
+    pub(crate) fn derived(key: &Key, label: Label<'_>, name: &str) -> Self {
+        let halves = Zeroizing::new(["1", "2"].map(|half| *key.bytes(label, &[half, name])));
         Self::spelt(&halves.as_flattened()[..LONG])
     }
 
@@ -84,7 +84,75 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// An HMAC-SHA256 key. The first part of every message names its use.
+/// What a keyed hash or a packed value is for, so that none passes for another. The texts are part of stored formats.
+#[derive(Clone, Copy)]
+pub(crate) enum Label<'a> {
+    Application,
+    Approval,
+    Code,
+    Cookie,
+    Digits,
+    Fleeting,
+    Invitation,
+    LetterCode,
+    Login,
+    Logout,
+    NextAccessToken,
+    NextRefreshToken,
+    Onward,
+    Phone,
+    Pushed,
+    QuickCode,
+    Refresh,
+    RowKey,
+    Screen,
+    Session,
+    Settings,
+    Shares,
+    StockLogin,
+    Ticket,
+    Token,
+    /// An application's request, in the browser with this mark.
+    RequestOf(&'a Secret),
+    /// What version 1 of the database used.
+    OfVersion1(&'a str),
+}
+
+impl<'a> Label<'a> {
+    fn text(self) -> Cow<'a, str> {
+        Cow::Borrowed(match self {
+            Self::Application => "application",
+            Self::Approval => "approval",
+            Self::Code => "code",
+            Self::Cookie => "cookie",
+            Self::Digits => "digits",
+            Self::Fleeting => "fleeting",
+            Self::Invitation => "invitation",
+            Self::LetterCode => "derived code",
+            Self::Login => "login",
+            Self::Logout => "logout",
+            Self::NextAccessToken => "next access token",
+            Self::NextRefreshToken => "next refresh token",
+            Self::Onward => "onward",
+            Self::Phone => "phone",
+            Self::Pushed => "pushed",
+            Self::QuickCode => "quick code",
+            Self::Refresh => "refresh",
+            Self::RowKey => "row key",
+            Self::Screen => "screen",
+            Self::Session => "session",
+            Self::Settings => "settings",
+            Self::Shares => "shares",
+            Self::StockLogin => "stock login",
+            Self::Ticket => "ticket",
+            Self::Token => "token",
+            Self::RequestOf(mark) => return format!("request of {}", mark.0).into(),
+            Self::OfVersion1(text) => text,
+        })
+    }
+}
+
+/// An HMAC-SHA256 key. Every message begins with a [`Label`].
 pub struct Key(hmac::Key);
 
 impl Key {
@@ -96,12 +164,13 @@ impl Key {
         Self(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()))
     }
 
-    pub(crate) fn tag(&self, parts: &[&str]) -> String {
-        BASE64.encode(self.bytes(parts))
+    pub(crate) fn tag(&self, label: Label<'_>, parts: &[&str]) -> String {
+        BASE64.encode(self.bytes(label, parts))
     }
 
-    pub(crate) fn bytes(&self, parts: &[&str]) -> Zeroizing<[u8; 32]> {
+    pub(crate) fn bytes(&self, label: Label<'_>, parts: &[&str]) -> Zeroizing<[u8; 32]> {
         let mut tagger = self.tagger();
+        tagger.part(label.text().as_bytes());
         parts.iter().for_each(|part| tagger.part(part.as_bytes()));
         Zeroizing::new(
             tagger
@@ -117,60 +186,70 @@ impl Key {
         Tagger(hmac::Context::with_key(&self.0))
     }
 
-    pub(crate) fn vouches(&self, tag: &str, parts: &[&str]) -> bool {
-        same(tag, &self.tag(parts))
+    pub(crate) fn vouches(&self, tag: &str, label: Label<'_>, parts: &[&str]) -> bool {
+        same(tag, &self.tag(label, parts))
     }
 
     /// A nonce, and `plain` under AES-256-GCM with a key for this purpose.
-    pub(crate) fn seal(&self, purpose: &[&str], plain: &[u8]) -> Vec<u8> {
+    pub(crate) fn seal(&self, label: Label<'_>, purpose: &[&str], plain: &[u8]) -> Vec<u8> {
         let (nonce, mut sealed) = (random::<NONCE_LEN>().0, plain.to_vec());
         let tag = self
-            .cipher(purpose)
+            .cipher(label, purpose)
             .seal_in_place_separate_tag(Nonce::from(&nonce), Aad::empty(), &mut sealed)
             .expect("it is within the limit of GCM");
         [&nonce, &sealed[..], tag.as_ref()].concat()
     }
 
-    pub(crate) fn open(&self, purpose: &[&str], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    pub(crate) fn open(
+        &self,
+        label: Label<'_>,
+        purpose: &[&str],
+        sealed: &[u8],
+    ) -> Option<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>()?;
-        let (cipher, mut plain) = (self.cipher(purpose), Zeroizing::new(sealed.to_vec()));
+        let (cipher, mut plain) = (self.cipher(label, purpose), Zeroizing::new(sealed.to_vec()));
         let opened = cipher.open_in_place(Nonce::from(nonce), Aad::empty(), &mut plain);
         let length = opened.ok()?.len();
         plain.truncate(length);
         Some(plain)
     }
 
-    fn cipher(&self, purpose: &[&str]) -> LessSafeKey {
-        let key = UnboundKey::new(&AES_256_GCM, &*self.bytes(purpose));
+    fn cipher(&self, label: Label<'_>, purpose: &[&str]) -> LessSafeKey {
+        let key = UnboundKey::new(&AES_256_GCM, &*self.bytes(label, purpose));
         LessSafeKey::new(key.expect("it has 32 bytes"))
     }
 
     /// Packs `value` as text that its bearer can read but not change, so an unauthenticated request takes no memory
     /// here.
-    pub(crate) fn pack(&self, kind: &str, value: &impl Serialize, expires: Seconds) -> String {
+    pub(crate) fn pack(
+        &self,
+        label: Label<'_>,
+        value: &impl Serialize,
+        expires: Seconds,
+    ) -> String {
         let body = BASE64.encode(serde_json::json!([expires, value]).to_string());
-        format!("{body}.{}", self.tag(&[kind, &body]))
+        format!("{body}.{}", self.tag(label, &[&body]))
     }
 
     pub(crate) fn unpack<T: DeserializeOwned>(
         &self,
-        kind: &str,
+        label: Label<'_>,
         text: &str,
         now: Seconds,
     ) -> Option<T> {
-        Some(self.unpack_dated(kind, text, now)?.1)
+        Some(self.unpack_dated(label, text, now)?.1)
     }
 
     /// The expiry and the value.
     pub(crate) fn unpack_dated<T: DeserializeOwned>(
         &self,
-        kind: &str,
+        label: Label<'_>,
         text: &str,
         now: Seconds,
     ) -> Option<(Seconds, T)> {
         let (body, _) = text
             .split_once('.')
-            .filter(|(body, tag)| self.vouches(tag, &[kind, body]))?;
+            .filter(|(body, tag)| self.vouches(tag, label, &[body]))?;
         let (expires, value): (Seconds, T) =
             serde_json::from_slice(&BASE64.decode(body).ok()?).ok()?;
         (now < expires).then_some((expires, value))

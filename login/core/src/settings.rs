@@ -13,7 +13,8 @@ use crate::Seconds;
 pub use crate::apps::App;
 use crate::id_tokens::IdTokenKeys;
 use crate::ids::MasterId;
-use crate::secrets::Key;
+use crate::records::User;
+use crate::secrets::{Key, Label};
 use crate::words::Words;
 
 pub const SCOPES: [&str; 4] = ["openid", "profile", "email", "groups"];
@@ -30,6 +31,7 @@ pub struct Settings {
     /// The master key for MIRACL's client, if that client is enabled.
     pub stock: Option<Master>,
     pub apps: Vec<App>,
+    pub help_desk: Option<HelpDesk>,
     pub pin_digits: u32,
     pub session_idle: Seconds,
     pub session_life: Seconds,
@@ -79,6 +81,7 @@ impl Settings {
             previous,
             stock: _,
             apps,
+            help_desk,
             pin_digits,
             session_idle,
             session_life,
@@ -115,7 +118,12 @@ impl Settings {
             mails_per_hour,
             require_proof
         ]);
-        hex::encode(&key.bytes(&["settings", &all.to_string()])[..6])
+        // Without a help desk it equals that of a release that knew none.
+        let desk = help_desk
+            .iter()
+            .map(|desk| serde_json::json!(desk).to_string());
+        let text = all.to_string() + &String::from_iter(desk);
+        hex::encode(&key.bytes(Label::Settings, &[&text])[..6])
     }
 
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Master> {
@@ -130,6 +138,25 @@ impl Settings {
     pub(crate) fn lists(&self) -> impl Iterator<Item = (String, &String)> {
         self.masters()
             .flat_map(|master| master.dtas.iter().map(|dta| (master.list_of(dta), dta)))
+    }
+}
+
+/// Who may work in the console, and whom they cannot touch.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HelpDesk {
+    pub group: String,
+    /// The id of the application that stands for the console.
+    pub application: String,
+    #[serde(default)]
+    pub protected_groups: Vec<String>,
+}
+
+impl HelpDesk {
+    /// The group that puts this user out of the help desk's reach.
+    pub fn shield_of(&self, user: &User) -> Option<&String> {
+        let mut shields = [&self.group].into_iter().chain(&self.protected_groups);
+        shields.find(|group| user.is_in(group))
     }
 }
 

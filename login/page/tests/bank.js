@@ -6,19 +6,32 @@ import { createServer } from 'node:http';
 import * as oidc from 'openid-client';
 import { ISSUER, PHONE, PORT, browser, click, device, dta, enrol, examine, sees, type } from './stage.js';
 
-const [PIN, APP, TEXT] = ['904711', `http://127.0.0.1:${PORT}`, 'Pay 25.00 € to <b>Müller & Co</b>\nOrder 1042' + '\n1 book'.repeat(50)];
-const { client_secret } = JSON.parse(dta('app', 'add', 'bank', '--name', 'Bank', '--phone', '--may-sign', '--redirect', `${APP}/in`, '--json'));
+const [PIN, APP, TEXT] = [
+  '904711',
+  `http://127.0.0.1:${PORT}`,
+  'Pay 25.00 € to <b>Müller & Co</b>\nOrder 1042' + '\n1 book'.repeat(50),
+];
+const { client_secret } = JSON.parse(
+  dta('app', 'add', 'bank', '--name', 'Bank', '--phone', '--may-sign', '--redirect', `${APP}/in`, '--json'),
+);
 const config = await oidc.discovery(new URL(ISSUER), 'bank', client_secret);
 oidc.enableNonRepudiationChecks(config);
 let [nonce, tokens] = [];
 const server = createServer(async ({ url }, reply) => {
   if (url.startsWith('/in')) {
-    tokens = await oidc.authorizationCodeGrant(config, new URL(url, APP), { expectedNonce: nonce }).catch((error) => error);
-    return reply.setHeader('content-type', 'text/html').end(`<link rel="icon" href="data:,"><main>${tokens.error ?? tokens.claims().amr}.</main>`);
+    tokens = await oidc
+      .authorizationCodeGrant(config, new URL(url, APP), { expectedNonce: nonce })
+      .catch((error) => error);
+    return reply
+      .setHeader('content-type', 'text/html')
+      .end(`<link rel="icon" href="data:,"><main>${tokens.error ?? tokens.claims().amr}.</main>`);
   }
   const asking = { redirect_uri: `${APP}/in`, scope: 'openid', nonce: (nonce = oidc.randomNonce()) };
   const authorization_details = JSON.stringify([{ type: 'sign', text: TEXT, sha256: 'ab'.repeat(32) }]);
-  const location = url === '/sign' ? await oidc.buildAuthorizationUrlWithPAR(config, { ...asking, authorization_details }) : oidc.buildAuthorizationUrl(config, asking);
+  const location =
+    url === '/sign'
+      ? await oidc.buildAuthorizationUrlWithPAR(config, { ...asking, authorization_details })
+      : oidc.buildAuthorizationUrl(config, asking);
   reply.writeHead(303, { location: location.href }).end();
 }).listen(PORT, '127.0.0.1');
 
@@ -57,10 +70,14 @@ await sees(phone, 'Nobody was signed in');
 
 const digits = await approve(await newCode());
 await examine(phone, 'digits', 'Never send them');
+await screen.getByRole('textbox').pressSequentially('123456789012');
+assert.equal(await screen.getByRole('textbox').inputValue(), '123456');
+await screen.getByRole('textbox').fill('');
 await type(screen, 'Scan this', digits);
 await sees(screen, 'pin,swk,mfa,mca.');
 await screen.goto(APP);
 await sees(screen, 'Have an invitation?');
+await sees(screen, 'continue to Bank');
 
 await phone.goto(`${APP}/sign`);
 await click(phone, 'Do not sign');
@@ -75,15 +92,29 @@ await sees(phone, 'pin,swk,mfa.');
 
 // The manual's script, with nothing but two files.
 writeFileSync('jwks.json', await (await fetch(`${ISSUER}/jwks`)).text());
-const script = readFileSync(new URL('../../../docs/signing.md', import.meta.url), 'utf8').match(/```js\n(import \{ readFileSync[^`]*)```/)[1];
+const script = readFileSync(new URL('../../../docs/signing.md', import.meta.url), 'utf8').match(
+  /```js\n(import \{ readFileSync[^`]*)```/,
+)[1];
 function check(receipt) {
   writeFileSync('receipt.jwt', receipt);
   const here = script.replace("'jose'", JSON.stringify(import.meta.resolve('jose')));
   return spawnSync('node', ['--input-type=module'], { input: here, encoding: 'utf8' });
 }
-assert.deepEqual(JSON.parse(check(tokens.id_token).stdout), { iss: ISSUER, aud: 'bank', sub: tokens.claims().sub, nonce, text: TEXT });
+assert.deepEqual(JSON.parse(check(tokens.id_token).stdout), {
+  iss: ISSUER,
+  aud: 'bank',
+  sub: tokens.claims().sub,
+  nonce,
+  text: TEXT,
+});
 const [head, , signature] = tokens.id_token.split('.');
 const altered = Buffer.from(JSON.stringify(tokens.claims()).replace('25.00', '95.00')).toString('base64url');
 assert.match(check([head, altered, signature].join('.')).stderr, /signature verification failed/);
+
+dta('app', 'set', 'bank', '--group', 'customers');
+await phone.goto(`${APP}/sign`);
+await examine(phone, 'not-allowed-to-sign', 'ann is in none of them');
+assert.equal(await phone.locator('[type=password]').count(), 0);
+assert.equal(JSON.parse(dta('user', 'events', 'ann', '--json')).at(-1).what, 'not-allowed');
 await browser.close();
 server.close();

@@ -1,11 +1,21 @@
 // Hana at the help desk. Ivan is not of it, and Eve's name is markup.
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { ISSUER, PORT, browser, click, device, dta, enrol, examine, sees, serve, type } from './stage.js';
 
 const [PIN, DESK, EVE] = ['904711', `http://localhost:${PORT}`, '<i>eve</i> & "co"'];
-const socket = readFileSync('etc/dta/login/verifier.toml', 'utf8').match(/^operator_socket = .*/m);
-writeFileSync('etc/dta/login/console.toml', `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\ngroup = "desk"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\n${socket}\n`);
+const VERIFIER = 'etc/dta/login/verifier.toml';
+const socket = readFileSync(VERIFIER, 'utf8').match(/^operator_socket = (.*)/m)[1];
+// With EARLIER, the files are as a release left them whose console decided itself.
+const { EARLIER } = process.env;
+const keys = EARLIER
+  ? `group = "desk"\noperator_socket = ${socket}`
+  : `verifier_socket = ${socket.replace('operator', 'console')}`;
+writeFileSync(
+  'etc/dta/login/console.toml',
+  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\n${keys}\n`,
+);
+if (!EARLIER) appendFileSync(VERIFIER, '[help_desk]\ngroup = "desk"\nprotected_groups = ["admins"]\n');
 dta('app', 'add', 'console', '--public', '--redirect', `${DESK}/`);
 await serve(PORT, 'console', '--config', 'etc/dta/login/console.toml');
 const [hana, other] = [await device({ viewport: { width: 1100, height: 800 } }), await device()];
@@ -47,7 +57,10 @@ const token = await hana.locator('[name=token]').first().getAttribute('value');
 await click(hana, 'Invite with a QR code');
 await sees(hana, 'Show this only to');
 const done = JSON.parse(dta('user', 'events', EVE, '--json')).filter(({ address }) => address === 'console hana');
-assert.deepEqual(done.map(({ what }) => what), ['user-added', 'invited', 'user-disabled', 'user-enabled', 'revoked', 'invited']);
+assert.deepEqual(
+  done.map(({ what }) => what),
+  ['user-added', 'invited', 'user-disabled', 'user-enabled', 'revoked', 'invited'],
+);
 
 // What the forms do not offer.
 const post = async (path, form) => (await hana.request.post(DESK + path, { form, maxRedirects: 0 })).status();
@@ -56,6 +69,9 @@ assert.equal(await post('/disable', { name: 'ivan', token: token.toLowerCase() }
 for (const path of ['/invite', '/disable']) assert.equal(await post(path, { name: 'HANA', token }), 409);
 assert.equal(await post('/add', { name: 'mole', groups: 'desk', token }), 200);
 assert.deepEqual(JSON.parse(dta('user', 'show', 'mole', '--json')).groups, []);
+dta('user', 'set', 'mole', '--group', 'admins');
+assert.equal(await post('/disable', { name: 'mole', token }), EARLIER ? 303 : 409);
+assert.match(dta('user', 'show', EVE), /console hana/);
 dta('user', 'set', 'hana', '--group', '');
 assert.equal(await post('/disable', { name: 'ivan', token }), 403);
 dta('user', 'set', 'hana', '--group', 'desk');
@@ -63,7 +79,8 @@ await click(hana, 'Sign out hana');
 await sees(hana, 'You are signed out');
 assert.equal(await post('/disable', { name: 'ivan', token }), 403);
 assert.equal(JSON.parse(dta('user', 'show', 'ivan', '--json')).disabled, false);
-await hana.goto(DESK);
+await hana.goto(`${DESK}/user?name=ivan`);
 await type(hana, 'continue to console', PIN);
-await sees(hana, 'Overview');
+await sees(hana, 'ivan@example.com');
+assert.equal(hana.url(), `${DESK}/user?name=ivan`);
 await browser.close();

@@ -6,7 +6,10 @@ import { ISSUER, browser, device, dta, sees, serve } from './stage.js';
 
 const { port } = new URL(ISSUER);
 const intruder = createServer(({ url }, reply) => {
-  const [type, text] = url === '/' ? ['html', '<main></main><script type="module" src="/page.js"></script>'] : ['javascript', `document.querySelector('main').append('false page')`];
+  const [type, text] =
+    url === '/'
+      ? ['html', '<main></main><script type="module" src="/page.js"></script>']
+      : ['javascript', `document.querySelector('main').append('false page')`];
   reply.writeHead(200, { 'content-type': `text/${type}`, 'cache-control': 'max-age=31536000, immutable' }).end(text);
 }).listen(port, '127.0.0.1');
 await once(intruder, 'listening');
@@ -14,7 +17,9 @@ await once(intruder, 'listening');
 const pages = [await device(), await device()];
 for (const page of pages) {
   await page.goto(ISSUER);
-  await page.evaluate(() => Promise.all(['/page.wasm', '/words/en.json'].map(async (path) => (await fetch(path)).text())));
+  await page.evaluate(() =>
+    Promise.all(['/page.wasm', '/words/en.json'].map(async (path) => (await fetch(path)).text())),
+  );
 }
 intruder.close().closeAllConnections();
 await serve(port, 'portal', '--config', 'etc/dta/login/portal.toml');
@@ -24,7 +29,10 @@ dta('user', 'clean', '--from', 'now', '--to', 'now');
 
 const ways = [
   [dta('user', 'add', 'ann'), 'ann, choose a PIN'],
-  [`${ISSUER}/authorize?client_id=shop&redirect_uri=https://shop.example/&response_type=code&scope=openid`, 'Have an invitation?'],
+  [
+    `${ISSUER}/authorize?client_id=shop&redirect_uri=https://shop.example/&response_type=code&scope=openid`,
+    'Have an invitation?',
+  ],
 ];
 for (const [at, page] of pages.entries()) {
   await page.goto('about:blank');

@@ -11,25 +11,43 @@ const script = await (await fetch(`${ISSUER}/form.js`)).text();
 const vpn = JSON.parse(dta('app', 'add', 'vpn', '--radius', '--json')).client_secret;
 const redeem = async (secret, name, password) => {
   const body = new URLSearchParams({ 'User-Name': name, 'User-Password': password });
-  return (await fetch(`${ISSUER}/otp/radius`, { method: 'POST', headers: { authorization: `Bearer ${secret}` }, body })).status === 204;
+  return (
+    (await fetch(`${ISSUER}/otp/radius`, { method: 'POST', headers: { authorization: `Bearer ${secret}` }, body }))
+      .status === 204
+  );
 };
-const bind = (name, password) => spawnSync('ldapwhoami', ['-x', '-H', LDAP, '-D', `uid=${name},dc=example`, '-w', password]).status === 0;
-const accepts = (name, password) => (LDAP ? bind(name, password) : redeem(readFileSync('secret', 'utf8'), name, password));
+const bind = (name, password) =>
+  spawnSync('ldapwhoami', ['-x', '-H', LDAP, '-D', `uid=${name},dc=example`, '-w', password]).status === 0;
+const accepts = (name, password) =>
+  LDAP ? bind(name, password) : redeem(readFileSync('secret', 'utf8'), name, password);
+
+const other = (name) => (name === 'alice' ? 'alice@corp.example' : 'alice');
 
 let posted;
 const server = createServer(async (request, reply) => {
   reply.setHeader('content-type', request.url === '/form.js' ? 'text/javascript' : 'text/html');
   if (request.method === 'GET') {
-    return reply.end(request.url === '/form.js' ? script : `<main><form method="post"><input name="user"><input type="password" name="word"><input type="submit" name="go" value="Log in"></form></main>
-      <script src="form.js" data-login="${ISSUER}" data-application="wiki" defer></script>`);
+    return reply.end(
+      request.url === '/form.js'
+        ? script
+        : `<main><form method="post"><input name="user"><input type="password" name="word"><input type="submit" name="go" value="Log in"></form></main>
+      <script src="form.js" data-login="${ISSUER}" data-application="wiki" defer></script>`,
+    );
   }
   posted = Object.fromEntries(new URLSearchParams(await text(request)));
-  const [atTheVpn, asBen] = [await redeem(vpn, posted.user, posted.word), await accepts('ben', posted.word)];
-  reply.end(`<main>${posted.user} ${posted.go}: ${[atTheVpn, asBen, await accepts(posted.user, posted.word), await accepts(posted.user, posted.word)]}</main>`);
+  const [atTheVpn, asAnother] = [
+    await redeem(vpn, posted.user, posted.word),
+    (await accepts('ben', posted.word)) || (await accepts(other(posted.user), posted.word)),
+  ];
+  reply.end(
+    `<main>${posted.user} ${posted.go}: ${[atTheVpn, asAnother, await accepts(posted.user, posted.word), await accepts(posted.user, posted.word)]}</main>`,
+  );
 }).listen(PORT, '127.0.0.1');
 
 const page = await device();
 dta('user', 'add', 'ben');
+const namesake = await device();
+await enrol(namesake, dta('user', 'add', 'alice@corp.example'), PIN);
 await enrol(page, dta('user', 'add', 'alice'), PIN);
 await click(page, 'One-time password');
 await sees(page, 'which application?');
@@ -41,6 +59,19 @@ assert.equal(posted, undefined);
 await type(page, 'continue to wiki', PIN);
 await sees(page, 'alice Log in: false,false,true,false');
 assert.equal(page.url(), APP);
+await namesake.goto(APP);
+await click(namesake, 'Sign in with PIN');
+await type(namesake, 'continue to wiki', PIN);
+await sees(namesake, 'alice@corp.example Log in: false,false,true,false');
+if (LDAP) {
+  await page.goto(ISSUER);
+  await click(page, 'One-time password');
+  await click(page, 'wiki');
+  await type(page, 'PIN', PIN);
+  const own = ['-x', '-H', LDAP, '-D', 'uid=alice,dc=example', '-w', await page.locator('.code').innerText()];
+  const input = 'dn: uid=alice,dc=example\nchangetype: modify\nreplace: userPassword\nuserPassword: for-good\n';
+  assert.match(spawnSync('ldapmodify', own, { input, encoding: 'utf8' }).stderr, /Insufficient access/);
+}
 await page.goto(`${ISSUER}/#password=vpn&state=1`);
 await sees(page, 'gets no passwords');
 await browser.close();

@@ -13,7 +13,12 @@ await once(intruder, 'listening');
 
 const page = await device();
 await page.goto(ISSUER);
-await page.evaluate(() => navigator.serviceWorker.register('/page.js').then(() => navigator.serviceWorker.ready).then(() => {}));
+await page.evaluate(() =>
+  navigator.serviceWorker
+    .register('/page.js')
+    .then(() => navigator.serviceWorker.ready)
+    .then(() => {}),
+);
 intruder.close().closeAllConnections();
 await page.reload();
 await sees(page, 'false page');

@@ -4,7 +4,12 @@ import { createServer } from 'node:http';
 import * as oidc from 'openid-client';
 
 const { ISSUER, PORT } = process.env;
-const config = await oidc.discovery(new URL(ISSUER), 'my-app', {}, oidc.ClientSecretBasic(readFileSync('secret', 'utf8')));
+const config = await oidc.discovery(
+  new URL(ISSUER),
+  'my-app',
+  {},
+  oidc.ClientSecretBasic(readFileSync('secret', 'utf8')),
+);
 oidc.enableNonRepudiationChecks(config);
 const [verifier, state, nonce] = [oidc.randomPKCECodeVerifier(), oidc.randomState(), oidc.randomNonce()];
 const redirect_uri = `http://localhost:${PORT}/oauth2/callback`;
@@ -12,7 +17,14 @@ const pkce = { code_challenge: await oidc.calculatePKCECodeChallenge(verifier), 
 
 createServer(async ({ url }, reply) => {
   if (url === '/') {
-    const location = oidc.buildAuthorizationUrl(config, { redirect_uri, scope: 'openid email', state, nonce, max_age: 600, ...pkce });
+    const location = oidc.buildAuthorizationUrl(config, {
+      redirect_uri,
+      scope: 'openid email',
+      state,
+      nonce,
+      max_age: 600,
+      ...pkce,
+    });
     return reply.writeHead(303, { location: location.href }).end();
   }
   const checks = { pkceCodeVerifier: verifier, expectedState: state, expectedNonce: nonce, maxAge: 600 };

@@ -12,14 +12,18 @@ const [sent, complaints] = [[], []];
 for (const context of [desktop.context(), phone.context()]) {
   context.on('request', (request) => sent.push(`${request.url().split('#')[0]} ${request.postData()}`));
   context.on('weberror', (error) => complaints.push(error.error()));
-  context.on('console', (line) => line.type() === 'error' && !line.text().includes('Failed to load') && complaints.push(line.text()));
+  context.on(
+    'console',
+    (line) => line.type() === 'error' && !line.text().includes('Failed to load') && complaints.push(line.text()),
+  );
 }
 
 async function tabTo(name, key) {
-  const focused = () => desktop.evaluate(() => {
-    const at = document.activeElement;
-    return at.ariaLabel ?? (at.labels?.[0] ?? at).textContent;
-  });
+  const focused = () =>
+    desktop.evaluate(() => {
+      const at = document.activeElement;
+      return at.ariaLabel ?? (at.labels?.[0] ?? at).textContent;
+    });
   for (let tabs = 0; (await focused()) !== name; tabs++) {
     assert.ok(tabs < 30, `the keyboard does not reach ${name}`);
     await desktop.keyboard.press('Tab');
@@ -128,11 +132,15 @@ for (const command of ['add', 'invite']) {
   await choose('Sign in');
   await examine(desktop, 'who', 'Who is signing in?');
   await choose('Bob');
-  for (const text of ['Bob, your PIN', '2 tries left', 'locks this device for good']) await type(desktop, text, '000000');
+  for (const text of ['Bob, your PIN', '2 tries left', 'locks this device for good'])
+    await type(desktop, text, '000000');
   await sees(desktop, 'locked after too many');
 }
 await sees(desktop, 'signed in as Bob');
-assert.deepEqual(JSON.parse(dta('user', 'show', 'bob', '--json')).devices.map(({ state }) => state), ['removed', 'active']);
+assert.deepEqual(
+  JSON.parse(dta('user', 'show', 'bob', '--json')).devices.map(({ state }) => state),
+  ['removed', 'active'],
+);
 
 await desktop.goto(`${ISSUER}/authorize?client_id=example&redirect_uri=https://evil.example`);
 await examine(desktop, 'problem', 'has not registered');
@@ -140,16 +148,20 @@ await examine(desktop, 'problem', 'has not registered');
 // Where each secret went.
 const [{ token, mpin_id, exportable }] = await desktop.evaluate(async () => {
   const all = await (await import('/device.js')).locals();
-  return Promise.all(all.map(async ({ token: { key, iv, sealed }, device, signer }) => ({
-    token: [...new Uint8Array(await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, key, sealed))],
-    mpin_id: device.mpin_id,
-    exportable: signer.extractable || key.extractable,
-  })));
+  return Promise.all(
+    all.map(async ({ token: { key, iv, sealed }, device, signer }) => ({
+      token: [...new Uint8Array(await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, key, sealed))],
+      mpin_id: device.mpin_id,
+      exportable: signer.extractable || key.extractable,
+    })),
+  );
 });
-const carriers = (secret) => [...new Set(sent.filter((line) => line.match(secret)).map((line) => line.split(' ')[0].split('/').pop()))];
+const carriers = (secret) => [
+  ...new Set(sent.filter((line) => line.match(secret)).map((line) => line.split(' ')[0].split('/').pop())),
+];
 assert.deepEqual(carriers(`\\b${PIN}\\b|${Buffer.from(token).toString('hex')}`), []);
 assert.deepEqual(carriers(invitation.split('=')[1]), ['invitation', 'enrol']);
-assert.deepEqual(carriers(mpin_id), ['enrol', 'permit', 'begin']);
+assert.deepEqual(carriers(mpin_id), ['enrol', 'permit', 'begin', 'admission']);
 assert.ok(!exportable && sent.every((line) => line.startsWith(ISSUER) || line.startsWith(APP)));
 assert.deepEqual(complaints, []);
 await browser.close();

@@ -3,14 +3,36 @@ import assert from 'node:assert/strict';
 import { isGuessable } from '../web/guessable.js';
 import { ISSUER, browser, click, device, dta, enrol, examine, sees, type } from './stage.js';
 
-for (const pin of ['963852', '987456', '1470', '0000', '1234', '4321', '1212', '2580', '1984', '000000', '123456', '654321', '123123', '112233', '123321', '696969', '159753', '12345678']) {
+for (const pin of [
+  '963852',
+  '987456',
+  '1470',
+  '0000',
+  '1234',
+  '4321',
+  '1212',
+  '2580',
+  '1984',
+  '000000',
+  '123456',
+  '654321',
+  '123123',
+  '112233',
+  '123321',
+  '696969',
+  '159753',
+  '12345678',
+]) {
   assert.ok(isGuessable(pin), pin);
 }
 const refused = Array.from({ length: 10_000 }, (_, pin) => String(pin).padStart(4, '0')).filter(isGuessable);
 assert.ok(refused.length < 400, `${refused.length} of 10,000`);
 
 const [FIRST, SECOND, THIRD] = ['904711', '581306', '370952'];
-const page = await device({ viewport: { width: 1024, height: 700 }, userAgent: 'Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0' });
+const page = await device({
+  viewport: { width: 1024, height: 700 },
+  userAgent: 'Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0',
+});
 const states = () => JSON.parse(dta('user', 'show', 'alice', '--json')).devices.map(({ state }) => state);
 const invitation = dta('user', 'add', 'alice');
 await page.goto(invitation);
@@ -19,7 +41,10 @@ await examine(page, 'storage', 'Firefox will now ask');
 await type(page, 'same PIN again', FIRST);
 await sees(page, 'You are signed in');
 assert.equal(await page.title(), 'Your devices · <Acme>');
-assert.equal(await page.getByRole('link', { name: 'desk@acme.example' }).getAttribute('href'), 'mailto:desk@acme.example');
+assert.equal(
+  await page.getByRole('link', { name: 'desk@acme.example' }).getAttribute('href'),
+  'mailto:desk@acme.example',
+);
 await page.waitForFunction(() => document.getElementById('logo').width === 56);
 
 // A thief has copied the token, and knows the PIN.
@@ -32,7 +57,11 @@ await type(page, 'Choose a new PIN', SECOND);
 await type(page, 'same PIN again', SECOND);
 await examine(page, 'changed', 'Your PIN is changed');
 assert.deepEqual(states(), ['removed', 'active']);
-const theft = await page.evaluate(async (pin) => (await import('/device.js')).logIn(window.copy, pin, { to: 'sign-in' }).catch((error) => error.message), FIRST);
+const theft = await page.evaluate(
+  async (pin) =>
+    (await import('/device.js')).logIn(window.copy, pin, { to: 'sign-in' }).catch((error) => error.message),
+  FIRST,
+);
 assert.equal(theft, 'removed');
 
 await page.goto(invitation);

@@ -17,7 +17,12 @@ export async function serve(port, ...words) {
   const server = spawn(DTA, words, { stdio: 'ignore' });
   server.unref();
   process.on('exit', () => server.kill('SIGKILL'));
-  const listens = () => new Promise((is) => connect(port, '127.0.0.1', () => is(true)).on('error', () => is(false)).end());
+  const listens = () =>
+    new Promise((is) =>
+      connect(port, '127.0.0.1', () => is(true))
+        .on('error', () => is(false))
+        .end(),
+    );
   while (!(await listens())) assert.equal(await setTimeout(50, server.exitCode), null);
 }
 
@@ -31,22 +36,34 @@ export async function device(options) {
 }
 
 export async function sees(page, text) {
-  await page.locator('html:not(.busy) main').getByText(text).first().waitFor().catch(async () => {
-    assert.fail(`no "${text}" in: ${await page.innerText('body')}`);
-  });
+  await page
+    .locator('html:not(.busy) main')
+    .getByText(text)
+    .first()
+    .waitFor()
+    .catch(async () => {
+      assert.fail(`no "${text}" in: ${await page.innerText('body')}`);
+    });
 }
 
 /** The view has no finding of axe in light or dark, and at 400 % zoom it needs no scrolling sideways. */
 export async function examine(page, name, text) {
   await sees(page, text);
   await page.evaluate(axe.source);
-  const shoot = (kind) => page.screenshot({
-    path: fileURLToPath(new URL(`../../../target/screenshots/${name}-${kind}.png`, import.meta.url)), fullPage: true, caret: 'initial',
-  });
+  const shoot = (kind) =>
+    page.screenshot({
+      path: fileURLToPath(new URL(`../../../target/screenshots/${name}-${kind}.png`, import.meta.url)),
+      fullPage: true,
+      caret: 'initial',
+    });
   for (const colorScheme of ['dark', 'light']) {
     await page.emulateMedia({ colorScheme });
     const { violations } = await page.evaluate(() => window.axe.run({ rules: { 'target-size': { enabled: true } } }));
-    assert.deepEqual(violations.map(({ id, nodes }) => [id, nodes[0].html]), [], name);
+    assert.deepEqual(
+      violations.map(({ id, nodes }) => [id, nodes[0].html]),
+      [],
+      name,
+    );
     await shoot(colorScheme);
   }
   const size = page.viewportSize();
@@ -62,7 +79,11 @@ export async function type(page, text, typed) {
   await page.keyboard.type(`${typed}\n`);
 }
 
-export const click = (page, name) => page.getByRole('button', { name, exact: true }).or(page.getByRole('link', { name, exact: true })).click();
+export const click = (page, name) =>
+  page
+    .getByRole('button', { name, exact: true })
+    .or(page.getByRole('link', { name, exact: true }))
+    .click();
 
 export async function enrol(page, invitation, pin) {
   await page.goto('about:blank');

@@ -1,8 +1,9 @@
 // Served for every service worker request. This page has no service worker, so any that a browser updates was planted by an attacker.
 /** @typedef {{ url: string, navigate(url: string): Promise<unknown> }} Tab */
-const worker = /** @type {{ skipWaiting(): void, registration: ServiceWorkerRegistration, clients: { matchAll(): Promise<Tab[]> } }} */ (
-  /** @type {unknown} */ (self)
-);
+const worker =
+  /** @type {{ skipWaiting(): void, registration: ServiceWorkerRegistration, clients: { matchAll(): Promise<Tab[]> } }} */ (
+    /** @type {unknown} */ (self)
+  );
 
 async function leave() {
   await worker.registration.unregister();
@@ -12,4 +13,6 @@ async function leave() {
 }
 
 addEventListener('install', () => worker.skipWaiting());
-addEventListener('activate', (event) => /** @type {Event & { waitUntil(work: Promise<void>): void }} */ (event).waitUntil(leave()));
+addEventListener('activate', (event) =>
+  /** @type {Event & { waitUntil(work: Promise<void>): void }} */ (event).waitUntil(leave()),
+);

@@ -10,7 +10,7 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @property {string} identity
  * @property {number} digits
  * @property {{ mpin_id: string, public_key: string }} device
- * @property {CryptoKey} signer
+ * @property {CryptoKey | Wrapped} signer With a third factor it is wrapped like the token, so that a copy can sign nothing.
  * @property {Wrapped} token
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
@@ -20,6 +20,8 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @typedef {{ name: string, wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {{ memory: WebAssembly.Memory, reserve(length: number): number, run(): number, address(): number }} Library
  */
+
+const P256 = { name: 'ECDSA', namedCurve: 'P-256' };
 
 /** The message is an error code, which login/page/words maps to a text. */
 export class Refusal extends Error {
@@ -57,26 +59,55 @@ const opened = new WeakMap();
 
 /** @param {Local} local @returns {Promise<TokenKey>} */
 async function open(local) {
-  const lock = await (opened.get(local) ?? lockOf(local.token).catch(() => Promise.reject(new Refusal('not-verified'))));
+  const lock = await (opened.get(local) ??
+    lockOf(local.token).catch(() => Promise.reject(new Refusal('not-verified'))));
   opened.set(local, lock);
   return lock;
 }
 
+/** ECDSA by the device's key, as `r || s`. @param {Local} local @param {string} text */
+async function signText(local, text) {
+  const [{ subtle }, { signer }] = [crypto, local];
+  const load = (/** @type {ArrayBuffer} */ key) => subtle.importKey('pkcs8', key, P256, false, ['sign']);
+  const key = 'sealed' in signer ? await wiping(await unwrap(await open(local), signer), load) : signer;
+  return subtle.sign({ name: 'ECDSA', hash: 'SHA-256' }, key, new TextEncoder().encode(text));
+}
+
+/** @template T @param {ArrayBuffer} secret @param {(secret: ArrayBuffer) => Promise<T>} use */
+const wiping = (secret, use) => use(secret).finally(() => new Uint8Array(secret).fill(0));
+
+/**
+ * An earlier release left the signing key of a third factor's device unwrapped. That key cannot be exported, so the
+ * device has to enrol a successor.
+ * @param {Local} local
+ */
+export const needsRenewal = ({ token, signer }) => Boolean(token.credential) && !('sealed' in signer);
+
 /** @param {string} name @param {boolean} isPersonal Whether it asks for a fingerprint or face. */
-export const newLock = (name, isPersonal) => (isPersonal ? personalLock(name).catch(() => Promise.reject(new Refusal('no-third-factor'))) : plainLock());
+export const newLock = (name, isPersonal) =>
+  isPersonal ? personalLock(name).catch(() => Promise.reject(new Refusal('no-third-factor'))) : plainLock();
 
 /**
  * Enrols the device that takes the place of `local`, and keeps its third factor.
  * @param {Local} local @param {{ code: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin
  */
 export async function succeed(local, { code, takes_proof_v2 }, label, pin) {
-  return enrol(code, { ...local, takes_proof_v2 }, label, pin, await (local.token.credential ? open(local) : plainLock()));
+  return enrol(
+    code,
+    { ...local, takes_proof_v2 },
+    label,
+    pin,
+    await (local.token.credential ? open(local) : plainLock()),
+  );
 }
 
 /** @param {string} code @param {{ user: string, name: string, takes_proof_v2?: boolean }} invited @param {string} label @param {string} pin @param {TokenKey} lock @returns {Promise<Local>} */
 export async function enrol(code, invited, label, pin, lock) {
   const { subtle } = crypto;
-  const pair = await subtle.generateKey({ name: 'ECDSA', namedCurve: 'P-256' }, false, ['sign']);
+  const pair = await subtle.generateKey(P256, Boolean(lock.credential), ['sign']);
+  const signer = lock.credential
+    ? await wiping(await subtle.exportKey('pkcs8', pair.privateKey), (key) => wrap(lock, key))
+    : pair.privateKey;
   const device = { mpin_id: invited.user + random(16), public_key: hex(await subtle.exportKey('raw', pair.publicKey)) };
   const identity = hex(await subtle.digest('SHA-256', bytes(device.mpin_id + device.public_key)));
   const seed = random(32);
@@ -87,7 +118,7 @@ export async function enrol(code, invited, label, pin, lock) {
   const before = (await locals()).find((one) => one.user === user);
   // One that has never logged in is replaced by this enrolment, and the one before it still has to end.
   const previous = before?.previous ?? before;
-  const local = { user, name, identity, digits: pin.length, device, signer: pair.privateKey, token, previous };
+  const local = { user, name, identity, digits: pin.length, device, signer, token, previous };
   opened.set(local, lock);
   await keep(local);
   void navigator.storage?.persist?.();
@@ -109,12 +140,14 @@ export async function logIn(local, pin, purpose) {
   if (previous) await keep(Object.assign(local, { previous: undefined }));
   const accepted = await prove(local, pin, purpose);
   if (name !== accepted.name) await keep(Object.assign(local, { name: accepted.name }));
-  return first ? { ...accepted, redirect: first.redirect, wrong: first.wrong, new_devices: first.new_devices } : accepted;
+  return first
+    ? { ...accepted, redirect: first.redirect, wrong: first.wrong, new_devices: first.new_devices }
+    : accepted;
 }
 
 /** @param {Local} local @param {string} pin @param {Purpose} purpose @returns {Promise<Accepted>} */
 async function prove(local, pin, purpose) {
-  const { device, identity, signer } = local;
+  const { device, identity } = local;
   const token = hex(await unwrap(await open(local), local.token));
   const permit = await call('permit', device);
   const factors = { identity, token, pin, permit, x: random(64) };
@@ -122,18 +155,19 @@ async function prove(local, pin, purpose) {
   const { login, y, takes_proof } = await call('begin', { device, purpose, day: permit?.day, u });
   const answer = await compute({ prove: { ...factors, y, login } });
   const [v, proof] = [answer.slice(0, u.length), answer.slice(u.length)];
-  const signed = new TextEncoder().encode(['dta login v1', login, identity, u, y, v].join('\n'));
-  const signature = hex(await crypto.subtle.sign({ name: 'ECDSA', hash: 'SHA-256' }, signer, signed));
+  const signature = hex(await signText(local, ['dta login v1', login, identity, u, y, v].join('\n')));
   return call('finish', { login, v, signature, ...(takes_proof && { proof }) });
 }
 
 /** A compact JWS by this device's key. The verifier expects exactly this header. @param {Local} local @param {object} claims */
-export async function sign({ device, signer, user }, claims) {
+export async function sign(local, claims) {
+  const { device, user } = local;
   const [x, y] = [2, 66].map((at) => base64(bytes(device.public_key.slice(at, at + 64))));
   const header = { alg: 'ES256', typ: 'dta-sign+jwt', jwk: { crv: 'P-256', kty: 'EC', x, y } };
-  const signed = [header, { ...claims, sub: user }].map((part) => base64(new TextEncoder().encode(JSON.stringify(part)))).join('.');
-  const signature = await crypto.subtle.sign({ name: 'ECDSA', hash: 'SHA-256' }, signer, new TextEncoder().encode(signed));
-  return `${signed}.${base64(new Uint8Array(signature))}`;
+  const signed = [header, { ...claims, sub: user }]
+    .map((part) => base64(new TextEncoder().encode(JSON.stringify(part))))
+    .join('.');
+  return `${signed}.${base64(new Uint8Array(await signText(local, signed)))}`;
 }
 
 /** @type {WebAssembly.Module | undefined} */
@@ -144,14 +178,17 @@ export async function prepare() {
   if (!crypto.subtle || !self.WebAssembly) throw new Refusal('browser');
   const integrity = document.documentElement.dataset.library;
   // A copy in the cache that has another hash is of another release, or forged.
-  const library = () => fetch('/page.wasm', { integrity }).catch(() => fetch('/page.wasm', { integrity, cache: 'reload' }));
+  const library = () =>
+    fetch('/page.wasm', { integrity }).catch(() => fetch('/page.wasm', { integrity, cache: 'reload' }));
   compiled ??= await WebAssembly.compileStreaming(library());
   return compiled;
 }
 
 /** Runs one request to login/page/src/lib.rs in fresh memory, which is wiped afterwards. @param {object} request */
 async function compute(request) {
-  const { memory, reserve, run, address } = /** @type {Library} */ ((await WebAssembly.instantiate(await prepare())).exports);
+  const { memory, reserve, run, address } = /** @type {Library} */ (
+    (await WebAssembly.instantiate(await prepare())).exports
+  );
   const text = new TextEncoder().encode(JSON.stringify(request));
   const start = reserve(text.length);
   new Uint8Array(memory.buffer).set(text, start);
@@ -182,7 +219,11 @@ function store(mode, work) {
 const hex = (buffer) => Array.from(new Uint8Array(buffer), (byte) => byte.toString(16).padStart(2, '0')).join('');
 
 /** For URLs, without padding. @param {Uint8Array} data */
-const base64 = (data) => btoa(String.fromCharCode(...data)).replace(/=/g, '').replace(/\+/g, '-').replace(/\//g, '_');
+const base64 = (data) =>
+  btoa(String.fromCharCode(...data))
+    .replace(/=/g, '')
+    .replace(/\+/g, '-')
+    .replace(/\//g, '_');
 
 /** @param {string} digits */
 const bytes = (digits) => Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));

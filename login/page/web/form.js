@@ -5,10 +5,17 @@
   const { login, application = '', label = 'Sign in with PIN' } = document.currentScript?.dataset ?? {};
   const password = /** @type {?HTMLInputElement} */ (document.querySelector('form input[type=password]'));
   const form = password?.form;
-  const user = /** @type {?HTMLInputElement} */ (form?.querySelector('[autocomplete=username]') ?? form?.querySelector('[type=text], [type=email], input:not([type])'));
-  if (!login || !password || !form || !user) return console.error('form.js needs data-login, and a form with a name and a password');
+  const user = /** @type {?HTMLInputElement} */ (
+    form?.querySelector('[autocomplete=username]') ??
+      form?.querySelector('[type=text], [type=email], input:not([type])')
+  );
+  if (!login || !password || !form || !user)
+    return console.error('form.js needs data-login, and a form with a name and a password');
 
-  const button = Object.assign(form.appendChild(document.createElement('button')), { type: 'button', textContent: label });
+  const button = Object.assign(form.appendChild(document.createElement('button')), {
+    type: 'button',
+    textContent: label,
+  });
   button.onclick = () => {
     const state = crypto.randomUUID();
     sessionStorage.setItem('dta-state', state);

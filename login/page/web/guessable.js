@@ -25,7 +25,8 @@ export function isGuessable(pin) {
     // 123321
     (pin === half + reversed(half) && isRun(half)) ||
     /^(19[3-9]|20[0-3])\d$/.test(pin) ||
-    (pin.length === 6 && [half, pin.slice(3)].every((part) => LINES.includes(part) || LINES.includes(reversed(part)))) ||
+    (pin.length === 6 &&
+      [half, pin.slice(3)].every((part) => LINES.includes(part) || LINES.includes(reversed(part)))) ||
     PATTERNS.includes(pin) ||
     PATTERNS.includes(reversed(pin))
   );

@@ -1,8 +1,38 @@
 // The views of the PIN page, and the navigation between them. The URL's fragment selects what the page does.
-import { Refusal, call, enrol, fallBack, forget, locals, logIn, newLock, prepare, sign, succeed } from './device.js';
+import {
+  Refusal,
+  call,
+  enrol,
+  fallBack,
+  forget,
+  locals,
+  logIn,
+  needsRenewal,
+  newLock,
+  prepare,
+  sign,
+  succeed,
+} from './device.js';
 import { isGuessable } from './guessable.js';
 import { askApproval, showDigits, usePhone } from './phone.js';
-import { brand, button, byId, describeBrowser, explain, h, p, pinForm, post, qrCode, show, showCode, speak, t, textForm, when } from './view.js';
+import {
+  brand,
+  button,
+  byId,
+  describeBrowser,
+  explain,
+  h,
+  p,
+  pinForm,
+  post,
+  qrCode,
+  show,
+  showCode,
+  speak,
+  t,
+  textForm,
+  when,
+} from './view.js';
 import { mayVerifyPeople } from './wrapping.js';
 
 /**
@@ -21,6 +51,7 @@ import { mayVerifyPeople } from './wrapping.js';
  * @property {(local: Local) => Purpose | Promise<Purpose>} purpose
  * @property {(accepted: Accepted) => unknown} then
  * @property {(Node | false | undefined)[]} more
+ * @property {{ name: string, wanted: Purpose }} [at] The application, if its groups can refuse the task.
  */
 
 /** Refusals after which another PIN does not help. */
@@ -58,7 +89,12 @@ async function start() {
     if (failure) throw failure;
     await Promise.all([prepare(), firstView()]);
   } catch (error) {
-    show(t('problem.title'), p(explain(error)), button(t('problem.again'), () => location.reload()), button(t('problem.home'), () => location.assign(new URL('.', import.meta.url)), 'quiet'));
+    show(
+      t('problem.title'),
+      p(explain(error)),
+      button(t('problem.again'), () => location.reload()),
+      button(t('problem.home'), () => location.assign(new URL('.', import.meta.url)), 'quiet'),
+    );
   }
 }
 
@@ -66,9 +102,19 @@ function firstView() {
   const [code, logout, screen] = ['code', 'logout', 'approve'].map((name) => wish().get(name));
   approving = null;
   if (screen) return approve(screen);
-  if (code) return invitation(code).catch((error) => (is(error, 'unknown-code', 'used-code') ? spentInvitation(error) : Promise.reject(error)));
-  if (logout) return show(t('out.ask'), p(t('out.why')), button(t('out.do'), () => signOut(logout), 'main'), button(t('out.stay'), home));
-  if (wish().has('signed-out') && !context.account) return signedOut();
+  if (code)
+    return invitation(code).catch((error) =>
+      is(error, 'unknown-code', 'used-code') ? spentInvitation(error) : Promise.reject(error),
+    );
+  if (logout)
+    return show(
+      t('out.ask'),
+      p(t('out.why')),
+      button(t('out.do'), () => signOut(logout), 'main'),
+      button(t('out.stay'), home),
+    );
+  if (wish().has('signed-out') && !context.account)
+    return wish().get('signed-out') === 'nobody' ? nobodyHere() : signedOut();
   if (wish().has('password') && !taker()?.form) throw new Refusal('no-passwords');
   if (isForSomethingElse()) return welcome();
   if (context.asked?.refuses) return notAllowed();
@@ -83,14 +129,16 @@ async function home() {
 
 /** @param {string[]} languages */
 function offerLanguages(languages) {
-  const offers = languages.filter((language) => language !== document.documentElement.lang).map((language) => {
-    const choose = () => {
-      chosenLanguage = language;
-      return start();
-    };
-    const name = new Intl.DisplayNames(language, { type: 'language' }).of(language) ?? language;
-    return Object.assign(button(name, choose, 'quiet'), { lang: language });
-  });
+  const offers = languages
+    .filter((language) => language !== document.documentElement.lang)
+    .map((language) => {
+      const choose = () => {
+        chosenLanguage = language;
+        return start();
+      };
+      const name = new Intl.DisplayNames(language, { type: 'language' }).of(language) ?? language;
+      return Object.assign(button(name, choose, 'quiet'), { lang: language });
+    });
   byId('languages').replaceChildren(...offers);
 }
 
@@ -106,7 +154,7 @@ async function welcome() {
 
 async function chooseUser() {
   const people = (await locals()).map((local) => button(local.name, () => signIn(local)));
-  show(t('who.title'), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
+  show(t('who.title'), sentBy(), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
 }
 
 /** @param {Local} local @returns {Promise<void>} */
@@ -115,8 +163,10 @@ async function signIn(local) {
   const previous = is(refusal, 'removed') && (await fallBack(local));
   if (previous) return signIn(previous);
   if (is(refusal, ...FINAL)) return deviceIsOut(local, refusal);
-  const { why, submit, purpose, then, more } = task();
-  const attempt = (/** @type {string} */ pin) => afterMoving(local, pin, (device, itsPin) => tryPin(device, itsPin, purpose, then));
+  const { why, submit, purpose, then, more, at } = task();
+  if (at && (await isRefused(local, at.wanted))) return notAllowed(at.name, t('denied.who', { name: local.name }));
+  const attempt = (/** @type {string} */ pin) =>
+    afterMoving(local, pin, (device, itsPin) => tryPin(device, itsPin, purpose, then));
   show(
     t('pin.title', { name: local.name }),
     ...why,
@@ -129,7 +179,19 @@ async function signIn(local) {
   scrollTo(0, 0);
 }
 
+/** Asks before the PIN, so that nobody types it in vain. @param {Local} local @param {Purpose} wanted */
+const isRefused = ({ device }, wanted) =>
+  call('admission', { device, wanted }).then(
+    () => false,
+    (error) => is(error, 'not-allowed'),
+  );
+
 const taker = () => context.passwords?.find(({ id }) => id === wish().get('password'));
+
+/** The name of the application that has sent the person here, if one has. */
+const destination = () => taker()?.name ?? taker()?.id ?? application();
+
+const sentBy = () => !!destination() && p(t('pin.for', { application: destination() }));
 
 /** @returns {Task} */
 function task() {
@@ -137,34 +199,55 @@ function task() {
   if (approving) {
     const { code, application } = approving;
     const then = (/** @type {Accepted} */ accepted) => showDigits(accepted.code, home);
-    return { why: [p(t('approve.pin', { application }))], submit: t('continue'), purpose: () => ({ to: 'approve', code }), then, more: [] };
+    const wanted = { to: 'approve', code };
+    return {
+      why: [p(t('approve.pin', { application }))],
+      submit: t('continue'),
+      purpose: () => wanted,
+      then,
+      more: [],
+      at: { name: application, wanted },
+    };
   }
   if (signing) {
     const [{ text, sha256 }] = signing.authorization_details;
     return {
-      why: [p(t('sign.why', { application: application() })), h('p', { class: 'text', dir: 'auto', translate: 'no' }, text), !!sha256 && h('small', {}, t('sign.document', { sha256 }))],
+      why: [
+        p(t('sign.why', { application: application() })),
+        h('p', { class: 'text', dir: 'auto', translate: 'no' }, text),
+        !!sha256 && h('small', {}, t('sign.document', { sha256 })),
+      ],
       submit: t('sign.do'),
       purpose: async (local) => ({ to: 'sign', request, signature: await sign(local, signing) }),
       then: goOn,
       more: [button(t('sign.refuse'), () => call('refuse', { request }).then(goOn))],
+      at: { name: application(), wanted: { to: 'sign', request } },
     };
   }
-  const name = form ? (form.name ?? form.id) : application();
+  const name = destination();
+  const wanted = form && { to: 'get-password', application: form.id, state: wish().get('state') ?? '' };
   return {
     why: [p(name ? t('pin.for', { application: name }) : t('pin.here'))],
     submit: t('pin.submit'),
-    purpose: form ? () => ({ to: 'get-password', application: form.id, state: wish().get('state') ?? '' }) : signingIn,
+    purpose: wanted ? () => wanted : signingIn,
+    at: wanted && { name, wanted },
     then: goOn,
     more: [name ? phoneOffer('quiet') : screenOffer('quiet')],
   };
 }
 
 /** @param {'quiet' | ''} [kind] */
-const phoneOffer = (kind) => context.asked?.phone && button(t('phone.use'), () => usePhone(wish().get('request'), goOn, welcome), kind);
+const phoneOffer = (kind) =>
+  context.asked?.phone && button(t('phone.use'), () => usePhone(wish().get('request'), goOn, welcome), kind);
 
 /** @param {'quiet' | ''} [kind] */
 function screenOffer(kind) {
-  const ask = () => show(t('approve.other'), textForm(t('approve.code'), 'off', (typed) => approve(typed.replace(/.*approve=/, ''))), back(home));
+  const ask = () =>
+    show(
+      t('approve.other'),
+      textForm(t('approve.code'), 'off', (typed) => approve(typed.replace(/.*approve=/, ''))),
+      back(home),
+    );
   return context.phone && button(t('approve.other'), ask, kind);
 }
 
@@ -178,32 +261,61 @@ function approve(code) {
 }
 
 /**
- * A device under the previous master key first enrols its successor. While a D-TA is away, it stays as it is.
+ * A device under the previous master key first enrols its successor, and so does one that needs a new signing key. While a D-TA is away, it stays as it is.
  * @param {Local} local @param {string} pin @param {(device: Local, pin: string) => unknown} then
  */
 async function afterMoving(local, pin, then) {
-  const { moves, new_pin } = context.moving ? await call('key', local.device).catch((error) => (is(error, ...FINAL) ? {} : Promise.reject(error))) : {};
-  if (!moves) return then(local, pin);
+  const { moves, new_pin } = context.moving
+    ? await call('key', local.device).catch((error) => (is(error, ...FINAL) ? {} : Promise.reject(error)))
+    : {};
+  if (!moves && !needsRenewal(local)) return then(local, pin);
   const move = async (/** @type {string} */ code, /** @type {string} */ chosen) => {
     // A verifier that moves devices knows both versions of the proof.
     const next = await succeed(local, { code, takes_proof_v2: true }, '', chosen).catch(() => null);
-    if (next && (await call('permit', next.device).then(() => true, () => false))) {
+    if (
+      next &&
+      (await call('permit', next.device).then(
+        () => true,
+        () => false,
+      ))
+    ) {
       // Whatever fails from here on, the next attempt is the successor's.
       return Promise.resolve(then(next, chosen)).catch((error) => signIn(next).then(() => Promise.reject(error)));
     }
     if (next) await fallBack(next);
-    return chosen === pin ? then(local, pin) : show(t('move.later'), p(t('move.kept')), button(t('continue'), () => then(local, pin), 'main'));
+    return chosen === pin
+      ? then(local, pin)
+      : show(
+          t('move.later'),
+          p(t('move.kept')),
+          button(t('continue'), () => then(local, pin), 'main'),
+        );
   };
-  return tryPin(local, pin, () => ({ to: 'move' }), ({ code }) => {
+  const begin = (/** @type {Accepted} */ { code }) => {
     if (!new_pin) return move(code, pin);
-    return choosePin({ title: t('change.choose'), why: t('move.why'), submit: t('change.title'), old: pin }, local, (chosen) => move(code, chosen));
-  });
+    return choosePin(
+      { title: t('change.choose'), why: t('move.why'), submit: t('change.title'), old: pin },
+      local,
+      (chosen) => move(code, chosen),
+    );
+  };
+  if (moves) return tryPin(local, pin, () => ({ to: 'move' }), begin);
+  // An earlier verifier does not know this purpose, and says so before it counts a try.
+  return logIn(local, pin, { to: 'renew' }).then(
+    (accepted) => news(accepted, () => begin(accepted)),
+    (error) =>
+      is(error, 'malformed')
+        ? then(local, pin)
+        : is(error, ...FINAL)
+          ? deviceIsOut(local, error)
+          : Promise.reject(error),
+  );
 }
 
-function notAllowed() {
+function notAllowed(name = application(), why = t('denied.why', { name: context.account?.name ?? '' })) {
   show(
-    t('denied.title', { application: application() }),
-    p(t('denied.why', { name: context.account?.name ?? '' })),
+    t('denied.title', { application: name }),
+    p(why),
     button(t('pin.other'), chooseUser),
     button(t('account.title'), home, 'quiet'),
   );
@@ -218,7 +330,8 @@ async function tryPin(local, pin, purpose, then) {
 }
 
 /** @param {Local} local @param {string} submit @param {Task['purpose']} purpose @param {Task['then']} then */
-const pinFor = (local, submit, purpose, then) => pinForm({ ...local, submit }, (pin) => tryPin(local, pin, purpose, then));
+const pinFor = (local, submit, purpose, then) =>
+  pinForm({ ...local, submit }, (pin) => tryPin(local, pin, purpose, then));
 
 /** @param {Local} local @param {unknown} refusal @returns {Promise<void>} */
 async function deviceIsOut(local, refusal) {
@@ -239,7 +352,12 @@ function news({ wrong, new_devices }, then) {
   const lines = new_devices.map(({ label, enrolled_at }) => t('news.device', { label, time: when(enrolled_at) }));
   if (wrong) lines.unshift(t('news.wrong', { count: wrong }));
   if (!lines.length) return then();
-  return show(t('news.title'), ...lines.map(p), button(t('continue'), then, 'main'), button(t('news.not-me'), home, 'quiet'));
+  return show(
+    t('news.title'),
+    ...lines.map(p),
+    button(t('continue'), then, 'main'),
+    button(t('news.not-me'), home, 'quiet'),
+  );
 }
 
 /** An application's code lasts a minute, so request it only after the user has read everything. @param {Partial<Accepted>} accepted */
@@ -255,7 +373,7 @@ async function goOn(accepted) {
     return redirect ? location.replace(redirect) : await home();
   } catch (error) {
     if (!is(error, 'not-allowed')) throw error;
-    return refresh().then(notAllowed);
+    return refresh().then(() => notAllowed());
   }
 }
 
@@ -265,6 +383,7 @@ async function askForCode(title = t('code.title'), how = t('code.how')) {
   const { verify_at, mail } = context;
   show(
     title,
+    sentBy(),
     phoneOffer(),
     p(how),
     textForm(t('code.label'), 'one-time-code', (typed) => invitation(typed.replace(/.*code=/, ''))),
@@ -299,9 +418,18 @@ async function invitation(code) {
   const invited = await call('invitation', { code });
   const label = h('input', { value: invited.label ?? describeBrowser(), maxlength: '64', autocomplete: 'off' });
   const willAsk = navigator.userAgent.includes('Firefox') && !(await navigator.storage?.persisted?.());
-  const [personal, isOffered] = [h('input', { type: 'checkbox' }), Boolean(context.third_factor) && (await mayVerifyPeople())];
+  const [personal, isOffered] = [
+    h('input', { type: 'checkbox' }),
+    Boolean(context.third_factor) && (await mayVerifyPeople()),
+  ];
   const finish = async (/** @type {string} */ pin) => {
-    const local = await enrol(code, invited, label.value.trim() || describeBrowser(), pin, await newLock(invited.name, personal.checked));
+    const local = await enrol(
+      code,
+      invited,
+      label.value.trim() || describeBrowser(),
+      pin,
+      await newLock(invited.name, personal.checked),
+    );
     await enrolled(local, pin, await logIn(local, pin, signingIn()));
   };
   choosePin(
@@ -365,8 +493,16 @@ async function account(mine) {
   show(
     t('account.title'),
     p(t('account.who', { name: mine.name })),
-    h('ul', {}, ...mine.devices.map((device) => deviceRow(device, t('remove.do'), () => remove(local, device, mine.devices)))),
-    button(t('add.title'), () => codeFor(local, { to: 'add-device' }, t('add.title'), t('add.how', { site: location.host })), 'main'),
+    h(
+      'ul',
+      {},
+      ...mine.devices.map((device) => deviceRow(device, t('remove.do'), () => remove(local, device, mine.devices))),
+    ),
+    button(
+      t('add.title'),
+      () => codeFor(local, { to: 'add-device' }, t('add.title'), t('add.how', { site: location.host })),
+      'main',
+    ),
     button(t('change.title'), () => changePin(local, mine)),
     screenOffer(),
     !!context.passwords?.length && button(t('otp.title'), () => password(local, context.passwords ?? [])),
@@ -377,7 +513,10 @@ async function account(mine) {
 
 /** @param {Local} local @param {Taker[]} takers */
 function password(local, takers) {
-  const get = (/** @type {Taker} */ { id }, /** @type {string} */ how) => codeFor(local, { to: 'get-password', application: id }, t('otp.title'), how);
+  const get = async (/** @type {Taker} */ { id, name }, /** @type {string} */ how) => {
+    const wanted = { to: 'get-password', application: id };
+    return (await isRefused(local, wanted)) ? notAllowed(name ?? id) : codeFor(local, wanted, t('otp.title'), how);
+  };
   const named = (/** @type {Taker} */ one) => get(one, t('otp.for', { application: one.name ?? one.id }));
   if (takers.length === 1) return takers[0].form ? named(takers[0]) : get(takers[0], t('otp.how'));
   return show(t('otp.which'), ...takers.map((one) => button(one.name ?? one.id, () => named(one))), back(home));
@@ -420,13 +559,25 @@ function changePin(local, mine) {
   const choose = async (/** @type {string} */ old, /** @type {Accepted} */ { code }) => {
     const invited = await call('invitation', { code });
     const finish = async (/** @type {string} */ pin) => {
-      const next = await succeed(local, { ...invited, code }, label, pin).catch((error) => Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error));
+      const next = await succeed(local, { ...invited, code }, label, pin).catch((error) =>
+        Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error),
+      );
       await logIn(next, pin, { to: 'sign-in' });
       show(t('change.done'), p(t('change.after')), button(t('done'), home, 'main'));
     };
-    choosePin({ title: t('change.choose'), why: t('enrol.why'), submit: t('change.title'), old }, { name: invited.name, digits: invited.pin_digits }, finish);
+    choosePin(
+      { title: t('change.choose'), why: t('enrol.why'), submit: t('change.title'), old },
+      { name: invited.name, digits: invited.pin_digits },
+      finish,
+    );
   };
-  const check = (/** @type {string} */ old) => tryPin(local, old, () => ({ to: 'add-device' }), (accepted) => choose(old, accepted));
+  const check = (/** @type {string} */ old) =>
+    tryPin(
+      local,
+      old,
+      () => ({ to: 'add-device' }),
+      (accepted) => choose(old, accepted),
+    );
   show(t('change.title'), p(t('change.first')), pinForm({ ...local, submit: t('continue') }, check), back(home));
 }
 
@@ -438,7 +589,12 @@ function codeFor(local, purpose, title, how) {
     show(title, p(how), qr && qrCode(qr, t('add.qr')), shown, button(t('done'), home, 'main'));
     if (qr) void watchCode(shown);
   };
-  show(title, p(t('pin.first')), pinFor(local, t('continue'), () => purpose, present), back(home));
+  show(
+    title,
+    p(t('pin.first')),
+    pinFor(local, t('continue'), () => purpose, present),
+    back(home),
+  );
 }
 
 /** While the code for another device is shown, says when it has been used or has expired. @param {Node} shown */
@@ -450,7 +606,11 @@ async function watchCode(shown) {
     const now = await call('context', {}).catch(() => null);
     const added = now?.account?.devices.find(({ identity }) => !known?.includes(identity));
     if (shown.isConnected && (added || Date.now() > end)) {
-      show(added ? t('add.used', { label: added.label }) : t('add.expired'), added && p(t('add.check')), button(t('done'), home, 'main'));
+      show(
+        added ? t('add.used', { label: added.label }) : t('add.expired'),
+        added && p(t('add.check')),
+        button(t('done'), home, 'main'),
+      );
     }
   }
 }
@@ -463,6 +623,11 @@ async function signOut(logout) {
 
 function signedOut() {
   show(t('out.done'), p(t('out.others')), button(t('pin.submit'), home, 'main'));
+}
+
+/** A browser that was closed has forgotten its session, so a logout cannot end what applications still have of it. */
+function nobodyHere() {
+  show(t('out.nobody'), p(t('out.earlier')), button(t('pin.submit'), home, 'main'));
 }
 
 byId('site').textContent = location.host;

@@ -1,17 +1,13 @@
 // The views in which a phone signs in another screen. The digits travel from the phone to the screen, never the other way.
-import { Refusal, call } from './device.js';
-import { button, describeBrowser, h, p, qrCode, show, showCode, t, textForm } from './view.js';
+import { call } from './device.js';
+import { button, describeBrowser, digitsForm, h, p, qrCode, show, showCode, t } from './view.js';
 
 const DIGITS = 6;
 
 /** On the screen. @param {?string} request @param {(confirmed: { onward: string }) => unknown} then @param {() => unknown} leave */
 export async function usePhone(request, then, leave) {
   const { code, qr } = await call('phone', { request, browser: describeBrowser() });
-  const confirm = async (/** @type {string} */ typed) => {
-    const digits = typed.normalize('NFKC').replace(/[\s-]/g, '');
-    if (digits.length !== DIGITS || /\D/.test(digits)) throw new Refusal('digits-length', DIGITS);
-    return then(await call('confirm', { request, code, digits }));
-  };
+  const confirm = async (/** @type {string} */ digits) => then(await call('confirm', { request, code, digits }));
   // A network has only a few codes at a time.
   const instead = (/** @type {() => unknown} */ view) => () => call('decline', { code }).then(view, view);
   show(
@@ -19,8 +15,12 @@ export async function usePhone(request, then, leave) {
     p(t('phone.how', { site: location.host })),
     qrCode(qr, t('phone.qr')),
     showCode(code),
-    textForm(t('phone.digits'), 'one-time-code', confirm),
-    button(t('phone.again'), instead(() => usePhone(request, then, leave)), 'quiet'),
+    digitsForm(t('phone.digits'), DIGITS, confirm),
+    button(
+      t('phone.again'),
+      instead(() => usePhone(request, then, leave)),
+      'quiet',
+    ),
     button(t('back'), instead(leave), 'quiet'),
   );
 }
@@ -44,5 +44,10 @@ export async function askApproval(code, agree, leave) {
 
 /** On the phone, after the PIN. @param {string} digits @param {() => unknown} leave */
 export function showDigits(digits, leave) {
-  show(t('approve.digits'), showCode(digits), h('p', { class: 'warn' }, t('approve.secret')), button(t('done'), leave, 'main'));
+  show(
+    t('approve.digits'),
+    showCode(digits),
+    h('p', { class: 'warn' }, t('approve.secret')),
+    button(t('done'), leave, 'main'),
+  );
 }

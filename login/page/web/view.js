@@ -19,7 +19,8 @@ export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(
  */
 export async function speak(wishes, own) {
   const languages = [...new Set([...BUILT_IN, ...Object.keys(own)])];
-  const language = wishes.map((wish) => wish.split('-')[0].toLowerCase()).find((one) => languages.includes(one)) ?? languages[0];
+  const language =
+    wishes.map((wish) => wish.split('-')[0].toLowerCase()).find((one) => languages.includes(one)) ?? languages[0];
   const base = BUILT_IN.includes(language) ? language : languages[0];
   words = await (await fetch(new URL(`words/${base}.json`, import.meta.url))).json();
   for (const texts of [own[base], own[language]]) {
@@ -47,7 +48,8 @@ export function brand({ site, logo, help }) {
 }
 
 /** @param {number} seconds */
-export const when = (seconds) => new Date(seconds * 1000).toLocaleString(root.lang, { dateStyle: 'medium', timeStyle: 'short' });
+export const when = (seconds) =>
+  new Date(seconds * 1000).toLocaleString(root.lang, { dateStyle: 'medium', timeStyle: 'short' });
 
 /** @param {unknown} error */
 export function explain(error) {
@@ -130,6 +132,38 @@ export function textForm(label, autocomplete, action) {
   return form(t('continue'), () => action(input.value.trim()), h('label', {}, label, input), message());
 }
 
+/** For the digits that another screen shows. @param {string} label @param {number} digits @param {(typed: string) => unknown} action */
+export function digitsForm(label, digits, action) {
+  const input = h('input', { ...FIRST, inputmode: 'numeric', autocomplete: 'one-time-code' });
+  const mistake = new Refusal('digits-length', digits);
+  limit(input, digits, mistake);
+  const take = () => (isComplete(input, digits) ? action(digitsIn(input)) : Promise.reject(mistake));
+  return form(t('continue'), take, h('label', {}, label, input), message());
+}
+
+/** Without the blanks and dashes by which people group digits. @param {HTMLInputElement} input */
+const digitsIn = (input) => input.value.normalize('NFKC').replace(/[\s-]/g, '');
+
+/** @param {HTMLInputElement} input @param {number} digits */
+const isComplete = (input, digits) => !input.dataset.overrun && new RegExp(`^\\d{${digits}}$`).test(digitsIn(input));
+
+/**
+ * The field takes no more than `digits`, and says so. `maxlength` would cut a longer PIN silently, and the rest would
+ * cost a try. So the field also remembers that it has refused something, until it is changed.
+ * @param {HTMLInputElement} input @param {number} digits @param {Refusal} mistake
+ */
+function limit(input, digits, mistake) {
+  let before = '';
+  input.addEventListener('beforeinput', () => (before = input.value));
+  input.addEventListener('input', () => {
+    const isOver = digitsIn(input).length > digits;
+    input.dataset.overrun = isOver ? 'yes' : '';
+    if (!isOver) return;
+    input.value = before;
+    byId('message').textContent = explain(mistake);
+  });
+}
+
 /**
  * One real input, so that pasting and password managers work. A PIN of the wrong length is not sent, so it costs no try.
  * @param {{ name: string, digits: number, submit: string, isNew?: boolean }} about
@@ -140,15 +174,20 @@ export function pinForm({ name, digits, submit, isNew }, action, ...more) {
   const autocomplete = isNew ? 'new-password' : 'current-password';
   const inputmode = matchMedia('(pointer: coarse)').matches ? 'none' : 'numeric';
   const input = h('input', { ...FIRST, type: 'password', inputmode, autocomplete });
+  const mistake = new Refusal('pin-length', digits);
+  limit(input, digits, mistake);
   const keys = [...'1234567890⌫'].map((sign) => {
     const key = h('button', { type: 'button', 'aria-label': sign === '⌫' ? t('pin.delete') : sign }, sign);
-    key.onclick = () => (input.value = sign === '⌫' ? input.value.slice(0, -1) : (input.value + sign).slice(0, digits));
+    key.onclick = () => {
+      input.value = sign === '⌫' ? input.value.slice(0, -1) : (input.value + sign).slice(0, digits);
+      input.dataset.overrun = '';
+    };
     return key;
   });
   const take = () => {
-    const pin = input.value.normalize('NFKC').replace(/\s/g, '');
-    input.value = '';
-    if (pin.length !== digits || /\D/.test(pin)) throw new Refusal('pin-length', digits);
+    const [pin, isRight] = [digitsIn(input), isComplete(input, digits)];
+    input.value = input.dataset.overrun = '';
+    if (!isRight) throw mistake;
     return action(pin);
   };
   const owner = h('input', { hidden: '', autocomplete: 'username', value: name });
@@ -158,26 +197,46 @@ export function pinForm({ name, digits, submit, isNew }, action, ...more) {
 
 /** Leaves the page by a POST. @param {string} action @param {string} name @param {string} value */
 export function post(action, name, value) {
-  document.body.appendChild(h('form', { method: 'post', action }, h('input', { type: 'hidden', name, value }))).submit();
+  document.body
+    .appendChild(h('form', { method: 'post', action }, h('input', { type: 'hidden', name, value })))
+    .submit();
 }
 
 export function describeBrowser() {
   const find = (/** @type {Record<string, string>} */ names) =>
     Object.entries(names).find(([sign]) => navigator.userAgent.includes(sign))?.[1];
-  const browser = find({ Edg: 'Edge', Firefox: 'Firefox', FxiOS: 'Firefox', Chrom: 'Chrome', CriOS: 'Chrome', Safari: 'Safari' });
-  const system = find({ iPhone: 'iPhone', iPad: 'iPad', Android: 'Android', Windows: 'Windows', Mac: 'Mac', Linux: 'Linux' });
+  const browser = find({
+    Edg: 'Edge',
+    Firefox: 'Firefox',
+    FxiOS: 'Firefox',
+    Chrom: 'Chrome',
+    CriOS: 'Chrome',
+    Safari: 'Safari',
+  });
+  const system = find({
+    iPhone: 'iPhone',
+    iPad: 'iPad',
+    Android: 'Android',
+    Windows: 'Windows',
+    Mac: 'Mac',
+    Linux: 'Linux',
+  });
   return browser && system ? t('enrol.browser', { browser, system }) : t('enrol.unknown');
 }
 
 /** In two halves, to be read off. @param {string} code */
-export const showCode = (code) => h('p', { class: 'code', translate: 'no' }, `${code.slice(0, code.length / 2)}-${code.slice(code.length / 2)}`);
+export const showCode = (code) =>
+  h('p', { class: 'code', translate: 'no' }, `${code.slice(0, code.length / 2)}-${code.slice(code.length / 2)}`);
 
 /** @param {string[]} rows `#` is a dark module. @param {string} label */
 export function qrCode(rows, label) {
   const [svg, path] = ['svg', 'path'].map((tag) => document.createElementNS('http://www.w3.org/2000/svg', tag));
   const attributes = { class: 'qr', role: 'img', 'aria-label': label, viewBox: `0 0 ${rows.length} ${rows.length}` };
   for (const [name, value] of Object.entries(attributes)) svg.setAttribute(name, value);
-  path.setAttribute('d', rows.flatMap((row, y) => [...row].map((one, x) => (one === '#' ? `M${x} ${y}h1v1h-1z` : ''))).join(''));
+  path.setAttribute(
+    'd',
+    rows.flatMap((row, y) => [...row].map((one, x) => (one === '#' ? `M${x} ${y}h1v1h-1z` : ''))).join(''),
+  );
   svg.append(path);
   return svg;
 }

@@ -52,22 +52,68 @@ pub(crate) enum Part {
     Navigation,
     Api,
     Stock,
-    Applications,
+    Applications(&'static Route),
 }
+
+/// What an application's server or script calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Endpoint {
+    Discovery,
+    Keys,
+    Token,
+    Userinfo,
+    Revoke,
+    Push,
+    VerifySignature,
+    Verification,
+    Radius,
+}
+
+/// One line of [`ROUTES`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Route {
+    path: &'static str,
+    pub(crate) endpoint: Endpoint,
+    /// As in the header `Allow`.
+    pub(crate) methods: &'static str,
+    /// Whether a script of another origin may call it.
+    pub(crate) is_for_scripts: bool,
+}
+
+const fn route(
+    path: &'static str,
+    endpoint: Endpoint,
+    methods: &'static str,
+    is_for_scripts: bool,
+) -> Route {
+    Route {
+        path,
+        endpoint,
+        methods,
+        is_for_scripts,
+    }
+}
+
+#[rustfmt::skip]
+const ROUTES: [Route; 9] = [
+    route("/.well-known/openid-configuration", Endpoint::Discovery, "GET, HEAD", true),
+    route("/jwks", Endpoint::Keys, "GET, HEAD", true),
+    route("/token", Endpoint::Token, "POST", true),
+    route("/userinfo", Endpoint::Userinfo, "GET, POST", true),
+    route("/revoke", Endpoint::Revoke, "POST", true),
+    route("/par", Endpoint::Push, "POST", true),
+    route("/dvs/verify", Endpoint::VerifySignature, "POST", false),
+    route("/verification", Endpoint::Verification, "POST", false),
+    route("/otp/radius", Endpoint::Radius, "POST", false),
+];
 
 impl Part {
     pub(crate) fn of(path: &str) -> Option<Self> {
+        if let Some(route) = ROUTES.iter().find(|route| route.path == path) {
+            return Some(Self::Applications(route));
+        }
         match path {
             "/authorize" | "/logout" => Some(Self::Navigation),
-            "/.well-known/openid-configuration"
-            | "/jwks"
-            | "/token"
-            | "/userinfo"
-            | "/revoke"
-            | "/par"
-            | "/dvs/verify"
-            | "/verification"
-            | "/otp/radius" => Some(Self::Applications),
             _ if path.starts_with("/api/") => Some(Self::Api),
             _ => ["/verification/", "/registration", "/rps/v2/"]
                 .iter()

@@ -8,9 +8,8 @@ use std::time::Duration;
 use base::Result;
 use base::error::failed;
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, COOKIE, HOST, LOCATION, SET_COOKIE};
+use http::header::{ACCEPT, CONTENT_TYPE, COOKIE, HOST, LOCATION, SET_COOKIE};
 use http::{Request, Response, request};
-use login::Secret;
 use login::settings::is_safe;
 use service::http::exchange;
 use tokio::net::TcpStream;
@@ -37,12 +36,6 @@ impl Agent {
             ca: ca.map(|pem| pem.to_string()),
             cookies: BTreeMap::new(),
         })
-    }
-
-    /// Sends an access token.
-    pub async fn get_as(&mut self, url: &Url, token: &Secret) -> Result<Response<Bytes>> {
-        let request = Request::builder().header(AUTHORIZATION, format!("Bearer {}", token.0));
-        self.send(url, request, Vec::new()).await
     }
 
     pub async fn get(&mut self, url: &Url) -> Result<Response<Bytes>> {

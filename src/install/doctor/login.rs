@@ -9,11 +9,11 @@ use login::{DAY, Durability};
 use login_server::link::Audience;
 use login_server::portal;
 use login_server::verifier::operator::Order;
-use login_server::verifier::{self, Cluster, Loaded, Status, database};
+use login_server::verifier::{self, Cluster, Loaded, Status, database, summary};
 use service::listener;
 
 use super::{Level, Visit};
-use crate::login_cli::{self, report};
+use crate::login_cli;
 
 impl Visit<'_> {
     pub(super) fn login_service(&mut self) {
@@ -23,6 +23,62 @@ impl Visit<'_> {
         }
         if let Some(loaded) = &verifier {
             self.verifier(loaded);
+        }
+        if let Some(console) = self.read("console", login_console::Config::read) {
+            self.console(&console, verifier.as_ref().map(|loaded| &loaded.config));
+        }
+        self.saslauthd();
+    }
+
+    fn console(&mut self, config: &login_console::Config, verifier: Option<&verifier::Config>) {
+        const MOVE: &str = "follow \"After an upgrade\" in docs/console.md";
+        config
+            .files()
+            .for_each(|path| self.readable("console", path));
+        let (Some(verifier), user) = (verifier, self.user("console")) else {
+            return;
+        };
+        let shares_the_user = user.is_some() && user == self.user("verifier");
+        if shares_the_user {
+            let what =
+                "the console runs as the verifier's user, so an intruder there has every account";
+            self.say(Level::Warn, "console", what, MOVE);
+        } else if verifier.help_desk.is_none() {
+            // Without units, a console that is started as the verifier's user still works.
+            let level = user.map_or(Level::Warn, |_| Level::Fail);
+            self.say(level, "console", "verifier.toml has no `[help_desk]`", MOVE);
+        } else if let Some(user) = user
+            && verifier
+                .console_users()
+                .iter()
+                .all(|one| one.uid != user.uid)
+        {
+            let what = format!("`help_desk.users` in verifier.toml lacks {}", user.name);
+            self.say(Level::Fail, "permissions", what, "add that user");
+        }
+    }
+
+    /// Without `-r`, saslauthd drops the domain of a name, and asks the login about another user.
+    fn saslauthd(&mut self) {
+        let read = |path: &str| std::fs::read_to_string(self.directory.join("../..").join(path));
+        let follows_the_guide = read("pam.d/ldap").is_ok_and(|text| text.contains("dta-password"));
+        let keeps_domains = read("default/saslauthd").map_or(true, |text| {
+            let mut options = text
+                .lines()
+                .filter_map(|line| line.strip_prefix("OPTIONS="));
+            let mut words = options
+                .next_back()
+                .unwrap_or_default()
+                .split([' ', '"', '\'']);
+            words.any(|word| word == "-r")
+        });
+        if follows_the_guide && !keeps_domains {
+            self.say(
+                Level::Fail,
+                "ldap",
+                "saslauthd drops the domain of a name, so the password of kim opens the entry of kim@corp.example",
+                "add -r to OPTIONS in /etc/default/saslauthd, and restart saslauthd",
+            );
         }
     }
 
@@ -159,15 +215,15 @@ impl Visit<'_> {
             false => self.say(
                 Level::Warn,
                 "verifiers",
-                report::VERIFIERS_DIFFER,
+                summary::VERIFIERS_DIFFER,
                 "`dta user status` lists them; copy the changed files to every machine, and reload",
             ),
         }
     }
 
     fn durability(&mut self, durability: &Durability) {
-        match report::risk(durability) {
-            None => self.ok("database", report::NO_LOSS),
+        match summary::risk(durability) {
+            None => self.ok("database", summary::NO_LOSS),
             Some(risk) => self.say(
                 Level::Warn,
                 "database",
@@ -222,10 +278,10 @@ impl Visit<'_> {
         }
         if let Some(spare) = *spare {
             let level = if spare < 0 { Level::Warn } else { Level::Ok };
-            self.say(level, "group", report::room(spare), SEE_TO_IT);
+            self.say(level, "group", summary::room(spare), SEE_TO_IT);
         }
         if *lacks_lists == Some(true) {
-            self.say(Level::Warn, "revocations", report::FEW_LISTS, SEE_TO_IT);
+            self.say(Level::Warn, "revocations", summary::FEW_LISTS, SEE_TO_IT);
         }
         if counts.owed > 0 {
             self.say(

@@ -9,7 +9,7 @@ fuzz_target!(|text: &str| {
         Ok(list) => assert!(list.people.iter().all(|person| person.check().is_ok())),
         Err(mistakes) => assert!(!mistakes.is_empty()),
     }
-    let form = login::oidc::Form::parse(text.as_bytes());
+    let form = login::applications::Form::parse(text.as_bytes());
     assert_ne!(form.get("state"), Some(""));
     if let Ok(origin) = text.parse::<login::settings::Origin>() {
         assert!(!origin.host().is_empty());

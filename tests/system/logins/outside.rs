@@ -143,6 +143,18 @@ fn a_help_desk_works_in_the_console() {
 }
 
 #[test]
+fn the_console_of_an_earlier_release_works_with_its_files_unchanged() {
+    let site = LoginSite::start();
+    Ran::from(
+        story(&site, "console")
+            .env("EARLIER", "1")
+            .output()
+            .unwrap(),
+    )
+    .ok();
+}
+
+#[test]
 fn a_browser_that_met_a_hostile_service_worker_shows_the_honest_page_again() {
     let mut site = LoginSite::prepare("http").running();
     site.portal = None;

@@ -6,7 +6,7 @@ use serde::de::value::StrDeserializer;
 use sql::Value;
 
 use crate::ids::{DeviceId, Epoch, LetterId, Maker, MasterId, SessionId, UserId};
-use crate::records::{State, Step, Terms, Use};
+use crate::records::{Authorization, State, Step, Use};
 use crate::{Error, Result};
 
 pub(super) trait ToColumn {
@@ -66,7 +66,7 @@ columns!(
     |text| Self::deserialize(StrDeserializer::<serde_json::Error>::new(text)).ok()
 );
 columns!(
-    Vec<String>, Vec<Step>, Terms as Text:
+    Vec<String>, Vec<Step>, Authorization as Text:
     |own| serde_json::json!(own).to_string(),
     |text| serde_json::from_str(text).ok()
 );

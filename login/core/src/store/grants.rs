@@ -2,20 +2,25 @@
 
 use super::Store;
 use super::columns::Values;
+use crate::access::Minted;
 use crate::ids::{DeviceId, Maker, SessionId, UserId};
-use crate::records::{Grant, Handout, Pass, Session};
-use crate::{Result, Seconds};
+use crate::records::{Grant, Handout, Session, SingleUse};
+use crate::{Refusal, Result, Seconds};
 
 /// Which single-use codes to end.
 #[derive(Clone, Copy)]
 pub(crate) enum Codes<'a> {
-    One(&'a Pass),
+    One(&'a SingleUse),
     Of(UserId),
     MadeBy(UserId, &'a Maker),
     /// The user's enrolments, at whatever step: those that one maker began, or all.
     Enrolments(UserId, Option<&'a Maker>),
     Passwords(UserId, &'a Maker),
+    PasswordsFor(UserId, &'a str),
+    // The rest read the whole table.
     MadeUntil(Seconds),
+    AllBy(&'a Maker),
+    AllPasswordsFor(&'a str),
 }
 
 /// Which sessions to end.
@@ -28,17 +33,43 @@ pub(crate) enum Sessions {
 }
 
 impl Store<'_> {
-    pub(crate) fn pass(&self, hash: &str) -> Result<Option<Pass>> {
+    pub(crate) fn single_use(&self, hash: &str) -> Result<Option<SingleUse>> {
         self.one_with("hash", &hash)
     }
 
-    pub(crate) fn pass_claimed_by(&self, device: DeviceId) -> Result<Option<Pass>> {
+    pub(crate) fn single_uses_of(&self, user: UserId) -> Result<Vec<SingleUse>> {
+        self.all_with("user", &user)
+    }
+
+    /// What members of the help desk have made, or this one. It reads the whole table.
+    pub(crate) fn single_uses_by_members(&self, only: Option<UserId>) -> Result<Vec<SingleUse>> {
+        let id = only.map_or("%".to_owned(), |id| id.to_string());
+        let mut found: Vec<SingleUse> =
+            self.select("WHERE made_by LIKE ?1", &[&format!("app:%:{id}:%")])?;
+        found.retain(|code| matches!(code.made_by, Maker::Member { id, .. } if only.is_none_or(|only| only == id)));
+        Ok(found)
+    }
+
+    pub(crate) fn code_claimed_by(&self, device: DeviceId) -> Result<Option<SingleUse>> {
         self.one_with("device", &device)
     }
 
-    pub(crate) fn save_pass(&self, pass: &Pass) -> Result<()> {
-        self.expect_lock(pass.user);
-        self.put(pass)
+    pub(crate) fn save_single_use(&self, code: &Minted<SingleUse>) -> Result<()> {
+        self.expect_lock(code.user);
+        self.put(&**code)
+    }
+
+    /// Records that `device` has begun to enrol by this code. It refuses if the code has just ended with its maker, who
+    /// does not need this user's lock for that.
+    pub(crate) fn count_claim(&self, code: &SingleUse, device: DeviceId) -> Result<()> {
+        self.expect_lock(code.user);
+        let claimed = SingleUse {
+            device: Some(device),
+            attempts: code.attempts + 1,
+            ..code.clone()
+        };
+        let is_there = self.swap(code, &claimed)?;
+        is_there.then_some(()).ok_or(Refusal::UnknownCode.into())
     }
 
     pub(crate) fn end_codes(&self, which: Codes<'_>) -> Result<()> {
@@ -46,7 +77,7 @@ impl Store<'_> {
             self.run(&format!("DELETE FROM invitation WHERE {filter}"), values)
         };
         match which {
-            Codes::One(pass) => end("hash = ?1", &[&pass.hash]),
+            Codes::One(code) => end("hash = ?1", &[&code.hash]),
             Codes::Of(user) => end("user = ?1", &[&user]),
             Codes::MadeBy(user, maker) => end("user = ?1 AND made_by = ?2", &[&user, maker]),
             Codes::Enrolments(user, None) => end("user = ?1 AND purpose != 'password'", &[&user]),
@@ -58,7 +89,13 @@ impl Store<'_> {
                 "user = ?1 AND made_by = ?2 AND purpose = 'password'",
                 &[&user, maker],
             ),
+            Codes::PasswordsFor(user, app) => end(
+                "user = ?1 AND purpose = 'password' AND label = ?2",
+                &[&user, &app],
+            ),
             Codes::MadeUntil(time) => end("made_at <= ?1", &[&time]),
+            Codes::AllBy(maker) => end("made_by = ?1", &[maker]),
+            Codes::AllPasswordsFor(app) => end("purpose = 'password' AND label = ?1", &[&app]),
         }
     }
 
@@ -74,19 +111,33 @@ impl Store<'_> {
         self.one_with("hash", &hash)
     }
 
-    pub(crate) fn save_session(&self, session: &Session) -> Result<()> {
+    pub(crate) fn save_session(&self, session: &Minted<Session>) -> Result<()> {
         self.expect_lock(session.user);
-        self.put(session)
+        self.put(&**session)
     }
 
-    /// Changes a session, even its cookie. What came of it stays.
-    pub(crate) fn renew_session(&self, old: &Session, new: &Session) -> Result<()> {
+    pub(crate) fn prolong_session(&self, old: &Session, idle_until: Seconds) -> Result<()> {
         self.expect_lock(old.user);
-        match self.swap(old, new)? {
+        let new = Session {
+            idle_until,
+            ..old.clone()
+        };
+        match self.swap(old, &new)? {
             true => Ok(()),
             // The sweep has just taken it.
-            false => self.put(new),
+            false => self.put(&new),
         }
+    }
+
+    pub(crate) fn has_cookie(&self, user: UserId, sid: SessionId) -> Result<bool> {
+        let sql = "SELECT count(*) FROM session WHERE user = ?1 AND sid = ?2";
+        Ok(self.value::<u32>(sql, &[&user, &sid])? > 0)
+    }
+
+    /// Before a session gets a new cookie. What came of it stays.
+    pub(crate) fn drop_cookie(&self, user: UserId, sid: SessionId) -> Result<()> {
+        let sql = "DELETE FROM session WHERE user = ?1 AND sid = ?2";
+        self.run(sql, &[&user, &sid])
     }
 
     /// The user's sessions but for the `kept` that were used last.
@@ -139,7 +190,7 @@ impl Store<'_> {
         })
     }
 
-    pub(crate) fn grant_of_code(&self, hash: &str) -> Result<Option<Grant>> {
+    pub(crate) fn grant(&self, hash: &str) -> Result<Option<Grant>> {
         self.one_with("hash", &hash)
     }
 
@@ -148,7 +199,7 @@ impl Store<'_> {
     }
 
     /// Keeps at most `most` of the user's grants at this stage, code or token. The oldest makes room.
-    pub(crate) fn save_grant(&self, grant: &Grant, most: u32) -> Result<()> {
+    pub(crate) fn save_grant(&self, grant: &Minted<Grant>, most: u32) -> Result<()> {
         self.expect_lock(grant.user);
         let stage = grant.token_hash.as_ref().map_or("NULL", |_| "NOT NULL");
         let sql = format!(
@@ -157,7 +208,24 @@ impl Store<'_> {
         for hash in self.column::<String>(&sql, &[&grant.user, &(most - 1)])? {
             self.end_grant(&hash)?;
         }
-        self.put(grant)
+        self.put(&**grant)
+    }
+
+    /// Ends the user's refresh tokens at one application. Their access tokens last their time.
+    pub(crate) fn cut_chains(&self, user: UserId, client: &str) -> Result<()> {
+        for grant in self.all_with::<Grant>("user", &user)? {
+            if let Some(until) = grant.token_until
+                && grant.authorization.client == client
+            {
+                self.put(&Grant {
+                    expires: until,
+                    refresh_hash: None,
+                    token_until: None,
+                    ..grant
+                })?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn end_grant(&self, hash: &str) -> Result<()> {

@@ -4,19 +4,31 @@ use base::Hash;
 
 use super::columns::{Values, column};
 use super::{AT_ONCE, Store};
+use crate::events::What;
 use crate::ids::{DeviceId, Epoch, LetterId, UserId};
 use crate::names::visible;
 use crate::records::{Batch, Event, Letter};
 use crate::{Result, Seconds, random};
 
 /// An event to record.
-#[derive(Default)]
 pub(crate) struct Note<'a> {
-    pub(crate) what: &'a str,
+    pub(crate) what: What,
     pub(crate) user: Option<UserId>,
     pub(crate) device: Option<DeviceId>,
     pub(crate) client: Option<&'a str>,
     pub(crate) detail: Option<&'a str>,
+}
+
+impl Note<'_> {
+    pub(crate) fn of(what: What) -> Self {
+        Self {
+            what,
+            user: None,
+            device: None,
+            client: None,
+            detail: None,
+        }
+    }
 }
 
 /// How often something may happen to one user, device or network.
@@ -35,7 +47,7 @@ impl Store<'_> {
             sql,
             &[
                 &at,
-                &note.what,
+                &note.what.name(),
                 &user,
                 &note.device,
                 &note.client,
@@ -94,13 +106,13 @@ impl Store<'_> {
     pub(crate) fn has_event(
         &self,
         user: UserId,
-        what: &str,
+        what: What,
         from: Seconds,
         to: Seconds,
     ) -> Result<bool> {
         let sql = "SELECT 1 FROM event WHERE user = ?1 AND at BETWEEN ?3 AND ?4 AND what = ?2 ORDER BY at DESC LIMIT 1";
         Ok(!self
-            .column::<bool>(sql, &[&user, &what, &from, &to])?
+            .column::<bool>(sql, &[&user, &what.name(), &from, &to])?
             .is_empty())
     }
 
@@ -141,6 +153,12 @@ impl Store<'_> {
     pub(crate) fn refund(&self, budget: &Budget, receipt: Hash) -> Result<()> {
         let sql = "DELETE FROM spent WHERE who = ?1 AND what = ?2 AND receipt = ?3";
         self.run(sql, &[&budget.who, &budget.what, &receipt])
+    }
+
+    /// What was spent of `old` counts against `new` from now on.
+    pub(crate) fn hand_on(&self, old: &Budget, new: &Budget) -> Result<()> {
+        let sql = "UPDATE spent SET who = ?3 WHERE who = ?1 AND what = ?2";
+        self.run(sql, &[&old.who, &old.what, &new.who])
     }
 
     pub(crate) fn refill(&self, budget: &Budget) -> Result<()> {

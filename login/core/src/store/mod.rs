@@ -44,6 +44,7 @@ pub use self::crew::{Lease, Member};
 pub use self::database::{Database, Found, Past, Place};
 pub(crate) use self::grants::{Codes, Sessions};
 pub(crate) use self::ledger::{Budget, Note};
+pub(crate) use self::pending::Room;
 use self::row_key::RowKey;
 pub(crate) use self::visits::Visit;
 use crate::ids::{Epoch, Era, UserId};

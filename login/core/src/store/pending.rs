@@ -4,13 +4,20 @@ use base::Hash;
 
 use super::Store;
 use crate::ids::UserId;
-use crate::records::Errand;
-use crate::{Refusal, Result, Seconds};
+use crate::records::Waiting;
+use crate::{Error, Refusal, Result, Seconds};
 
-const MOST_ERRANDS: u32 = 50_000;
 const MOST_STOCK_LOGINS: u32 = 10_000;
 /// So that no user takes all of them.
 const MOST_STOCK_LOGINS_EACH: u32 = 16;
+
+/// How many requests of one kind may wait at once: of one owner, and of all together.
+pub(crate) struct Room<'a> {
+    pub(crate) kind: &'static str,
+    pub(crate) owner: &'a str,
+    pub(crate) most_each: u32,
+    pub(crate) most: u32,
+}
 
 impl Store<'_> {
     /// Refuses a challenge, or another value that works once, when it comes a second time.
@@ -22,39 +29,59 @@ impl Store<'_> {
         }
     }
 
-    /// Refuses if its owner has `most` open already.
-    pub(crate) fn add_errand(&self, errand: &Errand, most: u32, now: Seconds) -> Result<()> {
-        self.atomically(|| {
-            self.lock(&format!("the errands of {}", errand.owner))?;
+    /// Refuses if there is no room. Each kind has its own, so strangers cannot take that of applications.
+    pub(crate) fn add_waiting(
+        &self,
+        room: &Room<'_>,
+        hash: String,
+        content: String,
+        now: Seconds,
+        life: Seconds,
+    ) -> Result<()> {
+        let (owner, kind) = (
+            format!("{}:{}", room.kind, room.owner),
+            format!("{}:%", room.kind),
+        );
+        let expect_room = || {
             let own = "SELECT count(*) FROM errand WHERE owner = ?1 AND expires > ?2";
-            if self.value::<u32>(own, &[&errand.owner, &now])? >= most
-                || self.value::<u32>("SELECT count(*) FROM errand", &[])? >= MOST_ERRANDS
-            {
-                return Err(Refusal::TooMany.into());
-            }
-            self.put(errand)
+            let all = "SELECT count(*) FROM errand WHERE owner LIKE ?1 AND expires > ?2";
+            let has_room = self.value::<u32>(own, &[&owner, &now])? < room.most_each
+                && self.value::<u32>(all, &[&kind, &now])? < room.most;
+            has_room.then_some(()).ok_or(Error::from(Refusal::TooMany))
+        };
+        // First without the lock, so that a flood holds up no login.
+        expect_room()?;
+        self.atomically(|| {
+            self.lock(&format!("the waiting requests of the kind {}", room.kind))?;
+            expect_room()?;
+            self.put(&Waiting {
+                hash,
+                owner: owner.clone(),
+                content,
+                expires: now + life,
+            })
         })
     }
 
-    pub(crate) fn errand(&self, hash: &str, now: Seconds) -> Result<Option<Errand>> {
+    pub(crate) fn waiting(&self, hash: &str, now: Seconds) -> Result<Option<Waiting>> {
         Ok(self
             .one_with("hash", &hash)?
-            .filter(|errand: &Errand| now < errand.expires))
+            .filter(|waiting: &Waiting| now < waiting.expires))
     }
 
     /// Of several callers that have read the same, one gets `true`.
-    pub(crate) fn change_errand(&self, before: &Errand, content: String) -> Result<bool> {
+    pub(crate) fn change_waiting(&self, before: &Waiting, content: String) -> Result<bool> {
         self.swap(
             before,
-            &Errand {
+            &Waiting {
                 content,
                 ..before.clone()
             },
         )
     }
 
-    /// The same.
-    pub(crate) fn take_errand(&self, hash: &str) -> Result<bool> {
+    /// Of several callers, one gets `true`.
+    pub(crate) fn take_waiting(&self, hash: &str) -> Result<bool> {
         self.changes("DELETE FROM errand WHERE hash = ?1", &[&hash])
     }
 

@@ -5,9 +5,9 @@ use base::Hex;
 use super::columns::column;
 use super::{AT_ONCE, Store};
 use crate::ids::{DeviceId, MasterId, UserId};
-use crate::names::folded;
+use crate::names::{folded, mailbox};
 use crate::records::{Device, State, User};
-use crate::{Refusal, Result, Seconds};
+use crate::{Error, Refusal, Result, Seconds};
 
 /// The devices that may log in, apart from their tries.
 const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
@@ -37,14 +37,43 @@ impl Store<'_> {
         self.one_with("folded", &folded)
     }
 
-    /// A few of the users who have this address, ASCII case aside.
+    /// A few of the users who have this address, as far as the index finds them. It knows the case of ASCII only.
     pub(crate) fn users_at(&self, address: &str) -> Result<Vec<User>> {
         let mut found: Vec<User> = self.select(
-            "WHERE lower(email) = ?1 LIMIT 10",
-            &[&address.to_ascii_lowercase()],
+            "WHERE lower(email) IN (?1, ?2) LIMIT 10",
+            &[&address.to_ascii_lowercase(), &mailbox(address)],
         )?;
         found.retain(|user| user.has_address(address));
         Ok(found)
+    }
+
+    /// The same, also with those who have it in another form. That may read every user, so no stranger can ask for it.
+    pub(crate) fn users_at_any_form_of(&self, address: &str) -> Result<Vec<User>> {
+        let (wanted, mut found) = (mailbox(address), self.users_at(address)?);
+        if !address.is_ascii() || wanted.contains("xn--") {
+            let sql = "SELECT id, email FROM user WHERE length(email) != octet_length(email)";
+            let mut ids = Vec::<UserId>::new();
+            self.sql.each(sql, &[], |row| {
+                if ids.len() < 10 && mailbox(&column::<String>(&row, 1)?) == wanted {
+                    ids.push(column(&row, 0)?);
+                }
+                Ok::<_, Error>(())
+            })?;
+            ids.retain(|id| found.iter().all(|user| user.id != *id));
+            found.extend(self.all_among("id", &ids)?);
+        }
+        Ok(found)
+    }
+
+    /// Every user's name and address. Their MACs are not checked, so they can only be a reason to refuse.
+    pub(crate) fn each_name(
+        &self,
+        mut take: impl FnMut(&str, Option<&str>) -> Result<()>,
+    ) -> Result<()> {
+        self.sql.each("SELECT name, email FROM user", &[], |row| {
+            let email: Option<String> = column(&row, 1)?;
+            take(&column::<String>(&row, 0)?, email.as_deref())
+        })
     }
 
     /// The first `most` by name that have this text in a name or their address.
@@ -110,6 +139,12 @@ impl Store<'_> {
         let mut devices: Vec<Device> = self.all_among("user", users)?;
         devices.sort_by_key(|device| device.number);
         Ok(devices)
+    }
+
+    /// Whether the user has ever finished enrolling a device.
+    pub(crate) fn has_enrolled(&self, user: UserId) -> Result<bool> {
+        let devices = self.devices_of(&[user])?;
+        Ok(devices.iter().any(|device| device.last_login.is_some()))
     }
 
     /// Every device under `master` that has not ended here.

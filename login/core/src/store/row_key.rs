@@ -6,10 +6,9 @@
 
 use zeroize::Zeroizing;
 
+use crate::secrets::Label;
 use crate::secrets::{Key, random};
 use crate::settings::Settings;
-
-const PURPOSE: &[&str] = &["row key"];
 
 pub(super) struct RowKey {
     secret: Zeroizing<Vec<u8>>,
@@ -30,12 +29,14 @@ impl RowKey {
 
     /// Opens the one of `copies` that is under `guard`.
     pub(super) fn under(guard: &Key, copies: &[Vec<u8>]) -> Option<Self> {
-        let secret = copies.iter().find_map(|copy| guard.open(PURPOSE, copy));
+        let secret = copies
+            .iter()
+            .find_map(|copy| guard.open(Label::RowKey, &[], copy));
         secret.map(Self::of)
     }
 
     pub(super) fn wrap(&self, guard: &Key) -> Vec<u8> {
-        guard.seal(PURPOSE, &self.secret)
+        guard.seal(Label::RowKey, &[], &self.secret)
     }
 }
 

@@ -7,7 +7,7 @@ use sql::Value;
 use super::columns::{ToColumn, Values, column};
 use super::row_key::RowKey;
 use super::{AT_ONCE, Store, places};
-use crate::records::{Batch, Device, Errand, Grant, Letter, Pass, Session, User};
+use crate::records::{Batch, Device, Grant, Letter, Session, SingleUse, User, Waiting};
 use crate::{Error, Result};
 
 pub(super) struct Table {
@@ -27,6 +27,16 @@ pub(super) trait Sealed: Sized {
     fn read(row: &[Value]) -> Result<Self>;
 }
 
+/// The column of a field.
+macro_rules! name {
+    (authorization) => {
+        "terms"
+    };
+    ($field:ident) => {
+        stringify!($field)
+    };
+}
+
 macro_rules! sealed {
     ($($record:ident in $table:literal ($original:literal): $key:ident $($field:ident)+;)+) => {
         const TABLES: &[Table] = &[$($record::TABLE),+];
@@ -34,10 +44,10 @@ macro_rules! sealed {
         $(impl Sealed for $record {
             const TABLE: Table = Table {
                 name: $table,
-                columns: &[stringify!($key), $(stringify!($field)),+],
+                columns: &[name!($key), $(name!($field)),+],
                 original: $original,
-                select: concat!("SELECT ", stringify!($key, $($field,)+), " mac FROM ", $table),
-                replace: concat!($(stringify!($field), " = excluded.", stringify!($field), ", ",)+ "mac = excluded.mac"),
+                select: concat!("SELECT ", name!($key), ", ", $(name!($field), ", ",)+ "mac FROM ", $table),
+                replace: concat!($(name!($field), " = excluded.", name!($field), ", ",)+ "mac = excluded.mac"),
             };
 
             fn values(&self) -> Vec<Value> {
@@ -57,11 +67,11 @@ sealed! {
         full_name given_name family_name stable_id unlisted_at;
     Device in "device" (15): identity user number label master added_by invited_at enrolled_at last_login wrong_in_a_row
         state owed withheld listed_by proves moved;
-    Pass in "invitation" (11): hash user purpose made_by made_at expires label redirect device attempts made_with;
+    SingleUse in "invitation" (11): hash user purpose made_by made_at expires label redirect device attempts made_with;
     Session in "session" (7): hash sid user device began idle_until expires;
-    Grant in "code" (8): hash token_hash sid user device began terms expires refresh_hash token_until offline;
+    Grant in "code" (8): hash token_hash sid user device began authorization expires refresh_hash token_until offline;
     Letter in "outbox" (7): id user device language made_at due tries;
-    Errand in "errand" (4): hash owner content expires;
+    Waiting in "errand" (4): hash owner content expires;
     Batch in "import" (2): number steps;
 }
 

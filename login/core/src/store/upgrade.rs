@@ -13,8 +13,9 @@ use super::columns::column;
 use super::home::{Home, at};
 use super::{Store, schema};
 use crate::ids::{DeviceId, SessionId, UserId};
-use crate::records::{Grant, Session, Terms};
+use crate::records::{Authorization, Grant, Session};
 use crate::secrets::Key;
+use crate::secrets::Label;
 use crate::settings::Settings;
 use crate::{DAY, Result, Seconds};
 
@@ -54,7 +55,10 @@ impl Store<'_> {
                    UNION ALL SELECT json_array(identity, user, master, state, owed) FROM device
                    WHERE last_login IS NOT NULL OR owed";
         self.rows(sql, &[], |row| {
-            Ok(key.tag(&["version 1", &column::<String>(row, 0)?]))
+            Ok(key.tag(
+                Label::OfVersion1("version 1"),
+                &[&column::<String>(row, 0)?],
+            ))
         })
     }
 
@@ -87,9 +91,11 @@ impl Store<'_> {
             &[],
             |row| {
                 let hash: String = column(row, 0)?;
-                let Some((expires, old)) =
-                    key.unpack_dated::<Packed>(&hash, &column::<String>(row, 1)?, now)
-                else {
+                let Some((expires, old)) = key.unpack_dated::<Packed>(
+                    Label::OfVersion1(&hash),
+                    &column::<String>(row, 1)?,
+                    now,
+                ) else {
                     return Ok(());
                 };
                 self.put(&Session {
@@ -110,11 +116,13 @@ impl Store<'_> {
                 let (hash, token_hash): (String, Option<String>) =
                     (column(row, 0)?, column(row, 1)?);
                 let packed_for = token_hash.as_ref().unwrap_or(&hash);
-                let Some((expires, (terms, old))) = key.unpack_dated::<(Terms, Packed)>(
-                    packed_for,
-                    &column::<String>(row, 2)?,
-                    now,
-                ) else {
+                let Some((expires, (authorization, old))) = key
+                    .unpack_dated::<(Authorization, Packed)>(
+                        Label::OfVersion1(packed_for),
+                        &column::<String>(row, 2)?,
+                        now,
+                    )
+                else {
                     return Ok(());
                 };
                 self.put(&Grant {
@@ -124,7 +132,7 @@ impl Store<'_> {
                     user: old.user,
                     device: old.device,
                     began: old.auth_time,
-                    terms,
+                    authorization,
                     expires,
                     refresh_hash: None,
                     token_until: None,
@@ -144,7 +152,7 @@ impl Store<'_> {
             Ok((text(0)?, text(1)?, text(2)?, text(3)?))
         })?;
         for (hash, bond, user, expires) in all {
-            if !key.vouches(&bond, &["bond", &hash, &user, &expires]) {
+            if !key.vouches(&bond, Label::OfVersion1("bond"), &[&hash, &user, &expires]) {
                 self.run("DELETE FROM old_invitation WHERE hash = ?1", &[&hash])?;
             }
         }

@@ -1,7 +1,7 @@
 //! The queries about applications that must hear when a session ends. A row grants nothing, so it has no MAC.
 
-use super::Store;
 use super::columns::column;
+use super::{Codes, Store};
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::Grant;
 use crate::{Result, Seconds};
@@ -27,19 +27,23 @@ impl Store<'_> {
             user,
             device,
             began,
-            terms,
+            authorization,
             ..
         } = grant;
-        self.run(sql, &[sid, &terms.client, user, device, began, &expires])?;
+        self.run(
+            sql,
+            &[sid, &authorization.client, user, device, began, &expires],
+        )?;
         let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND due IS NULL AND sid IN
                    (SELECT sid FROM visit WHERE user = ?1 AND due IS NULL ORDER BY expires DESC LIMIT ?2 OFFSET ?2)";
         self.run(sql, &[user, &most])
     }
 
-    /// Ends the user's tokens and sessions at one application.
+    /// Ends the user's tokens, approvals, passwords and sessions at one application.
     pub(crate) fn end_access(&self, user: UserId, client: &str) -> Result<()> {
+        self.end_codes(Codes::PasswordsFor(user, client))?;
         for grant in self.all_with::<Grant>("user", &user)? {
-            if grant.terms.client == client {
+            if grant.authorization.client == client {
                 self.end_grant(&grant.hash)?;
             }
         }
@@ -47,14 +51,18 @@ impl Store<'_> {
         self.run(sql, &[&user, &client])
     }
 
-    /// Ends what is left of this device's earlier sessions, which have run out here while the applications' go on.
-    pub(crate) fn end_stale_visits(
+    /// Ends what is left of this device's earlier sessions in its browser, which have run out here while the applications' go on.
+    pub(crate) fn end_what_has_run_out(
         &self,
         user: UserId,
         device: DeviceId,
         now: Seconds,
     ) -> Result<()> {
-        let stale = "user = ?1 AND device = ?2 AND sid NOT IN (SELECT sid FROM session WHERE user = ?1 AND idle_until > ?3 AND expires > ?3)";
+        let stale = format!(
+            "user = ?1 AND device = ?2 AND sid NOT LIKE '{}%'
+             AND sid NOT IN (SELECT sid FROM session WHERE user = ?1 AND idle_until > ?3 AND expires > ?3)",
+            SessionId::OF_ITS_OWN
+        );
         [
             format!("DELETE FROM code WHERE {stale} AND offline IS NULL"),
             format!("UPDATE visit SET due = 0 WHERE {stale} AND due IS NULL"),
@@ -65,7 +73,9 @@ impl Store<'_> {
 
     /// Everybody who may still be signed in at some application.
     pub(crate) fn visitors(&self) -> Result<Vec<UserId>> {
-        self.column("SELECT id FROM user WHERE id IN (SELECT user FROM code UNION SELECT user FROM visit WHERE due IS NULL)", &[])
+        let sql = "SELECT id FROM user WHERE id IN (SELECT user FROM code UNION SELECT user FROM visit WHERE due IS NULL
+                   UNION SELECT user FROM invitation WHERE purpose = 'password')";
+        self.column(sql, &[])
     }
 
     /// The ended one that this application has waited for longest.

@@ -1,10 +1,10 @@
 //! Who may enter an application, how long they stay, and how it hears that they have left.
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::Value;
 
+use super::site::part;
 use super::world::{BACK, PASSWORD, Phone, RIGHT, World, refused, says};
-use crate::oidc::Form;
+use crate::applications::Form;
 use crate::users::Person;
 use crate::{Browser, DAY, Ending, HOUR, MINUTE, Refusal, Result, Secret};
 
@@ -69,15 +69,6 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }
 
-fn part(token: &str, at: usize) -> Value {
-    serde_json::from_slice(
-        &BASE64_URL_SAFE_NO_PAD
-            .decode(token.split('.').nth(at).unwrap())
-            .unwrap(),
-    )
-    .unwrap()
-}
-
 /// The `sid` of each logout that is due, which the shop then takes.
 fn logouts(world: &World) -> Vec<Value> {
     let (login, app) = (world.login(), &world.settings.apps[0]);
@@ -126,7 +117,7 @@ fn only_its_groups_enter_by_a_code_or_a_password() {
         world
             .login()
             .redeem_password(&world.settings.apps[0], "alice", &password),
-        Refusal::NotAllowed,
+        Refusal::UnknownCode,
     );
     assert_eq!(world.events("not-allowed"), 3);
 }

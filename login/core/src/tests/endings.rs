@@ -3,7 +3,7 @@
 use super::world::{RIGHT, SIGN_IN, World, code_in, refused, says};
 use crate::api::DeviceName;
 use crate::invitations::{Verified, Who};
-use crate::miracl::Authenticated;
+use crate::stock::Authenticated;
 use crate::{Ending, HOUR, Listing, Refusal, Result, Secret};
 
 fn verified(world: &World, who: Who<'_>) -> Result<Secret> {

@@ -1,12 +1,11 @@
 //! A PIN for one occasion: another screen, a signature, a password.
 
-use aws_lc_rs::rand::SystemRandom;
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::site::{new_browser, signature};
 use super::world::{BACK, PASSWORD, Phone, RIGHT, World, refused, says};
 use crate::api::Purpose;
-use crate::oidc::Form;
+use crate::applications::Form;
 use crate::settings::App;
 use crate::{Browser, MINUTE, Refusal, Result, Secret};
 
@@ -19,13 +18,6 @@ fn bank() -> (World, Phone) {
     world.browser = new_browser();
     let phone = world.enrol(&world.invite("ann"));
     (world, phone)
-}
-
-fn new_browser() -> Browser {
-    Browser {
-        marks: vec![Secret::long()],
-        ..Browser::default()
-    }
 }
 
 fn form(more: &[(&str, &str)]) -> Form {
@@ -50,25 +42,6 @@ fn push(world: &World, text: &str) -> Result<String> {
     Ok(pushed["request_uri"].as_str().unwrap().to_owned())
 }
 
-fn signature(phone: &Phone, claims: &Value) -> String {
-    let [x, y] = [1, 33].map(|at| BASE64.encode(&phone.name.public_key[at..at + 32]));
-    let header = format!(
-        r#"{{"alg":"ES256","typ":"dta-sign+jwt","jwk":{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}}}"#
-    );
-    let signed = [header, claims.to_string()]
-        .map(|part| BASE64.encode(part))
-        .join(".");
-    format!(
-        "{signed}.{}",
-        BASE64.encode(
-            phone
-                .key
-                .sign(&SystemRandom::new(), signed.as_bytes())
-                .unwrap()
-        )
-    )
-}
-
 #[test]
 fn only_the_screen_that_asked_gets_in_and_only_with_the_phones_digits() {
     let ((world, phone), screen, stranger) = (bank(), new_browser(), new_browser());
@@ -77,7 +50,7 @@ fn only_the_screen_that_asked_gets_in_and_only_with_the_phones_digits() {
     let new_code = || {
         world
             .login()
-            .ask_phone(&asked, (&screen, "Firefox"), "net")
+            .ask_phone(&asked, &screen, "Firefox")
             .map(|(code, _)| code)
     };
     let approve = |code: &Secret, pin| {
@@ -153,6 +126,10 @@ fn only_the_devices_signature_of_the_pushed_text_finishes_a_request_and_only_onc
         "\u{61c}1 2",
         "\u{3164}",
         "a\n\n \nb",
+        &format!("a{}b", "\n\u{fe0f}".repeat(300)),
+        "a\n\u{180b}\nb",
+        "ö\u{200d}ö",
+        &format!("a{}b", "\u{a0}".repeat(65)),
         &"ä".repeat(2_001),
     ] {
         says(push(&world, bad), "invalid_authorization_details");
@@ -188,7 +165,7 @@ fn only_the_devices_signature_of_the_pushed_text_finishes_a_request_and_only_onc
         Refusal::Malformed,
     );
     refused(
-        world.login().ask_phone(&asked, (&world.browser, ""), ""),
+        world.login().ask_phone(&asked, &world.browser, ""),
         Refusal::NotFound,
     );
     for (claim, other) in [

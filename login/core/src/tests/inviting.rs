@@ -82,7 +82,7 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
 fn mail_enrols_only_a_first_device_unless_recovery_is_on() {
     let mut world = World::new();
     world.user("alice");
-    let asks = |world: &World, typed| world.login().invite_by_mail(typed, None, "net").unwrap();
+    let asks = |world: &World, typed| world.login().invite_by_mail(typed, None).unwrap();
     let mailed = |world: &World| loop {
         let (letter, mail) = world.login().next_mail(Duty::All).unwrap().unwrap();
         world.login().mailed(&[letter]).unwrap();

@@ -4,18 +4,26 @@
 
 mod applications;
 mod believing;
+mod combining;
 mod cost;
+mod denials;
 mod endings;
 mod errands;
 mod groups;
+mod help_desk;
 mod importing;
 mod inviting;
 mod lists;
+mod logouts;
+mod model;
 mod moving;
+mod naming;
 mod proofs;
+mod refreshing;
 mod restoring;
 mod rosters;
 mod sharing;
+mod site;
 mod spending;
 mod tries;
 mod world;

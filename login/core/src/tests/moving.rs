@@ -1,36 +1,12 @@
 //! Devices move to a new master key.
 
-use mpin::MasterSecret;
-
-use super::world::{BACK, Phone, RIGHT, SIGN_IN, World, master_of, refused, says};
+use super::world::{BACK, Phone, RIGHT, SIGN_IN, World, refused, says};
 use crate::api::Purpose;
-use crate::settings::Previous;
-use crate::{DAY, Ending, Finished, Listing, Refusal, Result};
+use crate::{DAY, Ending, Listing, Refusal};
 
-/// Gives the world a new key, and returns the old one, which lasts two more days.
-fn rotate(world: &mut World) -> MasterSecret {
-    let old = std::mem::replace(&mut world.secret, MasterSecret::random().unwrap());
-    let master = std::mem::replace(&mut world.settings.master, master_of(&world.secret));
-    world.settings.previous = Some(Previous {
-        master,
-        until: world.now.get() + 2 * DAY,
-        new_pin: false,
-    });
+fn rotate(world: &mut World) {
+    world.rotate();
     world.restart().unwrap();
-    old
-}
-
-fn under(
-    world: &mut World,
-    old: &mut MasterSecret,
-    phone: &Phone,
-    pin: u32,
-    purpose: Purpose,
-) -> Result<Finished> {
-    std::mem::swap(&mut world.secret, old);
-    let outcome = world.type_pin(phone, pin, purpose);
-    std::mem::swap(&mut world.secret, old);
-    outcome
 }
 
 #[test]
@@ -41,25 +17,26 @@ fn the_old_device_works_until_its_successor_has_logged_in_or_its_last_day_is_ove
         world.type_pin(&ann, RIGHT, Purpose::Move),
         Refusal::Malformed,
     );
-    let old = &mut rotate(&mut world);
+    rotate(&mut world);
     let left = |world: &World| world.login().counts().unwrap().devices_to_move;
     assert!(left(&world) == 2 && world.login().moving(&ann.name).unwrap().moves);
     refused(
-        under(&mut world, old, &ann, 1, Purpose::Move),
+        world.type_pin(&ann, 1, Purpose::Move),
         Refusal::WrongPin { left: 2 },
     );
 
     // The first attempt breaks off.
-    let code = |world: &mut World, old: &mut _| {
-        under(world, old, &ann, RIGHT, Purpose::Move)
+    let code = |world: &World| {
+        world
+            .type_pin(&ann, RIGHT, Purpose::Move)
             .unwrap()
             .accepted
             .code
             .unwrap()
     };
-    let first = code(&mut world, old);
+    let first = code(&world);
     let abandoned = world.claim_as(ann.name.user(), &first).unwrap();
-    let second = code(&mut world, old);
+    let second = code(&world);
     let mails = world.count("outbox");
     let next = world.claim_as(ann.name.user(), &second).unwrap();
     assert!(
@@ -74,40 +51,30 @@ fn the_old_device_works_until_its_successor_has_logged_in_or_its_last_day_is_ove
         (left(&world), world.count("outbox"), world.events("moved")),
         (1, mails, 1)
     );
-    refused(
-        under(&mut world, old, &ann, RIGHT, SIGN_IN),
-        Refusal::Removed,
-    );
+    refused(world.type_pin(&ann, RIGHT, SIGN_IN), Refusal::Removed);
     refused(world.type_pin(&abandoned, RIGHT, SIGN_IN), Refusal::Removed);
 
-    under(&mut world, old, &ben, RIGHT, SIGN_IN).unwrap();
+    world.type_pin(&ben, RIGHT, SIGN_IN).unwrap();
     world.wait(2 * DAY);
-    refused(
-        under(&mut world, old, &ben, RIGHT, SIGN_IN),
-        Refusal::Removed,
-    );
+    refused(world.type_pin(&ben, RIGHT, SIGN_IN), Refusal::Removed);
     world.settings.previous = None;
     world.restart().unwrap();
     world.sign_in(&next);
 }
 
-/// Ann's device under the old key, its successor, and the old key.
-fn moved(world: &mut World) -> (Phone, Phone, MasterSecret) {
+/// Ann's device under the old key, and its successor.
+fn moved(world: &mut World) -> (Phone, Phone) {
     let phone = world.enrol(&world.invite("ann"));
-    let mut old = rotate(world);
-    let moving = under(world, &mut old, &phone, RIGHT, Purpose::Move).unwrap();
-    let next = world
-        .claim_as(phone.name.user(), &moving.accepted.code.unwrap())
-        .unwrap();
-    world.sign_in(&next);
-    (phone, next, old)
+    rotate(world);
+    let next = succeed(world, &phone, Purpose::Move);
+    (phone, next)
 }
 
 #[test]
 fn a_list_that_names_a_device_before_its_move_signs_its_successor_out() {
     let mut world = World::new();
     world.settings.apps[0].backchannel_logout = Some(BACK.to_owned());
-    let (phone, next, _) = moved(&mut world);
+    let (phone, next) = moved(&mut world);
     let token = world.token(&world.sign_in(&next)).unwrap();
     let heed = |named: &[_]| {
         let (master, listing) = (
@@ -131,16 +98,64 @@ fn a_list_that_names_a_device_before_its_move_signs_its_successor_out() {
 fn revoking_a_device_before_or_after_its_move_revokes_both() {
     for names_the_old in [true, false] {
         let mut world = World::new();
-        let (phone, next, mut old) = moved(&mut world);
+        let (phone, next) = moved(&mut world);
         let named = if names_the_old { &phone } else { &next };
         world
             .login()
             .end(named.name.id(), Ending::ReportedLost)
             .unwrap();
         refused(world.type_pin(&next, RIGHT, SIGN_IN), Refusal::Revoked);
-        refused(
-            under(&mut world, &mut old, &phone, RIGHT, SIGN_IN),
-            Refusal::Revoked,
-        );
+        refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
     }
+}
+
+#[test]
+fn a_move_keeps_the_count_of_wrong_pins() {
+    let mut world = World::new();
+    let phone = world.enrol(&world.invite("ann"));
+    for _ in 0..9 {
+        says(world.type_pin(&phone, 1, SIGN_IN), "wrong PIN");
+        world.sign_in(&phone);
+    }
+    rotate(&mut world);
+    let next = succeed(&world, &phone, Purpose::Move);
+    refused(world.type_pin(&next, 1, SIGN_IN), Refusal::Locked);
+}
+
+#[test]
+fn removing_a_device_by_its_identity_before_its_moves_removes_what_it_has_become() {
+    let mut world = World::new();
+    let (first, second) = moved(&mut world);
+    let third = succeed(&world, &second, Purpose::Renew);
+    // The page does this after each move.
+    let devices = vec![first.name.id(), second.name.id()];
+    let own_past = Purpose::Remove {
+        devices,
+        lost: false,
+    };
+    world.type_pin(&third, RIGHT, own_past).unwrap();
+    world.sign_in(&third);
+
+    let old = [first.name.id().to_string()];
+    let (login, ann) = (world.login(), world.user("ann"));
+    login.revoke(&ann, &old, Ending::Replaced).unwrap();
+    refused(world.type_pin(&third, RIGHT, SIGN_IN), Refusal::Removed);
+}
+
+#[test]
+fn a_device_renews_itself_once_under_one_key_and_nobody_is_told() {
+    let world = World::new();
+    let phone = world.enrol(&world.invite("ann"));
+    let mails = world.count("outbox");
+    let next = succeed(&world, &phone, Purpose::Renew);
+    assert_eq!((world.count("outbox"), world.events("moved")), (mails, 1));
+    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Removed);
+    refused(world.type_pin(&next, 1, Purpose::Renew), Refusal::Malformed);
+}
+
+fn succeed(world: &World, phone: &Phone, purpose: Purpose) -> Phone {
+    let code = world.type_pin(phone, RIGHT, purpose).unwrap().accepted.code;
+    let next = world.claim_as(phone.name.user(), &code.unwrap()).unwrap();
+    world.sign_in(&next);
+    next
 }

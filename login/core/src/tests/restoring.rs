@@ -1,37 +1,10 @@
 //! Missing files, backups, and the database of version 1.
 
 use std::fs;
-use std::io::Read;
 
 use super::world::{RIGHT, SIGN_IN, World, empty_database, id_token_keys, refused, says};
-use crate::{
-    Browser, DAY, Database, Found, Key, Listing, Past, Refusal, Restored, Result, Secret, Trust,
-};
-
-fn backup(world: &World) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let (mut file, _) = world.login().backup().unwrap();
-    file.read_to_end(&mut bytes).unwrap();
-    bytes
-}
-
-fn restore(world: &mut World, bytes: &[u8], trust: Trust) -> Result<Restored> {
-    world.store = None;
-    fs::write(world.path("night.db"), bytes).unwrap();
-    let before = world.postgres.take();
-    world.postgres = before.as_ref().map(|_| empty_database());
-    let restored = Database::restore(
-        world.place(),
-        &world.path("night.db"),
-        trust,
-        &world.settings,
-        world.now.get(),
-    );
-    if restored.is_err() {
-        world.postgres = before;
-    }
-    restored
-}
+use crate::secrets::Label;
+use crate::{Browser, DAY, Database, Found, Key, Listing, Past, Refusal, Secret, Trust};
 
 #[test]
 fn an_empty_or_missing_database_is_new_only_on_purpose() {
@@ -66,7 +39,7 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
         let old = if way == "copy by hand" {
             world.dump()
         } else {
-            backup(&world)
+            world.backup()
         };
         world.enrol(&code);
         // What happens once a minute. Afterwards, the log of a killed verifier is not empty.
@@ -74,7 +47,7 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
         world.login().sweep().unwrap();
         world.user("carol");
         if way == "command" {
-            assert_eq!(restore(&mut world, &old, Trust::Macs).unwrap().users, 2);
+            assert_eq!(world.restore(&old, Trust::Macs).unwrap().users, 2);
             world.restart().unwrap();
         } else {
             world.put_back(&old);
@@ -104,10 +77,11 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
 #[test]
 fn a_restore_keeps_every_database_that_it_replaces_and_knows_them_as_older() {
     let mut world = World::on_sqlite();
-    let night = backup(&world);
+    let night = world.backup();
     (0..9).for_each(|number| drop(world.user(&format!("u{number}"))));
     let [first, second] = [(); 2].map(|()| {
-        restore(&mut world, &night, Trust::Macs)
+        world
+            .restore(&night, Trust::Macs)
             .unwrap()
             .replaced
             .unwrap()
@@ -120,7 +94,7 @@ fn a_restore_keeps_every_database_that_it_replaces_and_knows_them_as_older() {
 #[test]
 fn a_killed_verifiers_log_is_neither_mixed_into_a_backup_nor_deleted() {
     let mut world = World::on_sqlite();
-    let night = backup(&world);
+    let night = world.backup();
     world.user("ann");
     world.store = None;
     fs::write(world.path("login.db"), &night).unwrap();
@@ -154,19 +128,17 @@ fn a_killed_verifiers_log_is_neither_mixed_into_a_backup_nor_deleted() {
 fn a_bad_backup_changes_nothing_and_an_operator_can_vouch_for_one_without_keys() {
     let mut world = World::new();
     let phone = world.enrol(&world.invite("alice"));
-    let good = backup(&world);
+    let good = world.backup();
     for bad in [&b""[..], b"name,email\n", &good[..good.len() / 2]] {
-        assert!(restore(&mut world, bad, Trust::Macs).is_err());
+        assert!(world.restore(bad, Trust::Macs).is_err());
         assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
     }
     (world.settings.key, world.settings.id_tokens) = (Key::derive(b"next"), id_token_keys());
     says(
-        restore(&mut world, &good, Trust::Macs),
+        world.restore(&good, Trust::Macs),
         "neither the signing key nor",
     );
-    let replaced = restore(&mut world, &good, Trust::Operator)
-        .unwrap()
-        .replaced;
+    let replaced = world.restore(&good, Trust::Operator).unwrap().replaced;
     assert_eq!(
         replaced.is_some_and(|file| file.exists()),
         world.postgres.is_none()
@@ -185,7 +157,7 @@ fn beside_a_replicator_a_backup_is_whole_and_nothing_is_lost() {
         CREATE TABLE IF NOT EXISTS _litestream_lock (id INTEGER); BEGIN; SELECT count(*) FROM _litestream_seq";
     replicator.execute_batch(begin).unwrap();
     world.user("ben");
-    let night = backup(&world);
+    let night = world.backup();
     world.user("cy");
     assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
     assert_eq!(world.login().owners(None).unwrap().len(), 3);
@@ -204,9 +176,9 @@ fn an_expired_address_is_in_no_file_and_no_backup() {
     let world = World::new();
     (0..250).for_each(|number| drop(world.user(&format!("u{number}"))));
     let has_it = |bytes: Vec<u8>| bytes.windows(10).any(|part| part == b"192.0.2.77");
-    assert!(has_it(backup(&world)));
+    assert!(has_it(world.backup()));
     world.wait(91 * DAY);
-    assert!(!has_it(backup(&world)));
+    assert!(!has_it(world.backup()));
     for file in fs::read_dir(world.directory.path()).unwrap() {
         let file = file.unwrap().path();
         assert!(!has_it(fs::read(&file).unwrap()), "{file:?}");
@@ -244,9 +216,9 @@ fn a_login_moves_to_postgres_and_back_with_every_row() {
     };
     let before = all(&world);
     for postgres in [Some(empty_database()), None] {
-        let night = backup(&world);
+        let night = world.backup();
         world.postgres = postgres;
-        restore(&mut world, &night, Trust::Macs).unwrap();
+        world.restore(&night, Trust::Macs).unwrap();
         assert_eq!(world.path("login.db").exists(), world.postgres.is_none());
         assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
         assert_eq!(all(&world), before);
@@ -301,19 +273,22 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
     let (user, device, master) = (phone.name.user(), phone.name.id(), world.settings.master.id);
     let (key, now, end) = (&world.settings.key, world.now.get(), world.now.get() + DAY);
     let (invitation, cookie) = (
-        key.tag(&["invitation", "enrol", &code.0]),
-        key.tag(&["session", "cookie"]),
+        key.tag(Label::OfVersion1("invitation"), &["enrol", &code.0]),
+        key.tag(Label::OfVersion1("session"), &["cookie"]),
     );
-    let bond = key.tag(&["bond", &invitation, &user.to_string(), &end.to_string()]);
+    let bond = key.tag(
+        Label::OfVersion1("bond"),
+        &[&invitation, &user.to_string(), &end.to_string()],
+    );
     let session =
         serde_json::json!({ "id": user, "user": user, "device": device, "auth_time": now });
     let (token, terms) = (
-        key.tag(&["token", "token"]),
+        key.tag(Label::OfVersion1("token"), &["token"]),
         serde_json::json!({ "client": "shop", "redirect": "", "scopes": [] }),
     );
     let (grant, session) = (
-        key.pack(&token, &(terms, &session), end),
-        key.pack(&cookie, &session, end),
+        key.pack(Label::OfVersion1(&token), &(terms, &session), end),
+        key.pack(Label::OfVersion1(&cookie), &session, end),
     );
     let version_1 = |world: &mut World, groups: &str| {
         world.store = None;
@@ -370,7 +345,7 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
     version_1(&mut world, r#"["admins"]"#);
     says(world.restart(), "is back at version 1");
     let bytes = fs::read(world.path("login.db")).unwrap();
-    assert!(!restore(&mut world, &bytes, Trust::Macs).unwrap().verified);
+    assert!(!world.restore(&bytes, Trust::Macs).unwrap().verified);
     world.restart().unwrap();
     assert_eq!(world.login().named("alice").unwrap().groups, ["admins"]);
 }

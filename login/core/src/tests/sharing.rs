@@ -3,9 +3,9 @@
 use std::sync::Barrier;
 
 use super::world::{RIGHT, SIGN_IN, World, refused, says};
-use crate::oidc::Form;
+use crate::applications::Form;
 use crate::users::Person;
-use crate::{Database, Found, Listing, Login, Past, Place, Refusal, Result};
+use crate::{Database, Listing, Login, Refusal, Result};
 
 const AT_ONCE: usize = 12;
 
@@ -26,18 +26,6 @@ fn race<T: Send>(work: impl Fn(usize) -> Result<T> + Sync) -> usize {
             .flatten()
             .count()
     })
-}
-
-/// Another machine's verifier, and its state directory.
-fn second(world: &World) -> (Database, tempfile::TempDir) {
-    let directory = tempfile::tempdir().unwrap();
-    let place = Place {
-        directory: directory.path(),
-        ..world.place()
-    };
-    let (database, found) = Database::open(place, &world.settings, 0, Past::None).unwrap();
-    assert_eq!(found, Found::AsItWasLeft);
-    (database, directory)
 }
 
 #[test]
@@ -70,11 +58,7 @@ fn what_works_once_works_once_among_many_at_a_time() {
     assert_eq!(race(|_| world.login().add(&carol)), 1);
 
     let names = Vec::from_iter((0..AT_ONCE).map(|number| world.user(&format!("u{number}")).name));
-    race(|number| {
-        world
-            .login()
-            .invite_by_mail(&names[number], None, "one network")
-    });
+    race(|number| world.login().invite_by_mail(&names[number], None));
     assert_eq!(world.count("outbox WHERE device IS NULL"), 2);
 
     let guesses = [(); AT_ONCE].map(|()| world.answer(&phone, 1, SIGN_IN).unwrap());
@@ -86,7 +70,7 @@ fn what_works_once_works_once_among_many_at_a_time() {
 fn a_name_with_nul_is_nobodys() {
     let world = World::new();
     world.user("alice");
-    assert!(!world.login().invite_by_mail("alice\0", None, "").unwrap());
+    assert!(!world.login().invite_by_mail("alice\0", None).unwrap());
     says(world.login().named("alice\0"), "there is no user");
 }
 
@@ -150,7 +134,7 @@ fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
     let world = World::on_postgres();
     let phone = world.enrol(&world.invite("alice"));
     let (browser, old) = (world.sign_in(&phone), world.dump());
-    let (other, _directory) = second(&world);
+    let (other, _directory) = world.second_verifier();
     let check = |database: &Database| database.check(&world.settings).unwrap();
     assert!(!check(world.database()));
     world.put_back(&old);

@@ -1,8 +1,11 @@
 //! Budgets and the outbox.
 
-use super::world::{RIGHT, SIGN_IN, World, code_in, refused, text_of};
+use super::site::{app, new_browser, request_form, site};
+use super::world::{RIGHT, SIGN_IN, World, code_in, refused, says, text_of};
 use crate::api::Purpose;
+use crate::events::What;
 use crate::outbox::Duty;
+use crate::settings::App;
 use crate::{DAY, Ending, HOUR, MINUTE, Refusal, budgets};
 
 #[test]
@@ -96,10 +99,9 @@ fn strangers_mail_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
     let mut world = World::new();
     let asked = (0..30).filter(|number| {
         let user = world.user(&format!("u{number}"));
-        let asked = world
-            .login()
-            .invite_by_mail(&user.name, None, &format!("net {}", number / 5))
-            .unwrap();
+        let address = format!("2001:db8:{}::{number}", number / 5);
+        let login = world.login_from(&address).unwrap();
+        let asked = login.invite_by_mail(&user.name, None).unwrap();
         assert!(!asked || number % 5 < 2, "a network gets a quarter");
         asked
     });
@@ -140,4 +142,85 @@ fn an_invitation_that_a_killed_command_did_not_mail_goes_out_after_the_restart()
     world.login().tidy_up("one", true).unwrap();
     let (_, mail) = world.login().next_mail(Duty::All).unwrap().unwrap();
     assert!(text_of(&mail).0.contains(&invitation.url.0));
+}
+
+#[test]
+fn strangers_store_little_from_one_network_and_little_in_all() {
+    let mut world = site();
+    let public = App {
+        id: "spa".to_owned(),
+        public: true,
+        ..app("shop", &world).clone()
+    };
+    world.settings.apps.push(public);
+    let push = |id, address: &str, more: &str| {
+        let fields = [
+            ("code_challenge", &*"a".repeat(43)),
+            ("code_challenge_method", "S256"),
+            ("other", more),
+        ];
+        let login = world.login_from(address).unwrap();
+        login.push(app(id, &world), &request_form(id, &fields))
+    };
+    let taken = |addresses: Vec<String>| {
+        let pushed = addresses
+            .iter()
+            .map(|address| push("spa", address, &"x".repeat(47_000)));
+        pushed.flatten().count()
+    };
+    assert_eq!(
+        taken((0..20).map(|host| format!("2001:db8::{host}")).collect()),
+        10
+    );
+    assert_eq!(
+        taken((0..250).map(|host| format!("192.0.2.{host}")).collect()),
+        190
+    );
+    refused(push("spa", "198.51.100.1", ""), Refusal::TooMany);
+    assert_eq!(world.count("errand WHERE length(content) > 1000"), 0);
+
+    // They take no room from an application that has a secret, or from a screen.
+    push("shop", "192.0.2.1", "").unwrap();
+    let screen = new_browser();
+    world
+        .login()
+        .ask_phone(&world.request(&screen, "shop", &[]).unwrap(), &screen, "")
+        .unwrap();
+    world.wait(5 * MINUTE);
+    push("spa", "192.0.2.1", "").unwrap();
+
+    let state = "€".repeat(2_000);
+    let long = request_form(
+        "spa",
+        &[
+            ("code_challenge", &"a".repeat(43)),
+            ("code_challenge_method", "S256"),
+            ("state", &state),
+        ],
+    );
+    says(
+        world.login().push(app("spa", &world), &long),
+        "exceeds 10 KiB",
+    );
+}
+
+#[test]
+fn one_network_cannot_cause_all_the_complaints_of_a_site() {
+    let mut world = World::new();
+    let apps = (0..5).map(|number| App {
+        id: format!("app{number}"),
+        ..App::default()
+    });
+    world.settings.apps = apps.collect();
+    let complain = |address, number: u32| {
+        let app = &world.settings.apps[number as usize % 5];
+        let login = world.login_from(address).unwrap();
+        login
+            .complain(What::CallRefused, Some(app), &number.to_string())
+            .unwrap();
+    };
+    (0..120).for_each(|number| complain("192.0.2.1", number));
+    assert_eq!(world.events("call-refused"), 100);
+    complain("192.0.2.2", 120);
+    assert_eq!(world.events("call-refused"), 101);
 }

@@ -37,7 +37,7 @@ fn of_two_tries_that_read_the_same_row_one_is_granted() {
     };
     assert_eq!(
         [(); 2].map(|()| login
-            .as_user(before.user, || login.store.change_device(&before, &after))
+            .as_user(before.user, |_| login.store.change_device(&before, &after))
             .unwrap()),
         [true, false]
     );

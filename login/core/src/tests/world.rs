@@ -1,6 +1,8 @@
 //! A service with one D-TA, and devices for it.
 
 use std::fs;
+use std::io::Read;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use aws_lc_rs::rand::SystemRandom;
@@ -11,16 +13,16 @@ use mpin::{Challenge, Day, IdentityPoint, MasterSecret, PermitPoint, Pin, Suite,
 use sql::harness::{self, Cluster};
 
 use crate::api::{Begin, DeviceName, Finish, Purpose, signed_text};
+use crate::applications::Form;
 use crate::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
 use crate::ids::UserId;
 use crate::mail::{Mail, Sender};
-use crate::oidc::Form;
-use crate::settings::{App, Master, Settings};
+use crate::settings::{App, Master, Previous, Settings};
 use crate::users::Person;
 use crate::words::Words;
 use crate::{
-    Browser, DAY, Database, Finished, Found, HOUR, Key, Login, Past, Place, Refusal, Result,
-    Seconds, Secret, User,
+    Browser, DAY, Database, Finished, Found, HOUR, Key, Login, Past, Place, Refusal, Restored,
+    Result, Seconds, Secret, Trust, User,
 };
 
 pub(super) const RIGHT: u32 = 471_108;
@@ -39,7 +41,7 @@ pub(super) struct World {
     pub(super) postgres: Option<(String, sql::Server)>,
     pub(super) settings: Settings,
     pub(super) now: Clock,
-    pub(super) secret: MasterSecret,
+    pub(super) secret: Arc<MasterSecret>,
     /// Where PINs are typed.
     pub(super) browser: Browser,
     pub(super) directory: tempfile::TempDir,
@@ -57,6 +59,8 @@ pub(super) struct Phone {
     pub(super) name: DeviceName,
     pub(super) key: EcdsaKeyPair,
     pub(super) token: Token,
+    /// The master key that gave its token, and gives its permits.
+    pub(super) secret: Arc<MasterSecret>,
 }
 
 impl World {
@@ -75,7 +79,7 @@ impl World {
     fn with(is_shared: bool) -> Self {
         let (directory, secret) = (
             tempfile::tempdir().unwrap(),
-            MasterSecret::random().unwrap(),
+            Arc::new(MasterSecret::random().unwrap()),
         );
         let origin = || "https://login.example".parse().unwrap();
         let settings = Settings {
@@ -94,6 +98,7 @@ impl World {
                 radius: true,
                 ..App::default()
             }],
+            help_desk: None,
             pin_digits: 6,
             session_idle: HOUR,
             session_life: 12 * HOUR,
@@ -139,7 +144,11 @@ impl World {
     }
 
     pub(super) fn try_login(&self) -> Result<Login<'_>> {
-        let mut login = Login::new(self.database(), &self.settings, "192.0.2.77")?;
+        self.login_from("192.0.2.77")
+    }
+
+    pub(super) fn login_from<'a>(&'a self, address: &'a str) -> Result<Login<'a>> {
+        let mut login = Login::new(self.database(), &self.settings, address)?;
         login.now = self.now.get();
         Ok(login)
     }
@@ -314,6 +323,7 @@ impl World {
             .unwrap(),
             name,
             key,
+            secret: Arc::clone(&self.secret),
         })
     }
 
@@ -324,8 +334,18 @@ impl World {
     }
 
     pub(super) fn answer(&self, phone: &Phone, pin: u32, purpose: Purpose) -> Result<Finish> {
+        self.answer_at(&self.browser, phone, pin, purpose)
+    }
+
+    pub(super) fn answer_at(
+        &self,
+        browser: &Browser,
+        phone: &Phone,
+        pin: u32,
+        purpose: Purpose,
+    ) -> Result<Finish> {
         let (day, identity) = (self.login().today(), phone.name.identity());
-        let permit = Hex(*self
+        let permit = Hex(*phone
             .secret
             .time_permit(&PermitPoint::hash(Suite::Ro, Day::new(day), &identity))
             .to_compressed());
@@ -345,7 +365,7 @@ impl World {
                 day: Some(day),
                 u,
             },
-            &self.browser,
+            browser,
         )?;
         let proof = Some(Hex(pass.proof(begun.login.as_bytes()).to_bytes()));
         let v = Hex(pass
@@ -378,7 +398,63 @@ impl World {
     }
 
     pub(super) fn type_pin(&self, phone: &Phone, pin: u32, purpose: Purpose) -> Result<Finished> {
-        self.finish(&self.answer(phone, pin, purpose)?)
+        self.type_pin_at(&self.browser, phone, pin, purpose)
+    }
+
+    pub(super) fn type_pin_at(
+        &self,
+        browser: &Browser,
+        phone: &Phone,
+        pin: u32,
+        purpose: Purpose,
+    ) -> Result<Finished> {
+        let answer = self.answer_at(browser, phone, pin, purpose)?;
+        let tested = self.login().count(&answer, browser)?.test(&self.settings);
+        self.login().conclude(&tested, browser)
+    }
+
+    /// Gives the world a new master key. The old one lasts two more days.
+    pub(super) fn rotate(&mut self) {
+        self.secret = Arc::new(MasterSecret::random().unwrap());
+        let master = std::mem::replace(&mut self.settings.master, master_of(&self.secret));
+        self.settings.previous = Some(Previous {
+            master,
+            until: self.now.get() + 2 * DAY,
+            new_pin: false,
+        });
+    }
+
+    pub(super) fn backup(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let (mut file, _) = self.login().backup().unwrap();
+        file.read_to_end(&mut bytes).unwrap();
+        bytes
+    }
+
+    /// Stops the verifier first.
+    pub(super) fn restore(&mut self, bytes: &[u8], trust: Trust) -> Result<Restored> {
+        self.store = None;
+        fs::write(self.path("night.db"), bytes).unwrap();
+        let before = self.postgres.take();
+        self.postgres = before.as_ref().map(|_| empty_database());
+        let (file, now) = (self.path("night.db"), self.now.get());
+        let restored = Database::restore(self.place(), &file, trust, &self.settings, now);
+        if restored.is_err() {
+            self.postgres = before;
+        }
+        restored
+    }
+
+    /// Another machine's verifier, and its state directory.
+    pub(super) fn second_verifier(&self) -> (Database, tempfile::TempDir) {
+        let directory = tempfile::tempdir().unwrap();
+        let place = Place {
+            directory: directory.path(),
+            ..self.place()
+        };
+        let (database, found) = Database::open(place, &self.settings, 0, Past::None).unwrap();
+        assert_eq!(found, Found::AsItWasLeft);
+        (database, directory)
     }
 
     /// Opens the database as an outsider with write access to the file.

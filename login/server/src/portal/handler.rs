@@ -115,7 +115,7 @@ impl Portal {
         }
         let settings = self.settings();
         let (config, part) = (&settings.config, Part::of(head.uri.path()));
-        let audience = if part == Some(Part::Applications) {
+        let audience = if matches!(part, Some(Part::Applications(_))) {
             Audience::Applications
         } else {
             Audience::People

@@ -4,12 +4,12 @@ use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ALLOW, PRAGMA, WWW_AUTHENTICATE,
 };
+use login::applications::{self, Form};
 use login::ids::UserId;
 use login::invitations::{Verified, Who};
 use login::mail::PhoneNumber;
-use login::miracl::Signature;
-use login::oidc::{self, Form};
-use login::{Error, Refusal, Result, Secret};
+use login::stock::Signature;
+use login::{Error, OAuth, Refusal, Result, Secret};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use service::http::{Reply, json_reply, reply, with};
@@ -17,15 +17,10 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::call::Call;
+use crate::link::{Endpoint, Route};
 
-pub(super) async fn answer(call: &Call) -> Reply {
-    let (method, path) = call.route();
-    let methods = match path {
-        "/token" | "/revoke" | "/par" | "/verification" | "/otp/radius" | "/dvs/verify" => "POST",
-        "/userinfo" => "GET, POST",
-        _ => "GET, HEAD",
-    };
-    let for_scripts = !matches!(path, "/verification" | "/otp/radius" | "/dvs/verify");
+pub(super) async fn answer(call: &Call, route: &Route) -> Reply {
+    let ((method, _), methods, for_scripts) = (call.route(), route.methods, route.is_for_scripts);
     let answer = if method == "OPTIONS" && for_scripts {
         // The star does not cover `authorization`.
         let allowed = with(
@@ -40,15 +35,17 @@ pub(super) async fn answer(call: &Call) -> Reply {
         )
     } else if methods.split(", ").any(|allowed| allowed == method) {
         let form = Form::parse(&call.body);
-        let answer = route(call, &form).await.unwrap_or_else(|error| {
-            // Expired access tokens are routine. The store logs its own failures.
-            if path != "/userinfo" && matches!(error, Error::OAuth(..)) {
-                let _ = call.context.decide(|login| {
-                    login.complain_of_call(call.header("authorization"), &form, &error)
-                });
-            }
-            failure(&error)
-        });
+        let answer = serve(call, route.endpoint, &form)
+            .await
+            .unwrap_or_else(|error| {
+                // Expired access tokens are routine. The store logs its own failures.
+                if route.endpoint != Endpoint::Userinfo && matches!(error, Error::OAuth(..)) {
+                    let _ = call.context.decide(|login| {
+                        login.complain_of_call(call.header("authorization"), &form, &error)
+                    });
+                }
+                failure(&error)
+            });
         with(answer, PRAGMA, "no-cache")
     } else {
         with(nothing(405), ALLOW, methods)
@@ -64,34 +61,34 @@ pub(super) async fn answer(call: &Call) -> Reply {
     }
 }
 
-async fn route(call: &Call, form: &Form) -> Result<Reply> {
+async fn serve(call: &Call, endpoint: Endpoint, form: &Form) -> Result<Reply> {
     let (settings, authorization) = (call.settings(), call.header("authorization"));
-    let answer = match call.route().1 {
-        "/jwks" => json!(settings.id_tokens.published()),
-        "/token" => {
-            let app = oidc::caller(settings, authorization, form)?;
+    let answer = match endpoint {
+        Endpoint::Keys => json!(settings.id_tokens.published()),
+        Endpoint::Token => {
+            let app = applications::caller(settings, authorization, form)?;
             call.context.decide(|login| login.token(app, form))?
         }
-        "/revoke" => {
-            let app = oidc::caller(settings, authorization, form)?;
+        Endpoint::Revoke => {
+            let app = applications::caller(settings, authorization, form)?;
             call.context.decide(|login| login.revoke_token(app, form))?;
             return Ok(nothing(200));
         }
-        "/userinfo" => call
+        Endpoint::Userinfo => call
             .context
             .decide(|login| login.userinfo(authorization, form))?,
-        "/par" if !settings.takes_pushed_requests() => return Ok(nothing(404)),
-        "/par" => {
-            let app = oidc::caller(settings, authorization, form)?;
+        Endpoint::Push if !settings.takes_pushed_requests() => return Ok(nothing(404)),
+        Endpoint::Push => {
+            let app = applications::caller(settings, authorization, form)?;
             return Ok(json_reply(
                 201,
                 &call.context.decide(|login| login.push(app, form))?,
             ));
         }
-        "/dvs/verify" => return verify_signature(call),
-        "/verification" => verification(call).await?,
-        "/otp/radius" => return radius(call, form),
-        _ => oidc::discovery(settings),
+        Endpoint::VerifySignature => return verify_signature(call),
+        Endpoint::Verification => verification(call).await?,
+        Endpoint::Radius => return radius(call, form),
+        Endpoint::Discovery => applications::discovery(settings),
     };
     Ok(json_reply(200, &answer))
 }
@@ -110,7 +107,7 @@ async fn verification(call: &Call) -> Result<Value> {
         phone_number: Option<String>,
     }
 
-    let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
+    let app = applications::caller_with_secret(call.settings(), call.header("authorization"))?;
     let order: Order = serde_json::from_slice(&call.body)
         .map_err(|error| Error::Mistake(format!("expected JSON with userId: {error}")))?;
     let expires = order
@@ -169,7 +166,7 @@ fn verify_signature(call: &Call) -> Result<Reply> {
         signature: Signature,
         timestamp: u32,
     }
-    let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
+    let app = applications::caller_with_secret(call.settings(), call.header("authorization"))?;
     let order: Order = call.json().map_err(|_| {
         Error::Mistake("expected JSON with the client's signature and its timestamp".to_owned())
     })?;
@@ -198,7 +195,7 @@ fn verify_signature(call: &Call) -> Result<Reply> {
 
 /// Accepts the form or the JSON from FreeRADIUS's `rest` module, which treats 204 as yes and 401 as no.
 fn radius(call: &Call, form: &Form) -> Result<Reply> {
-    let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
+    let app = applications::caller_with_secret(call.settings(), call.header("authorization"))?;
     let json: Value = call.json().unwrap_or_default();
     let [name, password] = ["User-Name", "User-Password"].map(|name| {
         json[name]["value"][0]
@@ -206,40 +203,38 @@ fn radius(call: &Call, form: &Form) -> Result<Reply> {
             .or(json[name].as_str())
             .or(form.get(name))
     });
-    let (name, password) = name.zip(password).ok_or(Error::OAuth(
-        "invalid_request",
-        "expected User-Name and User-Password",
-    ))?;
+    let (name, password) = name
+        .zip(password)
+        .ok_or(OAuth::InvalidRequest.because("expected User-Name and User-Password"))?;
     match call
         .context
         .decide(|login| login.redeem_password(app, name, &Secret(password.to_owned())))
     {
-        Err(Error::Refused(Refusal::UnknownCode | Refusal::NotAllowed)) => Ok(nothing(401)),
+        Err(Error::Refused(refusal)) if refusal.status() == 403 => Ok(nothing(401)),
         redeemed => redeemed.map(|()| nothing(204)),
     }
 }
 
 fn failure(error: &Error) -> Reply {
-    let (code, description) = match error {
-        Error::OAuth(code, description) => (*code, *description),
-        Error::Mistake(description) => ("invalid_request", description.as_str()),
-        _ => ("temporarily_unavailable", "try again later"),
+    let (kind, description) = match error {
+        Error::OAuth(kind, description) => (*kind, *description),
+        Error::Mistake(description) => (OAuth::InvalidRequest, description.as_str()),
+        _ => (OAuth::TemporarilyUnavailable, "try again later"),
     };
     let say = |status| {
         json_reply(
             status,
-            &json!({ "error": code, "error_description": description }),
+            &json!({ "error": kind.code(), "error_description": description }),
         )
     };
-    match code {
-        "invalid_client" => with(say(401), WWW_AUTHENTICATE, "Basic realm=\"login\""),
-        // RFC 6750, section 3.1.
-        "invalid_token" if description == oidc::NO_TOKEN => {
-            with(say(401), WWW_AUTHENTICATE, "Bearer")
-        }
-        "invalid_token" => with(say(401), WWW_AUTHENTICATE, "Bearer error=\"invalid_token\""),
-        "unauthorized_client" => say(403),
-        "temporarily_unavailable" => say(503),
+    match kind {
+        OAuth::InvalidClient => with(say(401), WWW_AUTHENTICATE, "Basic realm=\"login\""),
+        OAuth::NoToken => with(say(401), WWW_AUTHENTICATE, "Bearer"),
+        OAuth::InvalidToken => with(say(401), WWW_AUTHENTICATE, "Bearer error=\"invalid_token\""),
+        OAuth::UnauthorizedClient => say(403),
+        // RFC 9126, section 2.3.
+        OAuth::TemporarilyUnavailable if error.refusal() == Refusal::TooMany => say(429),
+        OAuth::TemporarilyUnavailable => say(503),
         _ => say(400),
     }
 }

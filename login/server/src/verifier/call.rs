@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use http::header::SET_COOKIE;
 use http::request::Parts;
+use login::applications::Form;
 use login::ids::Epoch;
-use login::oidc::Form;
 use login::settings::Settings;
 use login::{Browser, Refusal, Secret};
 use serde::de::DeserializeOwned;

@@ -48,7 +48,11 @@ async fn stock_up(verifier: Arc<Verifier>) {
 async fn follow_groups(verifier: Arc<Verifier>) {
     while verifier
         .context("")
-        .on_store(|login| login.follow_groups())
+        .on_store(|login| {
+            login
+                .follow_groups()
+                .and_then(|()| login.follow_help_desk(None))
+        })
         .is_err()
     {
         sleep(EVERY).await;

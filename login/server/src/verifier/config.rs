@@ -10,7 +10,7 @@ use client::{Client, Group, PermitDate, Suite};
 use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
 use login::mail::Sender;
 use login::names::is_name;
-use login::settings::{App, Master, Origin, Previous, Settings, is_safe};
+use login::settings::{App, HelpDesk, Master, Origin, Previous, Settings, is_safe};
 use login::words::Words;
 use login::{DAY, HOUR, Key, MINUTE, Seconds};
 use mpin::ServerShare;
@@ -24,6 +24,8 @@ use crate::web::Agent;
 
 /// Short, because a user or the start-up waits for each call to a D-TA.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
+/// The package and the image have this user.
+const CONSOLE_USER: &str = "dta-console";
 const LONGEST_LOGO: u64 = 256 << 10;
 
 #[derive(Debug, Deserialize)]
@@ -79,8 +81,29 @@ pub struct Config {
     pub stock_clients: bool,
     stock_customer: Option<PathBuf>,
     stock_server_share: Option<PathBuf>,
+    pub help_desk: Option<HelpDeskTable>,
     #[serde(default)]
     pub app: Vec<App>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HelpDeskTable {
+    group: String,
+    application: Option<String>,
+    #[serde(default)]
+    protected_groups: Vec<String>,
+    users: Option<Vec<base::User>>,
+}
+
+impl HelpDeskTable {
+    pub fn settings(&self) -> HelpDesk {
+        HelpDesk {
+            group: self.group.clone(),
+            application: self.application.as_deref().unwrap_or("console").to_owned(),
+            protected_groups: self.protected_groups.clone(),
+        }
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -220,6 +243,17 @@ impl Config {
         self.page.as_ref().unwrap_or(&self.issuer)
     }
 
+    pub fn console_socket(&self) -> PathBuf {
+        super::help_desk::socket_beside(&self.operator_socket)
+    }
+
+    /// Who may connect to that socket, beside root and the verifier's own user.
+    pub fn console_users(&self) -> Vec<base::User> {
+        let usual = || Vec::from_iter(base::User::try_from(CONSOLE_USER.to_owned()));
+        let users = |table: &HelpDeskTable| table.users.clone().unwrap_or_else(usual);
+        self.help_desk.as_ref().map(users).unwrap_or_default()
+    }
+
     /// The files that the process must be able to read.
     pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.customer, &self.server_share]
@@ -293,6 +327,12 @@ impl Config {
                     .chain(&self.help_contact)
                     .all(|text| is_name(text)),
                 "`site_name` and `help_contact` must each be one line of at most 254 bytes",
+            ),
+            (
+                !(self.help_desk.iter())
+                    .flat_map(|desk| desk.protected_groups.iter().chain([&desk.group]))
+                    .all(|text| is_name(text)),
+                "each group of `[help_desk]` must be a name of visible text, without blanks around it",
             ),
             (
                 self.stock_clients && self.stock_files().is_none(),
@@ -430,6 +470,7 @@ impl Loaded {
             master,
             stock,
             apps: config.app.clone(),
+            help_desk: config.help_desk.as_ref().map(HelpDeskTable::settings),
             pin_digits: config.pin_digits.get(),
             session_idle: Seconds::from(config.session_idle_minutes.get()) * MINUTE,
             session_life: Seconds::from(config.session_hours.get()) * HOUR,

@@ -1,12 +1,12 @@
-//! The endpoints for MIRACL's browser client. Its project id is an application's id. [`login::miracl`] makes the
+//! The endpoints for MIRACL's browser client. Its project id is an application's id. [`login::stock`] makes the
 //! decisions.
 
 use base::Hex;
 use client::{Source, Which};
 use http::header::{ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN};
 use login::api::DeviceName;
-use login::miracl::Authenticated;
 use login::settings::App;
+use login::stock::Authenticated;
 use login::{Refusal, Result, Secret};
 use mpin::{ClientShare, Encoding};
 use serde_json::{Value, json};

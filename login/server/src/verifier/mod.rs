@@ -1,7 +1,7 @@
 //! The process `dta verifier`: the private side of the login service.
 //!
-//! It holds the server share, the keys that sign ID tokens, and the database. Portals and operators reach it over Unix
-//! sockets. The crate `login` makes the decisions. This module speaks HTTP, calls the D-TAs and sends mail.
+//! It holds the server share, the keys that sign ID tokens, and the database. Portals, the console and operators reach
+//! it over Unix sockets. The crate `login` makes the decisions. This module speaks HTTP, calls the D-TAs and sends mail.
 
 mod applications;
 mod call;
@@ -9,6 +9,7 @@ mod chores;
 mod config;
 pub mod database;
 mod dtas;
+pub mod help_desk;
 mod logouts;
 mod mailer;
 mod miracl;
@@ -17,6 +18,7 @@ mod people;
 mod relay;
 mod revocations;
 mod state;
+pub mod summary;
 mod troubles;
 
 use std::path::PathBuf;
@@ -26,9 +28,10 @@ use std::time::Duration;
 use base::Result;
 use base::error::failed;
 use bytes::Bytes;
+use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http_body_util::Either;
-use login::oidc::Form;
+use login::applications::{Form, bearer};
 use login::{Error, Refusal};
 use service::config::Loopback;
 use service::http::{
@@ -80,6 +83,7 @@ async fn serve(
     // The kernel identifies the caller, so the portals' users need no common group.
     let portals = BoundSocket::bind_with(&config.portal_socket, 0o666)?;
     let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
+    let consoles = BoundSocket::bind_with(&config.console_socket(), 0o666)?;
     tokio::spawn(revocations::follow_all(Arc::clone(&verifier)));
     // Callers wait in the backlog meanwhile.
     first.await_lists().await;
@@ -104,6 +108,10 @@ async fn serve(
             shutdown.clone()
         )),
         accept(operators, &shutdown, |stream| serve_operator(
+            Arc::clone(&verifier),
+            stream
+        )),
+        accept(consoles, &shutdown, |stream| serve_console(
             Arc::clone(&verifier),
             stream
         ))
@@ -161,7 +169,7 @@ async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
     if let Ok(uid) = AllowedUsers::own_and(&[]).admit(&stream) {
         let verifier = &verifier;
         serve_one(stream, operator::LONGEST_ORDER, |head, body| async move {
-            // A console names the person that it acts for.
+            // A console of an earlier release names the person that it acts for.
             let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
             let by = query
                 .get("for")
@@ -170,6 +178,24 @@ async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
         })
         .await;
     }
+}
+
+async fn serve_console(verifier: Arc<Verifier>, stream: UnixStream) {
+    let users = verifier.context("").loaded.config.console_users();
+    let uid = match AllowedUsers::own_and(&users).admit(&stream) {
+        Ok(uid) => uid,
+        Err(error) => return tracing::warn!(%error, "refused a console; see `help_desk.users`"),
+    };
+    let (verifier, is_an_operator) = (&verifier, AllowedUsers::own_and(&[]).has(uid));
+    serve_one(stream, help_desk::LONGEST_ORDER, |head, body| async move {
+        let field = head.headers.get(AUTHORIZATION);
+        let token = field.and_then(|field| bearer(field.to_str().ok()?));
+        match help_desk::answer(verifier, is_an_operator, token, &body).await {
+            Ok(answer) => json_reply(200, &answer),
+            Err((status, text)) => reply(status, "text/plain", text.into(), None),
+        }
+    })
+    .await;
 }
 
 /// Status 200 carries the result. Status 409 carries a mistake and 500 a failure, both as text.
@@ -206,7 +232,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
     let (settings, (_, path)) = (call.settings(), call.route());
     match Part::of(path) {
         Some(part @ (Part::Navigation | Part::Api)) => people::answer(&call, part).await,
-        Some(Part::Applications) => applications::answer(&call).await,
+        Some(Part::Applications(route)) => applications::answer(&call, route).await,
         Some(Part::Stock) if settings.stock.is_some() => miracl::answer(&call).await,
         None if path == SITE_PATH => json_reply(
             200,

@@ -13,6 +13,7 @@ use login::users::Person;
 use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, Tally, User};
 use serde::{Deserialize, Serialize};
 
+use super::help_desk::Membership;
 use super::state::{Context, Status};
 
 /// Room for the longest list of users.
@@ -126,6 +127,7 @@ pub(super) enum Answer {
     Outcome(Outcome),
     Events(Vec<Event>),
     Days(Vec<Tally>),
+    Membership(Membership),
     /// With its length.
     #[serde(skip)]
     Backup(File, u64),
@@ -140,6 +142,10 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
             "the verifier does not recognise this command; restart it after an upgrade".to_owned(),
         )
     })?;
+    carry_out(context, order).await
+}
+
+pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer> {
     Ok(match order {
         Order::Status => {
             // Only a write shows that a standby confirms. A failure becomes the state.
@@ -339,7 +345,7 @@ fn change(
 }
 
 /// Mails the invitations. The operator gets those that were not sent. An import keeps its lease meanwhile.
-async fn deliver(
+pub(super) async fn deliver(
     context: &Context,
     (changes, made): (Changes, Vec<Invitation>),
     lease: Option<&Lease>,

@@ -1,18 +1,15 @@
 //! The endpoints for browsers: `/authorize`, `/logout`, and the PIN page's `/api`.
 
-use std::net::IpAddr;
-
 use base::sync::lock;
 use http::HeaderValue;
 use http::header::CACHE_CONTROL;
 use login::api::{Code, Finish};
-use login::oidc::Form;
+use login::applications::Form;
 use login::{Error, Refusal, Result, Secret};
 use qrcode::QrCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use service::http::{Reply, json_reply, reply, see_other};
-use service::party::Network;
 use wire::address::IpRange;
 
 use super::call::{Call, MARK, SESSION};
@@ -23,18 +20,53 @@ use crate::link::{Part, refusal_reply};
 /// Every proxy takes an address of this length.
 const LONGEST_GET: usize = 2_000;
 
-/// The members of the calls that only the page makes.
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Said {
+// The bodies of the calls that only the page makes. `login::api` has those of every device.
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AskContext {
     request: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AskPhone {
+    request: String,
+    #[serde(default)]
+    browser: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Confirm {
+    request: String,
+    code: Secret,
+    digits: Secret,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Refuse {
+    request: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Onward {
     onward: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SignOut {
     logout: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AskMail {
     name: String,
     language: Option<String>,
-    browser: String,
-    code: Option<Secret>,
-    digits: Option<Secret>,
 }
 
 pub(super) async fn answer(call: &Call, part: Part) -> Reply {
@@ -158,16 +190,14 @@ async fn api(call: &Call) -> Result<Reply> {
             json!(context.decide(|login| login.moving(&device))?)
         }
         "/api/phone" if may_use_a_phone(context) => {
-            let said: Said = call.json()?;
-            let request = said.request.unwrap_or_default();
-            let (code, url) = context.decide(|login| {
-                login.ask_phone(&request, (&browser, &said.browser), &network_of(context))
-            })?;
+            let asked: AskPhone = call.json()?;
+            let (code, url) = context
+                .decide(|login| login.ask_phone(&asked.request, &browser, &asked.browser))?;
             json!({ "code": code, "url": url, "qr": qr_code(&url) })
         }
         "/api/approval" => {
             let Code { code } = call.json()?;
-            json!(context.decide(|login| login.approval(&code))?)
+            json!(context.decide(|login| login.screen_to_approve(&code))?)
         }
         "/api/decline" => {
             let Code { code } = call.json()?;
@@ -175,20 +205,21 @@ async fn api(call: &Call) -> Result<Reply> {
             json!({})
         }
         "/api/confirm" => {
-            let Said {
-                request: Some(request),
-                code: Some(code),
-                digits: Some(digits),
-                ..
-            } = call.json()?
-            else {
-                return Err(Refusal::Malformed.into());
-            };
+            let Confirm {
+                request,
+                code,
+                digits,
+            } = call.json()?;
             json!({ "onward": context.decide(|login| login.confirm(&request, &browser, &code, &digits))? })
         }
         "/api/refuse" => {
-            let request = call.json::<Said>()?.request.unwrap_or_default();
+            let Refuse { request } = call.json()?;
             json!({ "onward": context.decide(|login| login.refuse_to_sign(&request, &browser))? })
+        }
+        "/api/admission" => {
+            let admission = call.json()?;
+            context.decide(|login| login.admission(&admission, &browser))?;
+            json!({})
         }
         "/api/begin" => {
             let begin = call.json()?;
@@ -196,12 +227,12 @@ async fn api(call: &Call) -> Result<Reply> {
         }
         "/api/finish" => return finish(call, &call.json()?).await,
         "/api/onward" => {
-            let Said { onward, .. } = call.json()?;
+            let Onward { onward } = call.json()?;
             let next = context.decide(|login| login.onward(&onward, &browser))?;
             json!({ "redirect": next.url() })
         }
         "/api/sign-out" => {
-            let Said { logout, .. } = call.json()?;
+            let SignOut { logout } = call.json()?;
             let next = context.decide(|login| {
                 login.sign_out(&browser)?;
                 Ok(logout.and_then(|packed| login.after_logout(&packed)))
@@ -222,7 +253,7 @@ async fn api(call: &Call) -> Result<Reply> {
 }
 
 fn page_context(call: &Call) -> Result<Value> {
-    let (Said { request, .. }, browser) = (call.json()?, call.browser());
+    let (AskContext { request }, browser) = (call.json()?, call.browser());
     let (mut asked, account) = call.context.decide(|login| {
         Ok((
             request
@@ -284,11 +315,10 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
 }
 
 /// Runs after the reply, so timing does not reveal whether the user exists.
-fn mail(call: &Call, Said { name, language, .. }: Said) {
+fn mail(call: &Call, AskMail { name, language }: AskMail) {
     let context = call.context.clone();
-    let network = network_of(&context);
     tokio::spawn(async move {
-        let asked = context.decide(|login| login.invite_by_mail(&name, language, &network));
+        let asked = context.decide(|login| login.invite_by_mail(&name, language));
         if let Ok(true) = asked {
             context.verifier.post.send_replace(());
         }
@@ -308,11 +338,6 @@ fn may_use_a_phone(context: &Context) -> bool {
         .phone_networks
         .as_ref()
         .is_none_or(is_within)
-}
-
-fn network_of(context: &Context) -> String {
-    let network = |address: IpAddr| Network::from(address).to_string();
-    context.address.parse().map(network).unwrap_or_default()
 }
 
 /// Its rows, with `#` for a dark module.

@@ -3,7 +3,7 @@
 use base::html::escape;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::header::CONTENT_SECURITY_POLICY;
-use login::oidc::Response;
+use login::applications::Response;
 use service::http::{Reply, reply, see_other, with};
 
 use crate::link::HTML;

@@ -183,7 +183,9 @@ impl Verifier {
         );
         let old = std::mem::replace(&mut *lock(&self.loaded), Arc::clone(&new));
         let followed = block_in_place(|| {
-            Login::new(&self.database, &new.settings, "")?.follow_apps(&old.settings.apps)
+            let login = Login::new(&self.database, &new.settings, "")?;
+            login.follow_apps(&old.settings.apps)?;
+            login.follow_help_desk(old.settings.help_desk.as_ref())
         });
         if let Err(error) = followed {
             tracing::error!(%error, "cannot end the sessions of those whom an application admits no more");

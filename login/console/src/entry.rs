@@ -1,0 +1,201 @@
+//! The console's sessions. Every request asks the verifier whether its session is still that of a member.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base::error::{failed, refused};
+use base::sync::lock;
+use base::{Exit, Hash, Result};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, Method, Request};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use login::applications::Form;
+use login::help_desk::SESSION_LIFE;
+use login::{MINUTE, Secret};
+use login_server::verifier::help_desk::{Membership, Order};
+use login_server::verifier::now;
+use service::http::{Reply, read_body, see_other};
+use service::listener::{Host, Visitor};
+use subtle::ConstantTimeEq;
+
+use crate::Config;
+use crate::pages::{self, Frame};
+use crate::party::{Entered, Party};
+use crate::routes::Visit;
+use crate::verifier::{Declined, Verifier};
+
+const SESSION: &str = "session";
+const LONGEST_FORM: usize = 16 << 10;
+const FORM_WITHIN: Duration = Duration::from_secs(15);
+const ALWAYS: [(&str, &str); 4] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("referrer-policy", "no-referrer"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+pub(crate) struct Console {
+    verifier: Verifier,
+    party: Party,
+    /// By the hash of their cookies.
+    sessions: Mutex<HashMap<Hash, Arc<Session>>>,
+}
+
+struct Session {
+    entered: Entered,
+    /// Each form carries it, and no other site can know it.
+    token: Secret,
+}
+
+impl Session {
+    fn is_fresh(&self) -> bool {
+        now() < self.entered.claims.auth_time + SESSION_LIFE
+    }
+}
+
+impl Host for Console {
+    type Body = Full<Bytes>;
+
+    async fn handle(&self, request: Request<Incoming>, visitor: &Visitor) -> Reply {
+        let (head, body) = request.into_parts();
+        let answer = self.answer(&head, body, visitor).await;
+        let mut answer = answer.unwrap_or_else(|error| {
+            pages::problem(
+                if error.exit() == Exit::Refused {
+                    403
+                } else {
+                    503
+                },
+                &error,
+            )
+        });
+        for (name, value) in ALWAYS {
+            answer
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+        answer
+    }
+}
+
+impl Console {
+    pub(crate) fn new(config: &Config) -> Result<Self> {
+        let id = config.client_id().to_owned();
+        Ok(Self {
+            party: Party::new(
+                config.issuer.clone(),
+                id,
+                config.url.clone(),
+                config.ca_file.as_deref(),
+            )?,
+            verifier: config.verifier()?,
+            sessions: Mutex::default(),
+        })
+    }
+
+    async fn answer(&self, head: &Parts, body: Incoming, visitor: &Visitor) -> Result<Reply> {
+        let (path, query) = (
+            head.uri.path(),
+            Form::parse(head.uri.query().unwrap_or_default().as_bytes()),
+        );
+        if let Some(file) = pages::file(path) {
+            return Ok(file);
+        }
+        if let ("/", Some(state)) = (path, query.get("state")) {
+            return self.admit(head, &query, state).await;
+        }
+        let (session, Membership { name, desk }) = match self.session(head).await {
+            Err(Declined::SignedOut) if head.method == Method::GET => {
+                let recent = (SESSION_LIFE - MINUTE).to_string();
+                let wanted = head
+                    .uri
+                    .path_and_query()
+                    .map_or("/", |wanted| wanted.as_str());
+                return self
+                    .party
+                    .send_to_login(&[("max_age", &recent)], wanted)
+                    .await;
+            }
+            found => found?,
+        };
+        let logout = self.party.logout(&session.entered).await?;
+        let visit = Visit {
+            verifier: &self.verifier,
+            access_token: &session.entered.access_token,
+            desk: &desk,
+            frame: Frame {
+                name: &name,
+                token: &session.token,
+                logout: logout.as_str(),
+            },
+        };
+        if head.method != Method::POST {
+            return Ok(visit.show(path, &query).await);
+        }
+        let body = tokio::time::timeout(FORM_WITHIN, read_body(body, LONGEST_FORM)).await;
+        let form = Form::parse(
+            &body
+                .ok()
+                .and_then(Result::ok)
+                .ok_or_else(|| failed("the form did not arrive whole"))?,
+        );
+        if !bool::from(
+            form.get("token")
+                .unwrap_or_default()
+                .as_bytes()
+                .ct_eq(session.token.0.as_bytes()),
+        ) {
+            return Err(refused(
+                "this form is from an earlier session or another site, so nothing was changed",
+            ));
+        }
+        // From here on, a shutdown waits for this request.
+        visitor.activity.prove();
+        Ok(visit.act(path, &form).await)
+    }
+
+    async fn admit(&self, head: &Parts, query: &Form, state: &str) -> Result<Reply> {
+        let Some(entered) = self.party.receive(head, query, state).await? else {
+            return Ok(see_other("/"));
+        };
+        let (session, cookie) = (
+            Session {
+                entered,
+                token: Secret::long(),
+            },
+            Secret::long(),
+        );
+        if !session.is_fresh() {
+            return Err(failed("the login's clock is behind the console's"));
+        }
+        self.membership(&session).await?;
+        let wanted = see_other(&session.entered.wanted);
+        let mut sessions = lock(&self.sessions);
+        sessions.retain(|_, session| session.is_fresh());
+        sessions.insert(base::sha256(cookie.0.as_bytes()), Arc::new(session));
+        let wanted = self.party.set_cookie(wanted, state, "", 0);
+        Ok(self
+            .party
+            .set_cookie(wanted, SESSION, &cookie.0, SESSION_LIFE))
+    }
+
+    async fn session(&self, head: &Parts) -> Result<(Arc<Session>, Membership), Declined> {
+        let cookie = self.party.cookie(head, SESSION);
+        let hash = cookie.map(|cookie| base::sha256(cookie.as_bytes()));
+        let session = hash.and_then(|hash| lock(&self.sessions).get(&hash).cloned());
+        let session = session.ok_or(Declined::SignedOut)?;
+        let membership = self.membership(&session).await?;
+        Ok((session, membership))
+    }
+
+    async fn membership(&self, session: &Session) -> Result<Membership, Declined> {
+        let token = &session.entered.access_token;
+        self.verifier.order(token, Order::Enter).await
+    }
+}

@@ -1,0 +1,144 @@
+//! The process `dta console`: plain HTML forms, with which a help desk gives orders to the verifier.
+//!
+//! The console holds no secret but its TLS key and its members' sessions, and decides nothing. It is an application of
+//! the login, and sends each order to the verifier with the access token of the member who gave it.
+//!
+//! This file is the process, `entry` has the sessions, `routes` the addresses and forms, and `pages` the HTML.
+#![forbid(unsafe_code)]
+
+mod entry;
+mod pages;
+pub mod party;
+mod routes;
+mod verifier;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::error::failed;
+use base::{Error, Exit, Result};
+use login::settings::{HelpDesk, Origin};
+use login_server::verifier::help_desk::socket_beside;
+use serde::Deserialize;
+use service::listen::Inherited;
+use service::listener::{self, Terms};
+use service::process::{self, Shutdown};
+use service::tls::Oldest;
+
+use self::entry::Console;
+use self::verifier::Verifier;
+
+const MOST_CONNECTIONS: u32 = 256;
+
+/// `docs/samples/console.toml` explains each key.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    listen: SocketAddr,
+    url: Origin,
+    tls_cert: Option<PathBuf>,
+    tls_key: Option<PathBuf>,
+    issuer: Origin,
+    client_id: Option<String>,
+    ca_file: Option<PathBuf>,
+    verifier_socket: Option<PathBuf>,
+    /// These two are of releases whose console decided itself, on the operator socket.
+    group: Option<String>,
+    operator_socket: Option<PathBuf>,
+}
+
+impl Config {
+    /// Paths are relative to the file's directory.
+    pub fn read(file: &Path) -> Result<Self> {
+        let mut config: Self = service::config::load(file)?;
+        let paths = [
+            &mut config.tls_cert,
+            &mut config.tls_key,
+            &mut config.ca_file,
+            &mut config.verifier_socket,
+            &mut config.operator_socket,
+        ];
+        for path in paths.into_iter().flatten() {
+            *path = file.with_file_name("").join(&*path);
+        }
+        config.verifier()?;
+        Ok(config)
+    }
+
+    /// The files that the process must be able to read.
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.tls_cert, &self.tls_key, &self.ca_file]
+            .into_iter()
+            .flatten()
+    }
+
+    fn client_id(&self) -> &str {
+        self.client_id.as_deref().unwrap_or("console")
+    }
+
+    fn verifier(&self) -> Result<Verifier> {
+        let beside = || self.operator_socket.as_deref().map(socket_beside);
+        let socket = self
+            .verifier_socket
+            .clone()
+            .or_else(beside)
+            .ok_or_else(|| {
+                Error::new(Exit::Usage, "console.toml has no `verifier_socket`")
+                    .remedy_is("name console.sock, which is beside the verifier's operator socket")
+            })?;
+        let claimed = self.group.clone().map(|group| HelpDesk {
+            group,
+            application: self.client_id().to_owned(),
+            protected_groups: Vec::new(),
+        });
+        Ok(Verifier { socket, claimed })
+    }
+}
+
+/// Runs the process until it is told to stop.
+pub fn run(file: &Path) -> Result {
+    let inherited = Inherited::take();
+    process::begin(process::carry_on)?;
+    let config = Config::read(file)?;
+    process::runtime()
+        .map_err(failed)?
+        .block_on(serve(config, inherited))
+}
+
+async fn serve(config: Config, inherited: Inherited) -> Result {
+    let (shutdown, listen) = (Shutdown::on_signals().map_err(failed)?, config.listen);
+    let tls = match (&config.tls_cert, &config.tls_key) {
+        (Some(chain), Some(key)) => Some(listener::certificate(
+            chain,
+            key,
+            Some(&config.url.host()),
+            Oldest::Tls13,
+        )?),
+        (None, None) if listen.ip().is_loopback() => None,
+        _ => {
+            return Err(Error::new(
+                Exit::Usage,
+                "set both `tls_cert` and `tls_key`, or neither and a loopback address in `listen`",
+            ));
+        }
+    };
+    let console = Arc::new(Console::new(&config)?);
+    let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
+        failed(format!("cannot listen on {listen}: {error}"))
+            .remedy_is("check that the `listen` address is free, and its port above 1023")
+    })?;
+    tracing::info!(%listen, "listening");
+    process::notify_ready();
+    let connections = listener::places(MOST_CONNECTIONS, MOST_CONNECTIONS);
+    let terms = || Terms {
+        connections: Arc::clone(&connections),
+        tls: tls.as_ref().map(|tls| tls.get()),
+        opening: Duration::from_secs(10),
+        header: Duration::from_secs(30),
+        idle: Duration::from_secs(60),
+    };
+    listener::serve(listeners, shutdown, || (terms(), Arc::clone(&console))).await;
+    Ok(())
+}

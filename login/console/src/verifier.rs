@@ -1,0 +1,82 @@
+//! Passes a member's orders to the verifier, with that member's access token. The verifier decides each of them.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base::Error;
+use base::error::{failed, refused};
+use http::Request;
+use http::header::AUTHORIZATION;
+use login::Secret;
+use login::settings::HelpDesk;
+use login_server::verifier::help_desk::{Order, Sent};
+use serde::de::DeserializeOwned;
+use service::http::exchange;
+use tokio::net::UnixStream;
+
+/// An invitation by mail waits for the mail command.
+const REPLY_WITHIN: Duration = Duration::from_secs(90);
+const LONGEST_REPLY: usize = 8 << 20;
+
+pub(crate) struct Verifier {
+    pub(crate) socket: PathBuf,
+    /// What an older `console.toml` says of the help desk. Only a console with the verifier's own user is believed.
+    pub(crate) claimed: Option<HelpDesk>,
+}
+
+/// Why the verifier has not carried an order out.
+pub(crate) enum Declined {
+    /// The token is of no use any more, so the person needs to log in again.
+    SignedOut,
+    /// The person is no member, the order has a mistake, or the verifier has failed.
+    Other(Error),
+}
+
+impl From<Declined> for Error {
+    fn from(declined: Declined) -> Self {
+        match declined {
+            Declined::SignedOut => refused("your session has ended, so nothing was changed"),
+            Declined::Other(error) => error,
+        }
+    }
+}
+
+impl Verifier {
+    pub(crate) async fn order<T: DeserializeOwned>(
+        &self,
+        token: &Secret,
+        order: Order,
+    ) -> Result<T, Declined> {
+        let broken = |why: &dyn std::fmt::Display| {
+            let socket = self.socket.display();
+            Declined::Other(failed(format!("no verifier answers on {socket}: {why}")))
+        };
+        let sent = Sent {
+            order,
+            help_desk: self.claimed.clone(),
+        };
+        let request = Request::post("/")
+            .header(AUTHORIZATION, format!("Bearer {}", token.0))
+            .body(serde_json::json!(sent).to_string().into())
+            .map_err(|error| broken(&error))?;
+        let asking = async {
+            exchange(
+                UnixStream::connect(&self.socket).await?,
+                request,
+                LONGEST_REPLY,
+            )
+            .await
+        };
+        let reply = tokio::time::timeout(REPLY_WITHIN, asking).await;
+        let reply = reply
+            .map_err(|late| broken(&late))?
+            .map_err(|error| broken(&error))?;
+        let text = || String::from_utf8_lossy(reply.body()).into_owned();
+        match reply.status().as_u16() {
+            200 => serde_json::from_slice(reply.body()).map_err(|error| broken(&error)),
+            401 => Err(Declined::SignedOut),
+            403 | 409 => Err(Declined::Other(refused(text()))),
+            _ => Err(Declined::Other(failed(text()))),
+        }
+    }
+}

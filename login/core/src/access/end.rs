@@ -1,0 +1,179 @@
+//! Everything that lasts has an owner, and ends with it. Nothing comes back when the owner does.
+//!
+//! | what lasts | its owners |
+//! |---|---|
+//! | a session | its device and its user |
+//! | a code, a token, a chain | its session, unless it is offline; its device; the user's place in the application's groups |
+//! | an approval by a phone or a signature | the same, with a session of its own |
+//! | a password | its device, and the user's place in the application's groups |
+//! | an invitation | its user, and its maker's right to make it |
+
+use sql::Access;
+
+use super::Flow;
+use crate::events::What;
+use crate::ids::{DeviceId, Maker, SessionId, UserId};
+use crate::records::{Device, SingleUse, State, User};
+use crate::settings::{App, HelpDesk};
+use crate::store::{Codes, Sessions};
+use crate::{Login, Result, budgets};
+
+impl Login<'_> {
+    /// Ends one session, here and at its applications.
+    pub(crate) fn end_session(&self, user: UserId, sid: SessionId, device: DeviceId) -> Result<()> {
+        self.store.end_sessions(Sessions::One(user, sid))?;
+        self.note_routine(What::Logout, user, Some(device), None)
+    }
+
+    /// Saves a device that may no longer log in, and ends all that came of it.
+    pub(crate) fn end_device(&self, device: &Device) -> Result<()> {
+        let (user, identity) = (device.user, device.identity);
+        self.store.save_device(device)?;
+        self.store.drop_permits(identity)?;
+        self.store.end_sessions(Sessions::On(user, identity))?;
+        self.store
+            .end_codes(Codes::MadeBy(user, &Maker::Device(identity)))?;
+        // Its thief may have been at the console. A device that was merely replaced has no thief.
+        match device.standing() {
+            State::Removed => Ok(()),
+            _ => self.end_invitations_by(user, |_| true),
+        }
+    }
+
+    /// Ends all that a user has or has made, except the devices.
+    pub(crate) fn end_user(&self, user: UserId) -> Result<()> {
+        self.store.end_sessions(Sessions::Of(user))?;
+        self.end_codes_of(user)
+    }
+
+    /// Ends the invitations and passwords for a user, and the invitations that the user has made for others.
+    pub(crate) fn end_codes_of(&self, user: UserId) -> Result<()> {
+        self.store.end_codes(Codes::Of(user))?;
+        self.end_invitations_by(user, |_| true)
+    }
+
+    /// Ends what rested on a user's earlier address or groups.
+    pub(crate) fn follow_user(&self, old: &User, new: &User) -> Result<()> {
+        // An invitation may have gone to the wrong address.
+        if old.email != new.email {
+            self.store.end_codes(Codes::Of(new.id))?;
+        }
+        if old.groups == new.groups {
+            return Ok(());
+        }
+        for app in &self.settings.apps {
+            if app.admits(old) && !app.admits(new) {
+                self.store.end_access(new.id, &app.id)?;
+            }
+        }
+        self.end_invitations_by(new.id, |code| {
+            !self.is_still_a_member(new, &code.made_by, code.made_with.as_deref())
+        })?;
+        // The user may be out of the help desk's reach now.
+        for code in self.store.single_uses_of(new.id)? {
+            if matches!(code.made_by, Maker::Member { .. }) && !self.holds(&code, new)? {
+                self.store.end_codes(Codes::One(&code))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// After a reload: ends what the applications could have `before`, and can have no more.
+    pub fn follow_apps(&self, before: &[App]) -> Result<()> {
+        for old in before {
+            let new = self.settings.app(&old.id);
+            let has_lost = |flow: Flow| {
+                flow.is_on_at(old, self) && !new.is_some_and(|new| flow.is_on_at(new, self))
+            };
+            let keeps_its_invitations =
+                new.is_some_and(|new| new.may_enrol && new.secret_sha256 == old.secret_sha256);
+            if old.may_enrol && !keeps_its_invitations {
+                let maker = Maker::App(old.id.clone());
+                self.store
+                    .exclusively(|| self.store.end_codes(Codes::AllBy(&maker)))?;
+            }
+            if has_lost(Flow::Password) {
+                self.store
+                    .exclusively(|| self.store.end_codes(Codes::AllPasswordsFor(&old.id)))?;
+            }
+            if has_lost(Flow::Refresh) {
+                self.in_turns(Access::Exclusive, self.store.visitors()?, |user| {
+                    self.store.cut_chains(user, &old.id)
+                })?;
+            }
+        }
+        self.follow_groups_of(before)
+    }
+
+    /// After a reload: ends the invitations that the help desk could make `before`, and can make no more.
+    pub fn follow_help_desk(&self, before: Option<&HelpDesk>) -> Result<()> {
+        let is_gone = before.is_some() && self.settings.help_desk.is_none();
+        for code in self.store.single_uses_by_members(None)? {
+            self.as_user(code.user, |_| {
+                let holds = self
+                    .store
+                    .find_user(code.user)?
+                    .map(|user| self.holds(&code, &user));
+                match holds.transpose()? {
+                    Some(true) if !is_gone => Ok(()),
+                    _ => self.store.end_codes(Codes::One(&code)),
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    /// For a start: the earlier groups are unknown, so it assumes that each application admitted everybody.
+    pub fn follow_groups(&self) -> Result<()> {
+        let open_to_all = |app: &App| App {
+            groups: Vec::new(),
+            ..app.clone()
+        };
+        self.follow_groups_of(&Vec::from_iter(self.settings.apps.iter().map(open_to_all)))
+    }
+
+    /// Ends the access of those whom an application admitted `before`, and admits no more. That is everybody, if it is
+    /// gone.
+    fn follow_groups_of(&self, before: &[App]) -> Result<()> {
+        let is_narrowed = |old: &&App| {
+            self.settings
+                .app(&old.id)
+                .is_none_or(|new| new.groups != old.groups && !new.groups.is_empty())
+        };
+        let narrowed = Vec::from_iter(before.iter().filter(is_narrowed));
+        if narrowed.is_empty() {
+            return Ok(());
+        }
+        self.in_turns(Access::Exclusive, self.store.visitors()?, |id| {
+            let user = self.store.user(id)?;
+            let mut closed = narrowed.iter().filter(|old| {
+                self.settings
+                    .app(&old.id)
+                    .is_none_or(|new| !new.admits(&user))
+            });
+            closed.try_for_each(|app| self.store.end_access(id, &app.id))
+        })
+    }
+
+    /// Ends those of the invitations that a user has made at the help desk for which `is_over` holds.
+    fn end_invitations_by(
+        &self,
+        member: UserId,
+        is_over: impl Fn(&SingleUse) -> bool,
+    ) -> Result<()> {
+        // Finding them reads the whole table, which an import of many users could not afford for each.
+        if self.can_afford(&[budgets::invitations_by(member)])? {
+            return Ok(());
+        }
+        // Their users are not locked, so an enrolment may take its next step meanwhile, with a new row.
+        loop {
+            let mut over = self.store.single_uses_by_members(Some(member))?;
+            over.retain(&is_over);
+            if over.is_empty() {
+                return Ok(());
+            }
+            over.iter()
+                .try_for_each(|code| self.store.end_codes(Codes::One(code)))?;
+        }
+    }
+}

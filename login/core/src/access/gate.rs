@@ -1,0 +1,520 @@
+//! The rules of who may get what. They stand here and nowhere else.
+//!
+//! | value | shows, for as long as its user is locked |
+//! |---|---|
+//! | [`Recognised`] | the device may log in, and its user is enabled |
+//! | [`Admitted`] | that, and the application may use this flow and lets the user in |
+//! | [`Member`] | that, for a member of the help desk at the console |
+//! | [`Invitable`] | the maker may invite this user |
+//!
+//! `'tx` is the time of that lock, and `'s` that of the [`Login`].
+//!
+//! Their fields are private, so only this file makes them. The same rules also answer without a lock, for callers that
+//! make nothing: before a PIN is typed, and at `/userinfo`.
+
+use std::collections::BTreeSet;
+
+use crate::events::What;
+use crate::ids::{DeviceId, Maker, MasterId, UserId};
+use crate::records::{Device, SingleUse, State, User};
+use crate::secrets::Label;
+use crate::settings::{App, HelpDesk, Master};
+use crate::{Error, Login, Refusal, Result, budgets};
+
+/// A way in which an application learns who somebody is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flow {
+    Code,
+    Refresh,
+    Phone,
+    Sign,
+    Password,
+    /// A login of MIRACL's client.
+    Stock,
+    /// A signature of MIRACL's client.
+    StockSign,
+}
+
+/// A transaction that holds one user's lock.
+pub struct Locked<'l, 's> {
+    login: &'l Login<'s>,
+    user: UserId,
+}
+
+/// A device that may log in, and its user.
+pub struct Recognised<'tx, 's> {
+    login: &'tx Login<'s>,
+    user: User,
+    device: Device,
+}
+
+/// A device whose user may enter this application by this flow.
+pub struct Admitted<'tx, 's> {
+    who: Recognised<'tx, 's>,
+    app: &'tx App,
+    flow: Flow,
+}
+
+/// A member of the help desk, at the console.
+pub(crate) struct Member<'tx> {
+    user: User,
+    desk: &'tx HelpDesk,
+}
+
+/// Who wants to invite a user.
+pub(crate) enum Inviter<'a> {
+    Operator,
+    /// Somebody who typed the user's name on the page.
+    Mail,
+    App(&'a App),
+    Member(&'a Member<'a>),
+}
+
+/// A user whom this maker may invite.
+pub(crate) struct Invitable<'tx, 's> {
+    login: &'tx Login<'s>,
+    user: User,
+    maker: Maker,
+    made_with: Option<String>,
+}
+
+impl Flow {
+    /// Refuses an application that does not have this flow.
+    pub(crate) fn expect_at(self, app: &App, login: &Login<'_>) -> Result<()> {
+        let takes_stock = || login.settings.stock_apps().any(|one| one.id == app.id);
+        let (is_on, refusal) = match self {
+            Self::Code => return Ok(()),
+            Self::Refresh => (app.refresh_tokens, Refusal::NotFound),
+            Self::Phone => (app.phone, Refusal::UnknownPhoneCode),
+            Self::Sign => (app.may_sign, Refusal::StaleRequest),
+            Self::Password => (app.radius, Refusal::NoPasswords),
+            Self::Stock => (takes_stock(), Refusal::UnknownApplication),
+            Self::StockSign => (takes_stock() && app.may_sign, Refusal::UnknownApplication),
+        };
+        is_on.then_some(()).ok_or(refusal.into())
+    }
+
+    pub(crate) fn is_on_at(self, app: &App, login: &Login<'_>) -> bool {
+        self.expect_at(app, login).is_ok()
+    }
+
+    /// MIRACL's devices sign nothing, so they have a master key of their own and no part in the other flows.
+    fn master<'s>(self, login: &Login<'s>) -> Result<&'s Master> {
+        match self {
+            Self::Stock | Self::StockSign => login.stock_master(),
+            _ => Ok(&login.settings.master),
+        }
+    }
+}
+
+impl<'s> Locked<'_, 's> {
+    /// A device of the locked user under `master`, or under the key that `master` follows.
+    pub(crate) fn recognise(
+        &self,
+        master: &Master,
+        device: DeviceId,
+    ) -> Result<Recognised<'_, 's>> {
+        let (user, device) = self.login.check_device(master, device, self.user)?;
+        Ok(Recognised {
+            login: self.login,
+            user,
+            device,
+        })
+    }
+
+    /// # Errors
+    /// A [`Refusal`] that names the first rule that is broken.
+    pub fn admit<'tx>(
+        &'tx self,
+        device: DeviceId,
+        app: &'tx App,
+        flow: Flow,
+    ) -> Result<Admitted<'tx, 's>> {
+        self.recognise(flow.master(self.login)?, device)?
+            .enter(app, flow)
+    }
+
+    /// As [`Self::recognise`], for a caller that has just written the device's row and so need not read it.
+    pub(crate) fn recognise_row(
+        &self,
+        master: &Master,
+        device: Device,
+    ) -> Result<Recognised<'_, 's>> {
+        let (user, device) = self.login.check_row(master, device, self.user)?;
+        Ok(Recognised {
+            login: self.login,
+            user,
+            device,
+        })
+    }
+
+    /// The locked user as a member of the help desk, at the console's application.
+    pub(crate) fn member<'tx>(
+        &'tx self,
+        device: DeviceId,
+        desk: &'tx HelpDesk,
+    ) -> Result<Member<'tx>> {
+        let app = self.login.settings.app(&desk.application);
+        let admitted = self.admit(device, app.ok_or(Refusal::SignedOut)?, Flow::Code)?;
+        match admitted.user().is_in(&desk.group) {
+            true => Ok(Member {
+                user: admitted.who.user,
+                desk,
+            }),
+            false => Err(Refusal::NotAllowed.into()),
+        }
+    }
+
+    /// The locked user, if `inviter` may invite them.
+    pub(crate) fn invitable(&self, inviter: &Inviter<'_>) -> Result<Invitable<'_, 's>> {
+        let (login, user) = (self.login, self.login.store.user(self.user)?);
+        let (maker, made_with) = match inviter {
+            Inviter::Operator => (Maker::Operator, None),
+            Inviter::Mail => (Maker::Mail, None),
+            Inviter::App(app) => (Maker::App(app.id.clone()), Some(login.name_of_secret(app))),
+            Inviter::Member(member) => {
+                member.expect_to_reach(&user)?;
+                let own = member.user();
+                let maker = Maker::Member {
+                    app: member.desk.application.clone(),
+                    id: own.id,
+                    name: own.name.clone(),
+                };
+                (maker, Some(member.desk.group.clone()))
+            }
+        };
+        if user.is_disabled() {
+            return Err(Error::Mistake(format!("{} is disabled", user.name)));
+        }
+        if !login.may_make(&maker, made_with.as_deref(), &user)? {
+            return Err(Refusal::UnknownCode.into());
+        }
+        Ok(Invitable {
+            login,
+            user,
+            maker,
+            made_with,
+        })
+    }
+
+    /// The owner of a code that still holds. Its next step has the same maker.
+    pub(crate) fn owner_of(&self, code: &SingleUse) -> Result<Invitable<'_, 's>> {
+        let user = self.login.store.user(self.user)?;
+        match code.user == user.id && self.login.holds(code, &user)? {
+            true => Ok(Invitable {
+                login: self.login,
+                user,
+                maker: code.made_by.clone(),
+                made_with: code.made_with.clone(),
+            }),
+            false => Err(Refusal::UnknownCode.into()),
+        }
+    }
+}
+
+impl<'tx, 's> Recognised<'tx, 's> {
+    /// Records the event `not-allowed` for a user who is in none of the application's groups.
+    pub(crate) fn enter(self, app: &'tx App, flow: Flow) -> Result<Admitted<'tx, 's>> {
+        let (login, user, device) = (self.login, &self.user, &self.device);
+        flow.expect_at(app, login)?;
+        login
+            .key_of(flow.master(login)?, device.master)
+            .ok_or(Refusal::Removed)?;
+        if !app.admits(user) {
+            login.note_routine(
+                What::NotAllowed,
+                user.id,
+                Some(device.identity),
+                Some(&app.id),
+            )?;
+            return Err(Refusal::NotAllowed.into());
+        }
+        Ok(Admitted {
+            who: self,
+            app,
+            flow,
+        })
+    }
+
+    pub(crate) fn user(&self) -> &User {
+        &self.user
+    }
+
+    pub(crate) fn device(&self) -> &Device {
+        &self.device
+    }
+
+    pub(super) fn login(&self) -> &'tx Login<'s> {
+        self.login
+    }
+}
+
+impl<'tx, 's> Admitted<'tx, 's> {
+    pub(crate) fn user(&self) -> &User {
+        &self.who.user
+    }
+
+    pub(crate) fn device(&self) -> DeviceId {
+        self.who.device.identity
+    }
+
+    pub(crate) fn app(&self) -> &'tx App {
+        self.app
+    }
+
+    pub(super) fn flow(&self) -> Flow {
+        self.flow
+    }
+
+    pub(super) fn who(&self) -> &Recognised<'tx, 's> {
+        &self.who
+    }
+
+    /// Records what the user has just done at the application.
+    pub(crate) fn note(&self, what: What) -> Result<()> {
+        let (user, device) = (self.user().id, Some(self.device()));
+        self.who
+            .login
+            .note_routine(what, user, device, Some(&self.app.id))
+    }
+}
+
+impl Member<'_> {
+    pub(crate) fn user(&self) -> &User {
+        &self.user
+    }
+
+    /// Refuses a user whom the help desk cannot change.
+    pub(crate) fn expect_to_reach(&self, user: &User) -> Result<()> {
+        let Some(group) = self.desk.shield_of(user) else {
+            return Ok(());
+        };
+        let why = match *group == self.desk.group {
+            true => "belongs to the help desk".to_owned(),
+            false => format!("is in the protected group {group}"),
+        };
+        Err(Error::Mistake(format!(
+            "{} {why}, so only an operator can change this user",
+            user.name
+        )))
+    }
+}
+
+impl<'tx, 's> Invitable<'tx, 's> {
+    pub(crate) fn user(&self) -> &User {
+        &self.user
+    }
+
+    pub(super) fn into_parts(self) -> (&'tx Login<'s>, User, Maker, Option<String>) {
+        (self.login, self.user, self.maker, self.made_with)
+    }
+}
+
+impl<'s> Login<'s> {
+    /// Like [`Self::atomically`], with the lock on all that belongs to `user`. What `work` checks, it must read itself.
+    pub fn as_user<T>(
+        &self,
+        user: UserId,
+        work: impl FnOnce(&Locked<'_, '_>) -> Result<T>,
+    ) -> Result<T> {
+        self.atomically(|| {
+            self.store.lock_user(user)?;
+            work(&Locked { login: self, user })
+        })
+    }
+
+    /// Like [`Self::as_user`], for work that concerns `other` too. The locks are taken in the order of the ids, so two
+    /// such transactions cannot wait for each other.
+    pub(crate) fn as_user_with<T>(
+        &self,
+        user: UserId,
+        other: Option<UserId>,
+        work: impl FnOnce(&Locked<'_, '_>) -> Result<T>,
+    ) -> Result<T> {
+        self.atomically(|| {
+            BTreeSet::from_iter(other.into_iter().chain([user]))
+                .into_iter()
+                .try_for_each(|one| self.store.lock_user(one))?;
+            self.as_user(user, work)
+        })
+    }
+
+    /// For something whose user is not known yet: finds it, locks its user, and finds it again for `work`.
+    pub(crate) fn with_locked<F, T>(
+        &self,
+        find: impl Fn() -> Result<Option<F>>,
+        user_of: impl FnOnce(&F) -> UserId,
+        work: impl FnOnce(&Locked<'_, '_>, F) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let Some(found) = find()? else {
+            return Ok(None);
+        };
+        let (user, is_exclusive) = (user_of(&found), self.store.is_exclusive());
+        if is_exclusive {
+            return work(&Locked { login: self, user }, found).map(Some);
+        }
+        self.as_user(user, |locked| {
+            find()?.map(|found| work(locked, found)).transpose()
+        })
+    }
+
+    /// The rules of [`Locked::recognise`]. `user` comes from the device's name or its session, never from its row.
+    pub(crate) fn check_device(
+        &self,
+        master: &Master,
+        device: DeviceId,
+        user: UserId,
+    ) -> Result<(User, Device)> {
+        let device = self.store.device(device)?.ok_or(Refusal::Removed)?;
+        self.check_row(master, device, user)
+    }
+
+    /// The rules of [`Locked::admit`]. It records nothing.
+    pub(crate) fn check_entry(
+        &self,
+        device: DeviceId,
+        user: UserId,
+        app: &App,
+        flow: Flow,
+    ) -> Result<User> {
+        let (user, _) = self.check_device(flow.master(self)?, device, user)?;
+        flow.expect_at(app, self)?;
+        match app.admits(&user) {
+            true => Ok(user),
+            false => Err(Refusal::NotAllowed.into()),
+        }
+    }
+
+    /// As [`Self::check_entry`], so that nobody types a PIN in vain. The caller has not shown yet that the device is
+    /// theirs, so the event has a small budget.
+    pub(crate) fn check_before_the_pin(
+        &self,
+        device: DeviceId,
+        user: UserId,
+        app: &App,
+        flow: Flow,
+    ) -> Result<()> {
+        let checked = self.check_entry(device, user, app, flow).map(drop);
+        let budget = [budgets::early_refusals(user)];
+        if matches!(checked, Err(Error::Refused(Refusal::NotAllowed)))
+            && self.can_afford(&budget)?
+        {
+            self.as_user(user, |_| match self.afford(&budget)? {
+                true => self.note_routine(What::NotAllowed, user, Some(device), Some(&app.id)),
+                false => Ok(()),
+            })?;
+        }
+        checked
+    }
+
+    /// A single-use code holds only while its maker could make it again.
+    pub(super) fn holds(&self, code: &SingleUse, user: &User) -> Result<bool> {
+        Ok(code.expires > self.now
+            && !user.is_disabled()
+            && self.may_make(&code.made_by, code.made_with.as_deref(), user)?)
+    }
+
+    /// The invitation that this device has claimed and not used up, if it still holds.
+    pub(crate) fn claimed_by(&self, device: &Device, user: &User) -> Result<Option<SingleUse>> {
+        match self.store.code_claimed_by(device.identity)? {
+            Some(code) if self.holds(&code, user)? => Ok(Some(code)),
+            _ => Ok(None),
+        }
+    }
+
+    /// The key with this id: `master` itself, or the one that it follows.
+    pub(crate) fn key_of<'m>(&'m self, master: &'m Master, id: MasterId) -> Option<&'m Master> {
+        let previous = self
+            .previous()
+            .filter(|_| master.id == self.settings.master.id);
+        [master]
+            .into_iter()
+            .chain(previous.map(|previous| &previous.master))
+            .find(|one| one.id == id)
+    }
+
+    pub(crate) fn stock_master(&self) -> Result<&'s Master> {
+        Ok(self.settings.stock.as_ref().ok_or(Refusal::NotFound)?)
+    }
+
+    fn check_row(&self, master: &Master, device: Device, user: UserId) -> Result<(User, Device)> {
+        if device.user != user || self.key_of(master, device.master).is_none() {
+            return Err(Refusal::Removed.into());
+        }
+        let user = self.store.user(user)?;
+        Err(Error::Refused(match device.standing() {
+            State::Locked => Refusal::Locked,
+            State::Removed => Refusal::Removed,
+            State::Revoked => Refusal::Revoked,
+            State::Active if user.is_disabled() => Refusal::Disabled,
+            State::Active if self.was_revoked_before_moving(&device)? => Refusal::Revoked,
+            State::Active
+                if device.last_login.is_none() && self.claimed_by(&device, &user)?.is_none() =>
+            {
+                Refusal::Removed
+            }
+            State::Active => return Ok((user, device)),
+        }))
+    }
+
+    /// A D-TA's list may name only an identity that the device had earlier.
+    fn was_revoked_before_moving(&self, device: &Device) -> Result<bool> {
+        let earlier = device
+            .predecessor()
+            .map(|identity| self.store.device(identity));
+        match earlier.transpose()?.flatten() {
+            Some(earlier) => {
+                Ok(earlier.standing() == State::Revoked
+                    || self.was_revoked_before_moving(&earlier)?)
+            }
+            None => Ok(false),
+        }
+    }
+
+    /// Whether `maker` may make a code for `user`. `made_with` is the part of its right that can change.
+    fn may_make(&self, maker: &Maker, made_with: Option<&str>, user: &User) -> Result<bool> {
+        Ok(match maker {
+            Maker::Operator => true,
+            Maker::Mail => self.settings.mail_recovery || !self.store.has_enrolled(user.id)?,
+            Maker::App(id) => self.settings.app(id).is_some_and(|app| {
+                app.may_enrol && made_with.is_none_or(|secret| secret == self.name_of_secret(app))
+            }),
+            Maker::Member { id, .. } => {
+                let group = made_with.unwrap_or_default();
+                let is_member = |member: User| self.is_still_a_member(&member, maker, made_with);
+                // A console that runs as the verifier's user may have named the group, so the settings can lack it.
+                let desk = self.settings.help_desk.as_ref();
+                self.store.find_user(*id)?.is_some_and(is_member)
+                    && !user.is_in(group)
+                    && desk.is_none_or(|desk| desk.group == group && desk.shield_of(user).is_none())
+            }
+            Maker::Device(maker) => self.store.device(*maker)?.is_some_and(|device| {
+                let mut masters = [&self.settings.master]
+                    .into_iter()
+                    .chain(&self.settings.stock);
+                device.standing() == State::Active
+                    && masters.any(|master| self.key_of(master, device.master).is_some())
+            }),
+        })
+    }
+
+    /// Whether the user whom `maker` names would still get into the console, as a member of the group `made_with`.
+    pub(super) fn is_still_a_member(
+        &self,
+        user: &User,
+        maker: &Maker,
+        made_with: Option<&str>,
+    ) -> bool {
+        let admits = |id: &str| self.settings.app(id).is_some_and(|app| app.admits(user));
+        !user.is_disabled()
+            && made_with.is_some_and(|group| user.is_in(group))
+            && matches!(maker, Maker::Member { app, .. } if admits(app))
+    }
+
+    fn name_of_secret(&self, app: &App) -> String {
+        let hash = app.secret_sha256.map(|hash| hash.to_string());
+        self.settings
+            .key
+            .tag(Label::Application, &[&hash.unwrap_or_default()])
+    }
+}

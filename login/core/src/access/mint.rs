@@ -1,0 +1,436 @@
+//! Makes everything that lets somebody in, and only for an answer of the gate.
+//!
+//! The store saves a grant, and the ID token keys sign, only for a [`Minted`] value. No other file can make one.
+
+use std::ops::Deref;
+
+use serde_json::{Value, json};
+
+use super::{Admitted, Chain, Code, Flow, Invitable, Presented, Recognised};
+use crate::events::What;
+use crate::id_tokens::{Algorithm, Kind};
+use crate::ids::{Maker, SessionId};
+use crate::records::{Authorization, Grant, Session, SingleUse, Use, Via};
+use crate::secrets::Label;
+use crate::settings::Settings;
+use crate::store::{Codes, Sessions};
+use crate::{DAY, Error, HOUR, Login, MINUTE, Result, Seconds, Secret, budgets, random};
+
+/// The one way to log in: a device's key and its PIN.
+pub const ACR: &str = "urn:dta:pin";
+pub(crate) const OFFLINE: &str = "offline_access";
+
+pub const LONGEST_INVITATION: Seconds = 30 * DAY;
+/// The lifetime of a typed code.
+pub(crate) const SHORT_LIFE: Seconds = 5 * MINUTE;
+pub(crate) const TOKEN_LIFE: Seconds = HOUR;
+/// For so long a refresh token gives the same answer again, unless its successor has been used.
+pub(super) const RETRY_WITHIN: Seconds = MINUTE;
+const CODE_LIFE: Seconds = MINUTE;
+/// The screen has two minutes to confirm an approval, and the page then has ten to go on.
+const APPROVAL_LIFE: Seconds = 12 * MINUTE;
+/// How long after its last token an application is taken to have a session.
+const VISIT_LIFE: Seconds = 90 * DAY;
+
+/// Something that this file has made.
+pub(crate) struct Minted<T>(T);
+
+/// Claims that still need their signature. Signing takes long, so it comes after the transaction.
+pub(crate) struct Unsigned {
+    algorithm: Algorithm,
+    kind: Kind,
+    claims: Minted<Value>,
+}
+
+/// The answer of `/token`, and its ID token.
+pub(crate) struct Issued {
+    answer: Value,
+    id_token: Unsigned,
+}
+
+/// What an application can add to its invitation.
+#[derive(Default)]
+pub(crate) struct Extras {
+    pub(crate) label: Option<String>,
+    pub(crate) redirect: Option<String>,
+}
+
+impl<T> Deref for Minted<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl Unsigned {
+    pub(crate) fn sign(self, settings: &Settings) -> Result<Secret> {
+        let signed = settings
+            .id_tokens
+            .sign(self.algorithm, self.kind, &self.claims);
+        signed.map(Secret)
+    }
+}
+
+impl Issued {
+    pub(crate) fn sign(mut self, settings: &Settings) -> Result<Value> {
+        self.answer["id_token"] = json!(self.id_token.sign(settings)?);
+        Ok(self.answer)
+    }
+}
+
+impl Recognised<'_, '_> {
+    /// A session at a browser, and its cookie. With a `sid`, it takes the place of that session, or continues what is
+    /// left of it.
+    pub(crate) fn session(&self, sid: Option<SessionId>) -> Result<(Secret, SessionId)> {
+        let (login, user) = (self.login(), self.user().id);
+        let (store, settings) = (&login.store, login.settings);
+        if let Some(sid) = sid {
+            store.drop_cookie(user, sid)?;
+        }
+        for oldest in store.surplus_sessions(user, budgets::SESSIONS - 1)? {
+            store.end_sessions(Sessions::One(user, oldest))?;
+        }
+        let sid = sid.unwrap_or_else(SessionId::of_a_browser);
+        // The cookie names its session, so that a logout still finds the tokens once the row has been swept.
+        let named = (user, sid, Secret::long());
+        let cookie = Secret(settings.key.pack(Label::Cookie, &named, Seconds::MAX));
+        store.save_session(&Minted(Session {
+            hash: login.hash_of_cookie(&cookie),
+            sid,
+            user,
+            device: self.device().identity,
+            began: login.now,
+            idle_until: login.now + settings.session_idle,
+            expires: login.now + settings.session_life,
+        }))?;
+        Ok((cookie, sid))
+    }
+
+    /// A code to type, with which another device of this user enrols.
+    pub(crate) fn enrolment_code(&self, purpose: Use) -> Result<Secret> {
+        debug_assert!(matches!(purpose, Use::Enrol | Use::Move | Use::QuickCode));
+        let label = (purpose == Use::Move).then(|| self.device().label.clone());
+        self.short_code(purpose, label)
+    }
+
+    /// Remembers that the PIN was typed for something that is fetched later. The row belongs to the user and the device
+    /// like any other, so it ends with them.
+    pub(crate) fn approval(&self) -> Result<SessionId> {
+        self.approval_at(String::new())
+    }
+
+    fn approval_at(&self, client: String) -> Result<SessionId> {
+        let (login, sid) = (self.login(), SessionId::of_its_own());
+        let authorization = Authorization {
+            client,
+            ..Authorization::default()
+        };
+        let grant = Grant {
+            expires: login.now + APPROVAL_LIFE,
+            ..self.grant(login.hash_of_approval(sid), sid, authorization)
+        };
+        login
+            .store
+            .save_grant(&Minted(grant), budgets::OPEN_CODES)?;
+        Ok(sid)
+    }
+
+    fn grant(&self, hash: String, sid: SessionId, authorization: Authorization) -> Grant {
+        let now = self.login().now;
+        Grant {
+            hash,
+            token_hash: None,
+            sid,
+            user: self.user().id,
+            device: self.device().identity,
+            began: now,
+            authorization,
+            expires: now + CODE_LIFE,
+            refresh_hash: None,
+            token_until: None,
+            offline: None,
+        }
+    }
+
+    fn short_code(&self, purpose: Use, label: Option<String>) -> Result<Secret> {
+        let (login, code) = (self.login(), Secret::short());
+        keep(
+            login,
+            SingleUse {
+                hash: login.hash_of(&code, purpose),
+                user: self.user().id,
+                purpose,
+                made_by: Maker::Device(self.device().identity),
+                made_at: login.now,
+                expires: login.now + SHORT_LIFE,
+                label,
+                redirect: None,
+                device: None,
+                attempts: 0,
+                made_with: None,
+            },
+        )?;
+        Ok(code)
+    }
+}
+
+impl Admitted<'_, '_> {
+    /// As [`Recognised::approval`]. It also ends when the user leaves the application's groups.
+    pub(crate) fn approval(&self) -> Result<SessionId> {
+        self.expect(&[Flow::Phone, Flow::Sign])?;
+        self.who().approval_at(self.app().id.clone())
+    }
+
+    /// An authorization code of the session `sid`, whose PIN was typed at `began`.
+    pub(crate) fn code(
+        &self,
+        mut authorization: Authorization,
+        sid: SessionId,
+        began: Seconds,
+    ) -> Result<Secret> {
+        self.expect(&[authorization.flow()])?;
+        let (login, code) = (self.who().login(), Secret::long());
+        authorization.client.clone_from(&self.app().id);
+        authorization.era = login.store.is_shared().then(|| login.era());
+        let hash = login.settings.key.tag(Label::Code, &[&code.0]);
+        let grant = Grant {
+            began,
+            ..self.who().grant(hash, sid, authorization)
+        };
+        login
+            .store
+            .save_grant(&Minted(grant), budgets::OPEN_CODES)?;
+        Ok(code)
+    }
+
+    /// The tokens that a code buys.
+    pub(crate) fn tokens(&self, code: Code) -> Result<Issued> {
+        self.expect(&[code.flow()])?;
+        let (login, Code(mut grant)) = (self.who().login(), code);
+        // A grant is kept for long, and a nonce can be 8 KiB.
+        let (nonce, via) = (
+            grant.authorization.nonce.take(),
+            grant.authorization.via.take(),
+        );
+        // A PIN that was typed for one code keeps nobody signed in.
+        let has_chain = via.is_none() && Flow::Refresh.is_on_at(self.app(), login);
+        let secrets = (Secret::long(), has_chain.then(Secret::long));
+        let mut issued = self.issue(grant, secrets, login.now)?;
+        let claims = &mut issued.id_token.claims.0;
+        match via {
+            Some(Via::Phone) => claims["amr"] = json!(["pin", "swk", "mfa", "mca"]),
+            Some(Via::Signed(detail, signature)) => {
+                issued.answer["authorization_details"] = json!([detail]);
+                claims["authorization_details"] = json!([detail]);
+                claims["device_signature"] = json!(signature);
+            }
+            None => {}
+        }
+        if let Some(nonce) = nonce {
+            claims["nonce"] = json!(nonce);
+        }
+        Ok(issued)
+    }
+
+    /// The successors of a refresh token, or `None` if it is spent. The new access token has only those of the chain's
+    /// scopes that are `wanted`, unless none is named. The chain keeps them all (RFC 6749, section 6).
+    pub(crate) fn refreshed(&self, chain: Chain, wanted: &[&str]) -> Result<Option<Issued>> {
+        self.expect(&[Flow::Refresh])?;
+        let login = self.who().login();
+        let next = Secret::derived(&login.settings.key, Label::NextRefreshToken, &chain.token.0);
+        let secrets = (chain.next_access_token(login), Some(next));
+        let (presented, mut grant) = (chain.presented(login), chain.grant);
+        let issued_at = match (presented, grant.token_until) {
+            (Presented::Current, _) => {
+                let granted = grant.authorization.scopes.iter();
+                let kept =
+                    granted.filter(|scope| *scope == "openid" || wanted.contains(&&***scope));
+                grant.authorization.narrowed =
+                    (!wanted.is_empty()).then(|| kept.cloned().collect());
+                login.now
+            }
+            (Presented::Again, Some(until)) => until - TOKEN_LIFE,
+            _ => return Ok(None),
+        };
+        self.issue(grant, secrets, issued_at).map(Some)
+    }
+
+    /// A one-time password for the application.
+    pub(crate) fn password(&self) -> Result<Secret> {
+        self.expect(&[Flow::Password])?;
+        let application = Some(self.app().id.clone());
+        self.who().short_code(Use::Password, application)
+    }
+
+    /// What MIRACL's client gets for a login. Its `sub` is the user's name.
+    pub(crate) fn stock_token(&self) -> Result<Unsigned> {
+        self.expect(&[Flow::Stock])?;
+        let now = self.who().login().now;
+        let claims = json!({ "sub": self.user().name, "iat": now, "exp": now + MINUTE, "jti": random::<32>() });
+        Ok(self.unsigned(Kind::Identity, claims))
+    }
+
+    /// Says that MIRACL's client has signed `hash`. Without a `sub`, no application can take it for a login.
+    pub(crate) fn certificate(&self, hash: &str) -> Result<Unsigned> {
+        self.expect(&[Flow::StockSign])?;
+        let now = self.who().login().now;
+        let claims =
+            json!({ "signer": self.user().name, "hash": hash, "cAt": now, "exp": now + MINUTE });
+        Ok(self.unsigned(Kind::Certificate, claims))
+    }
+
+    /// `secrets` are the access token, and the random part of the refresh token if there is to be one.
+    fn issue(
+        &self,
+        mut grant: Grant,
+        (token, refresh): (Secret, Option<Secret>),
+        issued_at: Seconds,
+    ) -> Result<Issued> {
+        let (login, app, expires) = (self.who().login(), self.app(), issued_at + TOKEN_LIFE);
+        let owner = (grant.user, grant.device, &grant.authorization.client);
+        if owner != (self.user().id, self.device(), &app.id) {
+            return Err(mixed_up());
+        }
+        let mut answer = json!({
+            "token_type": "Bearer",
+            "access_token": token,
+            "expires_in": expires - login.now,
+            "scope": grant.authorization.scopes_of_token().join(" "),
+        });
+        grant.token_hash = Some(login.hash_of_token(&token.0));
+        grant.expires = expires;
+        if let Some(secret) = refresh {
+            let (key, end) = (
+                &login.settings.key,
+                grant.began + login.settings.refresh_life,
+            );
+            let next = Secret(key.pack(Label::Refresh, &(&grant.hash, secret), end));
+            grant.refresh_hash = Some(login.hash_of_token(&next.0));
+            (grant.token_until, grant.expires) = (Some(expires), end.max(expires));
+            let scopes = &grant.authorization.scopes;
+            grant.offline = scopes.iter().any(|scope| scope == OFFLINE).then_some(true);
+            answer["refresh_token"] = json!(next);
+        }
+        let grant = Minted(grant);
+        login.store.save_grant(&grant, budgets::TOKENS)?;
+        if app.backchannel_logout.is_some() {
+            let until = login.now + VISIT_LIFE;
+            login.store.save_visit(&grant, until, budgets::VISITS)?;
+        }
+        self.note(What::Token)?;
+
+        let mut claims = app.claims(self.user(), grant.authorization.scopes_of_token());
+        claims["iat"] = json!(login.now);
+        claims["exp"] = json!(expires);
+        claims["auth_time"] = json!(grant.began);
+        claims["sid"] = json!(grant.sid);
+        claims["acr"] = json!(ACR);
+        claims["amr"] = json!(["pin", "swk", "mfa"]);
+        claims["dtas"] = json!(login.settings.master.dtas);
+        Ok(Issued {
+            answer,
+            id_token: self.unsigned(Kind::Identity, claims),
+        })
+    }
+
+    fn unsigned(&self, kind: Kind, mut claims: Value) -> Unsigned {
+        claims["iss"] = json!(self.who().login().settings.issuer);
+        claims["aud"] = json!(self.app().id);
+        Unsigned {
+            algorithm: self.app().algorithm,
+            kind,
+            claims: Minted(claims),
+        }
+    }
+
+    /// An answer for one flow buys nothing of another.
+    fn expect(&self, flows: &[Flow]) -> Result<()> {
+        flows
+            .contains(&self.flow())
+            .then_some(())
+            .ok_or_else(mixed_up)
+    }
+}
+
+impl Invitable<'_, '_> {
+    /// An invitation with this code.
+    pub(crate) fn invitation(
+        self,
+        code: &Secret,
+        life: Seconds,
+        extras: Extras,
+    ) -> Result<SingleUse> {
+        self.step(code, Use::Enrol, life, |invitation| {
+            (invitation.label, invitation.redirect) = (extras.label, extras.redirect);
+        })
+    }
+
+    /// Takes an enrolment one step on: `code` replaces the code of `old`. Its maker and its beginning stay.
+    pub(crate) fn advance(
+        self,
+        old: &SingleUse,
+        code: &Secret,
+        purpose: Use,
+        life: Seconds,
+    ) -> Result<SingleUse> {
+        self.step(code, purpose, life, |next| next.made_at = old.made_at)
+    }
+
+    fn step(
+        self,
+        code: &Secret,
+        purpose: Use,
+        life: Seconds,
+        complete: impl FnOnce(&mut SingleUse),
+    ) -> Result<SingleUse> {
+        let (login, user, made_by, made_with) = self.into_parts();
+        if let Maker::Member { id, .. } = made_by {
+            let record = budgets::invitations_by(id);
+            login.store.refill(&record)?;
+            login.store.spend(&record, login.now, None)?;
+        }
+        let mut made = SingleUse {
+            hash: login.hash_of(code, purpose),
+            user: user.id,
+            purpose,
+            made_by,
+            made_at: login.now,
+            expires: login.now + life,
+            label: None,
+            redirect: None,
+            device: None,
+            attempts: 0,
+            made_with,
+        };
+        complete(&mut made);
+        keep(login, made)
+    }
+}
+
+impl Login<'_> {
+    /// A logout token lets nobody in, so it needs no answer of the gate.
+    pub(crate) fn logout_token(&self, algorithm: Algorithm, claims: Value) -> Result<Secret> {
+        let unsigned = Unsigned {
+            algorithm,
+            kind: Kind::Logout,
+            claims: Minted(claims),
+        };
+        unsigned.sign(self.settings)
+    }
+}
+
+/// A maker has one enrolment and one password open for a user. A new one replaces the old, at whatever step.
+fn keep(login: &Login<'_>, code: SingleUse) -> Result<SingleUse> {
+    login.store.end_codes(match code.purpose {
+        Use::Password => Codes::Passwords(code.user, &code.made_by),
+        _ => Codes::Enrolments(code.user, Some(&code.made_by)),
+    })?;
+    let code = Minted(code);
+    login.store.save_single_use(&code)?;
+    Ok(code.0)
+}
+
+fn mixed_up() -> Error {
+    Error::Broken("a flow has asked the gate about one thing, and the mint for another".to_owned())
+}

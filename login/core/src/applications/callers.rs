@@ -1,0 +1,90 @@
+//! Which application is calling.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use zeroize::Zeroizing;
+
+use super::Form;
+use crate::settings::{App, Settings};
+use crate::{Error, OAuth, Result, Secret};
+
+const UNKNOWN_CALLER: Error =
+    OAuth::InvalidClient.because("the application is unknown, or its secret is wrong or missing");
+
+/// Identifies the application that calls `/token`, from its `Authorization` header or its form.
+pub fn caller<'s>(
+    settings: &'s Settings,
+    authorization: Option<&str>,
+    form: &Form,
+) -> Result<&'s App> {
+    form.refuse_doubles()?;
+    let basic = authorization
+        .map(|field| basic(field).ok_or(UNKNOWN_CALLER))
+        .transpose()?;
+    if basic.as_ref().is_some_and(|basic| {
+        ["client_id", "client_secret"].iter().any(|name| {
+            form.get(name)
+                .is_some_and(|value| Some(value) != basic.get(name))
+        })
+    }) {
+        return Err(
+            OAuth::InvalidRequest.because("the header and the form contain different credentials")
+        );
+    }
+    let given = basic.as_ref().unwrap_or(form);
+    let app = given.get("client_id").and_then(|id| settings.app(id));
+    app.filter(|app| {
+        given
+            .get("client_secret")
+            .map_or(app.public, |secret| app.has_secret(secret))
+    })
+    .ok_or(UNKNOWN_CALLER)
+}
+
+/// Identifies the application by its secret, sent as Basic or Bearer.
+pub fn caller_with_secret<'s>(
+    settings: &'s Settings,
+    authorization: Option<&str>,
+) -> Result<&'s App> {
+    let app = match authorization.and_then(|field| credentials(field, "Bearer")) {
+        Some(secret) => settings.apps.iter().find(|app| app.has_secret(secret)),
+        None => Some(caller(settings, authorization, &Form::default())?),
+    };
+    app.filter(|app| !app.public).ok_or(UNKNOWN_CALLER)
+}
+
+/// The `client_id` and `client_secret` of a call, right or wrong, and where they stood.
+pub(super) fn presented(authorization: Option<&str>, form: &Form) -> (Form, &'static str) {
+    let bearer = authorization.and_then(|field| credentials(field, "Bearer"));
+    match (authorization.and_then(basic), bearer) {
+        (Some(basic), _) => (basic, "in the header"),
+        (_, Some(secret)) => (
+            Form::parse(Zeroizing::new(["client_secret=", secret].concat()).as_bytes()),
+            "as Bearer",
+        ),
+        _ => (form.clone(), "in the form"),
+    }
+}
+
+/// The access token in an `Authorization` header.
+pub fn bearer(authorization: &str) -> Option<Secret> {
+    credentials(authorization, "Bearer").map(|token| Secret(token.to_owned()))
+}
+
+pub(crate) fn credentials<'f>(field: &'f str, scheme: &str) -> Option<&'f str> {
+    field
+        .split_once(' ')
+        .filter(|(name, _)| name.eq_ignore_ascii_case(scheme))
+        .map(|(_, rest)| rest.trim())
+}
+
+/// Both parts are encoded as in a form (RFC 6749, section 2.3.1).
+fn basic(field: &str) -> Option<Form> {
+    let pair = Zeroizing::new(BASE64_STANDARD.decode(credentials(field, "Basic")?).ok()?);
+    let (id, secret) = std::str::from_utf8(&pair)
+        .ok()
+        .filter(|pair| !pair.contains('&'))?
+        .split_once(':')?;
+    Some(Form::parse(
+        Zeroizing::new(["client_id=", id, "&client_secret=", secret].concat()).as_bytes(),
+    ))
+}

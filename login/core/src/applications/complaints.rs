@@ -1,0 +1,94 @@
+//! Events that say why an integration fails, with what was received.
+
+use super::Form;
+use super::callers::presented;
+use crate::events::What;
+use crate::names::{shortened, visible};
+use crate::settings::App;
+use crate::store::Note;
+use crate::{Error, Login, OAuth, Result, budgets};
+
+const LONGEST_DETAIL: usize = 400;
+/// No id that people choose is as long as a secret.
+const LONGEST_SHOWN_ID: usize = 40;
+
+impl Login<'_> {
+    /// A portal was asked for another site.
+    pub fn complain_of_host(&self, host: &str) -> Result<()> {
+        self.complain(What::WrongHost, None, &format!("Host: {host}"))
+    }
+
+    /// A call of an application's server was refused. The event tells of the secret only its length and place.
+    pub fn complain_of_call(
+        &self,
+        authorization: Option<&str>,
+        form: &Form,
+        error: &Error,
+    ) -> Result<()> {
+        let Error::OAuth(code, description) = error else {
+            return Ok(());
+        };
+        let (given, place) = presented(authorization, form);
+        let id = given.get("client_id");
+        let app = id.and_then(|id| self.settings.app(id));
+        if *code != OAuth::InvalidClient {
+            let address = form
+                .get("redirect_uri")
+                .filter(|_| matches!(code, OAuth::UnknownRedirect | OAuth::OtherRedirect));
+            let address = address
+                .map(|address| format!(": {address}"))
+                .unwrap_or_default();
+            return self.complain(What::CallRefused, app, &format!("{description}{address}"));
+        }
+        let detail = match (given.get("client_secret"), app) {
+            (_, None) if id.is_some() => return self.complain_of_id(id),
+            (None, _) => "no secret".to_owned(),
+            (Some(_), Some(app)) if app.public => {
+                format!("a secret {place}, but the application is public")
+            }
+            (Some(secret), Some(app)) if app.has_secret(secret.trim()) => {
+                format!("the right secret {place}, with a blank or a line feed around it")
+            }
+            (Some(secret), _) => {
+                format!("a secret of {} characters {place}", secret.chars().count())
+            }
+        };
+        self.complain(What::WrongSecret, app, &detail)
+    }
+
+    pub(crate) fn complain_of_id(&self, id: Option<&str>) -> Result<()> {
+        let detail = match id {
+            None => "no client_id".to_owned(),
+            // Somebody may have swapped the id and the secret.
+            Some(id) if id.len() > LONGEST_SHOWN_ID => format!("a client_id of {} bytes", id.len()),
+            Some(id) => format!("client_id: {}", shortened(id)),
+        };
+        self.complain(What::UnknownApplication, None, &detail)
+    }
+
+    /// Beyond its budget it only reads, so a flood costs no commit.
+    pub(crate) fn complain(&self, what: What, app: Option<&App>, detail: &str) -> Result<()> {
+        let client = app.map(|app| app.id.as_str());
+        // The query of an address may have a token.
+        let detail = detail
+            .split_once('?')
+            .map_or_else(|| detail.to_owned(), |(before, _)| format!("{before}?..."));
+        let detail = String::from_iter(visible(&detail).chars().take(LONGEST_DETAIL));
+        let kind = format!("{} {}", what.name(), client.unwrap_or_default());
+        let budgets = budgets::complaints(&kind, &detail, &self.network());
+        if !self.can_afford(&budgets)? {
+            return Ok(());
+        }
+        self.atomically(|| {
+            self.store.lock("the budgets of complaints")?;
+            match self.afford(&budgets)? {
+                true => self.record(&Note {
+                    client,
+                    detail: Some(&detail),
+                    ..Note::of(what)
+                }),
+                false => Ok(()),
+            }
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! The parameters of a query or a form, by the rules of RFC 6749, section 3.1.
+
+use std::collections::HashMap;
+
+use url::form_urlencoded;
+
+use crate::{OAuth, Result, Secret};
+
+/// A parameter without a value counts as absent. A repeated parameter has no value and is an error.
+#[derive(Clone, Debug, Default)]
+pub struct Form(HashMap<String, Option<Secret>>);
+
+impl Form {
+    pub fn parse(encoded: &[u8]) -> Self {
+        let mut all = HashMap::new();
+        for (name, value) in form_urlencoded::parse(encoded).filter(|(_, value)| !value.is_empty())
+        {
+            all.entry(name.into_owned())
+                .and_modify(|first| *first = None)
+                .or_insert_with(|| Some(Secret(value.into_owned())));
+        }
+        Self(all)
+    }
+
+    pub fn get(&self, name: &str) -> Option<&str> {
+        Some(&self.0.get(name)?.as_ref()?.0)
+    }
+
+    /// A parameter that has to be there. `missing` says that it is not.
+    pub(crate) fn required(&self, name: &str, missing: &'static str) -> Result<&str> {
+        self.get(name).ok_or(OAuth::InvalidRequest.because(missing))
+    }
+
+    pub(crate) fn is_repeated(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(Option::is_none)
+    }
+
+    /// The parameters with these names, as the request of this application.
+    pub(crate) fn encoded_for(&self, client: &str, names: &[&str]) -> String {
+        let pairs = names
+            .iter()
+            .filter_map(|name| Some((name, self.get(name)?)));
+        form_urlencoded::Serializer::new(String::new())
+            .append_pair("client_id", client)
+            .extend_pairs(pairs)
+            .finish()
+    }
+
+    pub(crate) fn owned(&self, name: &str) -> Option<String> {
+        self.get(name).map(str::to_owned)
+    }
+
+    /// The words of a list such as `scope`.
+    pub(crate) fn words(&self, name: &str) -> Vec<&str> {
+        self.get(name)
+            .unwrap_or_default()
+            .split_whitespace()
+            .collect()
+    }
+
+    pub(crate) fn refuse_doubles(&self) -> Result<()> {
+        match self.0.values().all(Option::is_some) {
+            true => Ok(()),
+            false => Err(OAuth::InvalidRequest.because("a parameter appears more than once")),
+        }
+    }
+}

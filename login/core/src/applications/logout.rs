@@ -1,0 +1,88 @@
+//! `/logout`: an application asks to end the session here too (OpenID Connect RP-Initiated Logout 1.0).
+
+use super::hint::{Hint, Hinted};
+use super::response::Mode;
+use super::{Form, Response};
+use crate::events::What;
+use crate::secrets::Label;
+use crate::{Browser, HOUR, Login, Refusal, Result, Secret};
+
+impl Login<'_> {
+    /// Ends the session that the ID token names, whoever brings it, and says where to go next. Any site can link here,
+    /// so the page asks before any other session of this browser ends.
+    ///
+    /// # Errors
+    /// If nothing has ended, and either the request has a mistake or there is no person to ask: `is_seen` is false for a
+    /// frame or a server.
+    pub fn logout(&self, form: &Form, browser: &Browser, is_seen: bool) -> Result<Secret> {
+        let named = form.get("client_id");
+        let is_of_the_caller = |hint: &Hint| named.is_none_or(|named| named == hint.aud);
+        let (hint, is_mistaken) = match Hinted::in_form(form, self.settings) {
+            Hinted::Absent => (None, false),
+            Hinted::Genuine(hint) if is_of_the_caller(&hint) => (Some(hint), false),
+            // We cannot tell it from a forgery, so it counts as none.
+            Hinted::OfARetiredKey(hint) if is_of_the_caller(&hint) => (None, false),
+            _ => (None, true),
+        };
+        let app = named
+            .or(hint.as_ref().map(|hint| hint.aud.as_str()))
+            .and_then(|id| self.settings.app(id));
+
+        let wanted = form.get("post_logout_redirect_uri");
+        let is_registered =
+            |address: &&str| app.is_some_and(|app| app.has_among(&app.logout_redirect, address));
+        let unknown = wanted.filter(|address| !is_registered(address));
+        if let Some(address) = unknown {
+            let lacking = app.map_or(", without a client_id or a valid id_token_hint", |_| "");
+            let detail = format!("post_logout_redirect_uri{lacking}: {address}");
+            self.complain(What::UnknownRedirect, app, &detail)?;
+        }
+
+        let own = self.named_by(browser)?.map(|session| session.sid);
+        let is_about_own = hint.as_ref().is_some_and(|hint| Some(hint.sid) == own);
+        let asks = own.is_some() && (unknown.is_some() || !is_about_own);
+        let has_a_person = is_seen || browser.session.is_some();
+        match &hint {
+            Some(_) if asks && is_about_own => {}
+            Some(hint) => self.end_session_named(hint.sub, hint.sid)?,
+            None if !has_a_person => {
+                let detail = "a server or a frame sent no valid id_token_hint";
+                self.complain(What::LogoutRefused, app, detail)?;
+                return Err(Refusal::NoSession.into());
+            }
+            None if is_mistaken => {
+                let detail = "the id_token_hint is not an ID token of this application";
+                self.complain(What::LogoutRefused, app, detail)?;
+                if !asks {
+                    return Err(Refusal::NoSession.into());
+                }
+            }
+            None => {}
+        }
+
+        // Section 4: after a mistake in the request there is no redirect.
+        let next = match wanted.filter(|address| is_registered(address) && !is_mistaken) {
+            Some(address) => {
+                Response::new(address, Mode::Query, &[("state", form.get("state"))]).url()
+            }
+            // The browser may have been closed since its session began. The page must not claim to have ended that.
+            None if hint.is_none() && own.is_none() => {
+                Secret(format!("{}#signed-out=nobody", self.page()))
+            }
+            None => Secret(format!("{}#signed-out", self.page())),
+        };
+        if !asks {
+            return Ok(next);
+        }
+        let packed = self
+            .settings
+            .key
+            .pack(Label::Logout, &next, self.now + HOUR);
+        Ok(Secret(format!("{}#logout={packed}", self.page())))
+    }
+
+    /// Where to redirect the browser after the user has confirmed.
+    pub fn after_logout(&self, packed: &str) -> Option<Secret> {
+        self.settings.key.unpack(Label::Logout, packed, self.now)
+    }
+}

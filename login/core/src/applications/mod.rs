@@ -1,0 +1,60 @@
+//! What applications say and hear by OpenID Connect, apart from the flows that grant them something.
+
+mod backchannel;
+mod callers;
+mod complaints;
+mod form;
+mod hint;
+mod logout;
+mod response;
+
+use serde_json::{Value, json};
+
+pub use self::backchannel::Logout;
+pub(crate) use self::callers::credentials;
+pub use self::callers::{bearer, caller, caller_with_secret};
+pub use self::form::Form;
+pub(crate) use self::hint::Hinted;
+pub(crate) use self::response::Mode;
+pub use self::response::Response;
+use crate::access::{ACR, OFFLINE};
+use crate::settings::{SCOPES, Settings};
+
+pub fn discovery(settings: &Settings) -> Value {
+    let Settings { issuer, page, .. } = settings;
+    let mut document = json!({
+        "issuer": issuer,
+        "authorization_endpoint": format!("{page}/authorize"),
+        "end_session_endpoint": format!("{page}/logout"),
+        "token_endpoint": format!("{issuer}/token"),
+        "userinfo_endpoint": format!("{issuer}/userinfo"),
+        "revocation_endpoint": format!("{issuer}/revoke"),
+        "jwks_uri": format!("{issuer}/jwks"),
+        "scopes_supported": ([&SCOPES[..], &[OFFLINE]].concat()),
+        "response_types_supported": ["code"],
+        "response_modes_supported": ["query", "fragment", "form_post"],
+        "grant_types_supported": ["authorization_code", "refresh_token"],
+        "acr_values_supported": [ACR],
+        "subject_types_supported": ["public"],
+        "id_token_signing_alg_values_supported": settings.id_tokens.algorithms(),
+        "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post", "none"],
+        "revocation_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post", "none"],
+        "code_challenge_methods_supported": ["S256"],
+        "claims_supported": [
+            "iss", "sub", "aud", "exp", "iat", "auth_time", "nonce", "sid", "acr", "amr", "dtas",
+            "preferred_username", "name", "given_name", "family_name", "email", "email_verified", "groups",
+        ],
+        "ui_locales_supported": settings.words.languages(),
+        "backchannel_logout_supported": true,
+        "backchannel_logout_session_supported": true,
+        "authorization_response_iss_parameter_supported": true,
+        "claims_parameter_supported": false,
+        "request_parameter_supported": false,
+        "request_uri_parameter_supported": false,
+    });
+    if settings.takes_pushed_requests() {
+        document["pushed_authorization_request_endpoint"] = json!(format!("{issuer}/par"));
+        document["authorization_details_types_supported"] = json!(["sign"]);
+    }
+    document
+}

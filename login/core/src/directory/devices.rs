@@ -1,0 +1,163 @@
+//! The devices as people and operators see them, and who added whom.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::moves::moved_from_revoked;
+use crate::api::{DeviceName, DeviceView};
+use crate::ids::{DeviceId, MasterId, UserId};
+use crate::names::visible;
+use crate::records::{Device, State, User};
+use crate::settings::Master;
+use crate::{Login, Result, Seconds};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Counts {
+    pub users: u32,
+    pub devices: u32,
+    pub locked: u32,
+    pub owed: u32,
+    /// The time until which every device has permits. `None` if no device needs any.
+    pub covered_until: Option<Seconds>,
+    /// Mails in the outbox.
+    #[serde(default)]
+    pub mails: u32,
+    /// Logouts that applications have not taken yet.
+    #[serde(default)]
+    pub logouts: u32,
+    /// The devices in use under an earlier master key, and their users.
+    #[serde(default)]
+    pub devices_to_move: u32,
+    #[serde(default)]
+    pub users_to_move: u32,
+    /// Until when they can log in and move.
+    #[serde(default)]
+    pub move_until: Option<Seconds>,
+    /// When the database was last put back.
+    #[serde(default)]
+    pub restored_at: Option<Seconds>,
+    /// The D-TAs whose lists of revocations it has been waiting for since.
+    #[serde(default)]
+    pub waiting_for: Vec<String>,
+}
+
+impl Login<'_> {
+    /// Every device that this user ever finished enrolling, oldest first.
+    pub fn devices(&self, user: UserId) -> Result<Vec<DeviceView>> {
+        Ok(views(
+            self.store.devices_of(&[user])?,
+            self.current_masters(),
+        ))
+    }
+
+    /// The next few users by name, each with the same devices. Empty after the last.
+    pub fn owners(&self, after: Option<&User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
+        self.with_devices(
+            self.store
+                .users_after(after.map_or("", |last| &last.folded))?,
+        )
+    }
+
+    /// The first `most` users who have this text in a name or their address.
+    pub fn search(&self, text: &str, most: u32) -> Result<Vec<(User, Vec<DeviceView>)>> {
+        self.with_devices(self.store.users_like(visible(text).trim(), most)?)
+    }
+
+    fn with_devices(&self, users: Vec<User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
+        let (ids, mut owned) = (
+            Vec::from_iter(users.iter().map(|user| user.id)),
+            HashMap::<_, Vec<_>>::new(),
+        );
+        for device in self.store.devices_of(&ids)? {
+            owned.entry(device.user).or_default().push(device);
+        }
+        let with_devices = |user: User| {
+            let devices = views(
+                owned.remove(&user.id).unwrap_or_default(),
+                self.current_masters(),
+            );
+            (user, devices)
+        };
+        Ok(users.into_iter().map(with_devices).collect())
+    }
+
+    pub fn counts(&self) -> Result<Counts> {
+        let mut owed = 0;
+        for master in self.settings.masters() {
+            owed += self.owed(master)?.len();
+        }
+        let (devices_to_move, users_to_move) =
+            self.store.count_under_others(self.current_masters())?;
+        Ok(Counts {
+            devices_to_move,
+            users_to_move,
+            move_until: self.previous().map(|previous| previous.until),
+            users: self.store.count_enabled_users()?,
+            devices: self.store.count_devices(State::Active)?,
+            locked: self.store.count_devices(State::Locked)?,
+            owed: owed.try_into().unwrap_or(u32::MAX),
+            covered_until: self.covered_until()?,
+            mails: self.store.count_letters()?,
+            logouts: self.count_logouts()?,
+            restored_at: self.store.restored_at()?,
+            waiting_for: self.waiting_for()?,
+        })
+    }
+
+    /// The device with this name and its user, if it may log in.
+    pub(crate) fn check_name(&self, master: &Master, name: &DeviceName) -> Result<(User, Device)> {
+        self.check_device(master, name.id(), name.user())
+    }
+}
+
+/// One user's devices, without those that have not finished enrolling.
+fn views(all: Vec<Device>, current: [MasterId; 2]) -> Vec<DeviceView> {
+    let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
+    let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
+    let barred = moved_from_revoked(&all);
+    let view = |device: Device| DeviceView {
+        state: match device.standing() {
+            State::Active if barred.contains(&device.identity) => State::Revoked,
+            state => state,
+        },
+        descends_from: kept.get(&device.identity).copied(),
+        after_revoked: revoked.contains_key(&device.identity),
+        old_key: !current.contains(&device.master),
+        identity: device.identity,
+        user: device.user,
+        label: device.label,
+        added_by: device.added_by,
+        enrolled_at: device.enrolled_at,
+        last_login: device.last_login,
+        wrong_in_a_row: device.wrong_in_a_row,
+        owed: device.owed,
+        withheld: device.withheld,
+        listed_by: device.listed_by,
+    };
+    all.into_iter()
+        .filter(|device| device.last_login.is_some())
+        .map(view)
+        .collect()
+}
+
+/// The one walk along who added whom. For each of a user's devices, oldest first, it finds the nearest one before it
+/// that `is_wanted`. It passes through removed devices, and stops at a device whose link it must not `follow`.
+pub(crate) fn ancestors(
+    devices: &[Device],
+    follow: impl Fn(&Device) -> bool,
+    is_wanted: impl Fn(&Device) -> bool,
+) -> HashMap<DeviceId, DeviceId> {
+    let (mut found, mut handed_on) = (HashMap::new(), HashMap::new());
+    for device in devices {
+        let sponsor = device.added_by.device().filter(|_| follow(device));
+        let inherited = sponsor.and_then(|sponsor| handed_on.get(&sponsor).copied());
+        found.extend(inherited.map(|ancestor| (device.identity, ancestor)));
+        let own = is_wanted(device).then_some(device.identity);
+        handed_on.extend(
+            own.or(inherited)
+                .map(|ancestor| (device.identity, ancestor)),
+        );
+    }
+    found
+}

@@ -1,0 +1,182 @@
+//! An import: all or nothing, although it is many short transactions with logins between them.
+//!
+//! It first writes down what it will change, in batches from 1 up. Batch 0 comes last, and makes the import binding.
+//!
+//! | killed | whoever tidies up |
+//! |---|---|
+//! | before batch 0 | drops the batches, so nothing has changed |
+//! | after it | applies the remaining batches |
+//! | before the operator has the invitations | withdraws those that no mail carries, so the next import makes new ones |
+
+use serde::{Deserialize, Serialize};
+use sql::Access;
+
+use super::invitations::{Invitation, check_life};
+pub use super::plan::{Changes, shared_address};
+use crate::records::{Batch, Handout, Person, Step};
+use crate::{Error, Lease, Login, Result, Seconds};
+
+const IMPORTING: &str = "import";
+const STEPS_IN_A_BATCH: usize = 10;
+/// After so many batches or invitations, the lease is prolonged.
+const BETWEEN_PROLONGINGS: usize = 500;
+
+/// How an operator's invitations reach people.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Delivery {
+    pub life: Seconds,
+    pub by_mail: bool,
+}
+
+impl Login<'_> {
+    /// What [`Self::import`] would change, with the details.
+    pub fn changes_by(&self, people: &[Person], force: bool) -> Result<Changes> {
+        Ok(self.plan(people, force, true)?.0)
+    }
+
+    /// One import runs at a time. The caller releases the lease, whatever happens.
+    pub fn begin_import(&self, verifier: &str) -> Result<Lease> {
+        self.lease(IMPORTING, verifier)?.ok_or_else(|| {
+            Error::Mistake(
+                "another import is running; wait for it, or for two minutes if its verifier was killed".to_owned(),
+            )
+        })
+    }
+
+    /// Adds or updates `people`, disables all other users, and invites those who have never had a device and have no
+    /// invitation. Without `force`, refuses a list that looks truncated.
+    pub fn import(
+        &self,
+        lease: &Lease,
+        people: &[Person],
+        force: bool,
+        Delivery { life, by_mail }: Delivery,
+    ) -> Result<(Changes, Vec<Invitation>)> {
+        check_life(life)?;
+        self.finish_killed_import(lease)?;
+        let (changes, steps) = self.plan(people, force, false)?;
+        let handout = [Step::HandOut(Handout {
+            made_at: self.now,
+            expires: self.now + life,
+            by_mail: by_mail && self.settings.sends_mail,
+        })];
+        // They are applied from the highest number down.
+        let batches = (1..).zip(steps.chunks(STEPS_IN_A_BATCH).rev());
+        self.under(
+            lease,
+            Access::Shared,
+            batches.chain([(0, &handout[..])]),
+            |(number, steps)| {
+                let steps = steps.to_vec();
+                self.store.save_batch(&Batch { number, steps })
+            },
+        )?;
+        self.apply_batches(lease)?;
+
+        let mut invitations = Vec::new();
+        self.under(
+            lease,
+            Access::Exclusive,
+            self.store.newcomers(self.now)?,
+            |user| {
+                // Somebody may have been invited since the list was read.
+                if self.store.is_newcomer(user, self.now)? {
+                    invitations.push(self.invite(user, life, by_mail)?);
+                }
+                Ok(())
+            },
+        )?;
+        Ok((changes, invitations))
+    }
+
+    /// The invitations of the import are about to reach the operator.
+    pub fn handed_out(&self, lease: &Lease) -> Result<()> {
+        self.under(lease, Access::Shared, [0], |number| {
+            self.store.drop_batch(number)
+        })
+    }
+
+    /// Finishes what killed commands have left: an import, and letters that they were about to send.
+    pub fn tidy_up(&self, verifier: &str, is_start: bool) -> Result<()> {
+        if self.store.last_batch()?.is_none() && self.held_letters(is_start)?.is_empty() {
+            return Ok(());
+        }
+        let Some(lease) = self.lease(IMPORTING, verifier)? else {
+            return Ok(());
+        };
+        self.finish_killed_import(&lease)?;
+        self.reopen_outbox(is_start)?;
+        self.release(&lease)
+    }
+
+    fn finish_killed_import(&self, lease: &Lease) -> Result<()> {
+        let Some(last) = self.store.last_batch()? else {
+            return Ok(());
+        };
+        if let Some(binding) = self.store.batch(0)? {
+            self.apply_batches(lease)?;
+            binding.steps.iter().try_for_each(|step| self.apply(step))?;
+            return self.handed_out(lease);
+        }
+        self.under(lease, Access::Shared, (1..=last.number).rev(), |number| {
+            self.store.drop_batch(number)
+        })
+    }
+
+    /// All but batch 0.
+    fn apply_batches(&self, lease: &Lease) -> Result<()> {
+        let last = self.store.last_batch()?.map_or(0, |batch| batch.number);
+        self.under(lease, Access::Exclusive, (1..=last).rev(), |number| {
+            let steps = self.store.batch(number)?.map(|batch| batch.steps);
+            steps
+                .iter()
+                .flatten()
+                .try_for_each(|step| self.apply(step))?;
+            self.store.drop_batch(number)
+        })
+    }
+
+    fn apply(&self, step: &Step) -> Result<()> {
+        let applied = match step {
+            Step::Add(person) => self.add(person).map(drop),
+            Step::Update(user, person) => self.update(*user, person).map(drop),
+            Step::Disable(user) => self.unlist(*user),
+            Step::Enable(user) => match self
+                .store
+                .find_user(*user)?
+                .is_some_and(|user| user.is_unlisted())
+            {
+                true => self.enable(*user),
+                false => Ok(()),
+            },
+            Step::HandOut(handout) => self.store.withdraw_invitations(handout),
+        };
+        // The plan was checked, and a change since then must not jam the rest.
+        applied.or_else(|error| {
+            if error.is_failure() {
+                Err(error)
+            } else {
+                Ok(())
+            }
+        })
+    }
+
+    /// As [`Self::in_turns`], for as long as nobody else has taken the import over.
+    fn under<I>(
+        &self,
+        lease: &Lease,
+        access: Access,
+        items: impl IntoIterator<Item = I>,
+        mut work: impl FnMut(I) -> Result<()>,
+    ) -> Result<()> {
+        self.in_turns(access, items.into_iter().enumerate(), |(at, item)| {
+            if at % BETWEEN_PROLONGINGS == 0 && !self.prolong(lease)? {
+                return Err(Error::Mistake(
+                    "the import stalled, and another verifier has taken it over; run it again"
+                        .to_owned(),
+                ));
+            }
+            work(item)
+        })
+    }
+}

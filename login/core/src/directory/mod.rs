@@ -1,0 +1,10 @@
+//! Who the users are, and which devices they have.
+
+pub mod devices;
+pub mod imports;
+pub mod invitations;
+mod moves;
+mod plan;
+pub(crate) mod revocations;
+pub mod roster;
+pub mod users;

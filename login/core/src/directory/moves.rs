@@ -1,0 +1,99 @@
+//! A new master key without enrolling again.
+//!
+//! A device under the previous key logs in and gets a code, with which it enrols its own successor. The successor's first
+//! login removes it. The two are one device to their owner: they have one PIN and one count of wrong ones, and whatever
+//! ends one of them ends both.
+//!
+//! A device can also *renew* itself in this way under the same master key, once, to get a new signing key.
+
+use crate::api::{DeviceName, Moving};
+use crate::events::What;
+use crate::ids::{DeviceId, MasterId};
+use crate::records::{Device, State};
+use crate::settings::Previous;
+use crate::{Ending, Login, Result, budgets};
+
+impl<'a> Login<'a> {
+    pub fn moving(&self, name: &DeviceName) -> Result<Moving> {
+        let (_, device) = self.check_name(&self.settings.master, name)?;
+        let previous = self
+            .previous()
+            .filter(|previous| previous.master.id == device.master);
+        Ok(Moving {
+            moves: previous.is_some(),
+            new_pin: previous.is_some_and(|previous| previous.new_pin),
+        })
+    }
+
+    /// `None` after its last day.
+    pub fn previous(&self) -> Option<&'a Previous> {
+        self.settings
+            .previous
+            .as_ref()
+            .filter(|previous| self.now < previous.until)
+    }
+
+    /// The keys under which devices enrol.
+    pub(crate) fn current_masters(&self) -> [MasterId; 2] {
+        let own = &self.settings.master;
+        [own.id, self.settings.stock.as_ref().unwrap_or(own).id]
+    }
+
+    /// At the successor's first login.
+    pub(super) fn complete_move(&self, before: DeviceId, successor: &Device) -> Result<()> {
+        let [old, new] = [before, successor.identity].map(budgets::tries);
+        self.store.hand_on(&old, &new)?;
+        self.end(before, Ending::Replaced)?;
+        self.note(What::Moved, successor.user, Some(successor.identity), None)
+    }
+
+    /// Whether this device is the successor of one under the same master key.
+    pub(crate) fn was_renewed(&self, identity: DeviceId) -> Result<bool> {
+        let Some(device) = self.store.device(identity)? else {
+            return Ok(false);
+        };
+        let before = device.predecessor().map(|one| self.store.device(one));
+        let before = before.transpose()?.flatten();
+        Ok(before.is_some_and(|before| before.master == device.master))
+    }
+
+    /// What this device was before each of its moves.
+    pub(crate) fn earlier_selves(&self, device: &Device) -> Result<Vec<DeviceId>> {
+        let (mut earlier, mut next) = (Vec::new(), device.predecessor());
+        while let Some(identity) = next {
+            earlier.push(identity);
+            next = self
+                .store
+                .device(identity)?
+                .and_then(|one| one.predecessor());
+        }
+        Ok(earlier)
+    }
+
+    /// What this device has become by a move.
+    pub(super) fn successors(&self, device: &Device) -> Result<Vec<DeviceId>> {
+        let mut later = self.store.devices_of(&[device.user])?;
+        later.retain(|other| {
+            other.predecessor() == Some(device.identity) && other.last_login.is_some()
+        });
+        Ok(later.iter().map(|other| other.identity).collect())
+    }
+}
+
+/// Of all of one user's devices, oldest first, those whose earlier self is revoked.
+pub(super) fn moved_from_revoked(all: &[Device]) -> Vec<DeviceId> {
+    let is_revoked = |identity| {
+        all.iter()
+            .any(|one| one.identity == identity && one.standing() == State::Revoked)
+    };
+    let mut barred = Vec::new();
+    for device in all {
+        if device
+            .predecessor()
+            .is_some_and(|earlier| barred.contains(&earlier) || is_revoked(earlier))
+        {
+            barred.push(device.identity);
+        }
+    }
+    barred
+}

@@ -1,0 +1,168 @@
+//! What a cell of a list says.
+
+use base::text::is_invisible;
+
+use crate::names::{hidden_in, visible};
+use crate::words::is_language;
+
+/// Stands for an object in JSON, or for a list of them.
+pub(super) const NESTED: &str = "[{...}]";
+
+/// Without blanks, and without the quotation marks that stay when a blank comes before them.
+pub(super) fn trimmed(cell: &str) -> &str {
+    let cell = cell.trim_matches(|c: char| c.is_whitespace() || is_invisible(c));
+    let quoted = [('"', '"'), ('“', '”'), ('„', '“')]
+        .into_iter()
+        .find_map(|(open, close)| cell.strip_prefix(open)?.strip_suffix(close));
+    quoted
+        .filter(|inner| !inner.contains('"'))
+        .map_or(cell, str::trim)
+}
+
+/// What an exporter has written in its own way: a database's empty value, or the hex of csvde.
+pub(super) fn decoded(cell: &str) -> String {
+    let from_hex =
+        || String::from_utf8(hex::decode(cell.strip_prefix("X'")?.strip_suffix('\'')?).ok()?).ok();
+    match cell {
+        "NULL" | "\\N" => String::new(),
+        _ => from_hex()
+            .filter(|text| !text.contains(|c: char| c.is_control()))
+            .unwrap_or_else(|| cell.to_owned()),
+    }
+}
+
+/// A real name is only shown, so one that was pasted with a tab or a mark of direction is mended.
+pub(super) fn real_name(cell: &str) -> String {
+    match hidden_in(cell) {
+        None => cell.to_owned(),
+        Some(_) => {
+            let words = cell.split_whitespace().map(visible);
+            Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ")
+        }
+    }
+}
+
+/// Of Microsoft's `SMTP:ann@a.example+smtp:ann@b.example`, the one after capitals. Any other cell is an address.
+pub(super) fn address(cell: &str) -> &str {
+    let lower = cell.to_ascii_lowercase();
+    if !["smtp:", "sip:", "x500:"]
+        .iter()
+        .any(|kind| lower.contains(kind))
+    {
+        return cell;
+    }
+    let rest = cell.split_once("SMTP:").unwrap_or_default().1;
+    let host = rest.find('@').unwrap_or_default();
+    &rest[..rest[host..]
+        .find(['+', ';', ',', ' ', '"'])
+        .map_or(rest.len(), |end| host + end)]
+}
+
+pub(super) fn truth(cell: &str) -> Option<bool> {
+    decide(
+        cell,
+        "true t yes y 1 x wahr ja vrai oui",
+        "false f no n 0 falsch nein faux non",
+    )
+}
+
+/// Whether the person may log in. Okta has the most words for it.
+pub(super) fn status(cell: &str) -> Option<bool> {
+    decide(
+        cell,
+        "active enabled allowed aktiv provisioned pendinguseraction recovery passwordreset passwordexpired lockedout",
+        "disabled inactive suspended deactivated deprovisioned staged archived blocked deleted terminated left inaktiv deaktiviert gesperrt",
+    ).or_else(|| truth(cell))
+}
+
+fn decide(cell: &str, yes: &str, no: &str) -> Option<bool> {
+    let word = cell.to_lowercase().replace([' ', '_', '-'], "");
+    [(yes, true), (no, false)]
+        .into_iter()
+        .find_map(|(words, verdict)| {
+            words
+                .split(' ')
+                .any(|known| known == word)
+                .then_some(verdict)
+        })
+}
+
+/// `de` of `de-AT`, `de_AT.UTF-8` or `Deutsch`. `None` leaves the site's default.
+pub(super) fn language(cell: &str) -> Option<String> {
+    let word = cell
+        .split(|c: char| !c.is_alphabetic())
+        .find(|word| !word.is_empty())?
+        .to_lowercase();
+    match word.as_str() {
+        "english" | "englisch" => Some("en".to_owned()),
+        "german" | "deutsch" => Some("de".to_owned()),
+        _ => is_language(&word).then_some(word),
+    }
+}
+
+/// A directory's name for a group, such as `CN=Staff,DC=example`.
+pub(super) fn is_distinguished(text: &str) -> bool {
+    text.trim_start()
+        .get(..3)
+        .is_some_and(|start| ["cn=", "ou="].contains(&&*start.to_ascii_lowercase()))
+}
+
+/// Whether it is a list of objects in JSON, or the text that PowerShell prints for an object.
+fn is_an_object(text: &str) -> bool {
+    let starts = [
+        "[{",
+        "@{",
+        "System.Collections.",
+        "Microsoft.ActiveDirectory.",
+        "Microsoft.Graph.",
+    ];
+    starts.iter().any(|start| text.starts_with(start))
+        || (text.starts_with("System.") && text.ends_with("[]"))
+}
+
+/// `None` if the cell has objects, and not names.
+pub(super) fn groups(cell: &str) -> Option<Vec<String>> {
+    if is_an_object(cell) {
+        return None;
+    }
+    if let Ok(groups) = serde_json::from_str::<Vec<String>>(cell) {
+        return Some(groups).filter(|groups| !groups.iter().any(|group| is_an_object(group)));
+    }
+    // As Python, PowerShell and PostgreSQL print a list.
+    let inner = [('[', ']'), ('{', '}')]
+        .into_iter()
+        .find_map(|(open, close)| cell.strip_prefix(open)?.strip_suffix(close));
+    let mut groups = Vec::new();
+    for part in inner.unwrap_or(cell).split([';', '|', '\n', '\r']) {
+        let mut starts = [0]
+            .into_iter()
+            .chain(part.match_indices(',').map(|(at, _)| at + 1));
+        let first =
+            starts.find(|at| is_distinguished(part[*at..].trim_start_matches([' ', '"', '\''])));
+        let (plain, distinguished) = part.split_at(first.unwrap_or(part.len()));
+        groups.extend(plain.split(',').chain(distinguished_names(distinguished)));
+    }
+    let bare = |group: &str| trimmed(group).trim_matches(['"', '\'']).to_owned();
+    let groups = groups
+        .into_iter()
+        .map(bare)
+        .filter(|group| !group.is_empty());
+    Some(groups.collect())
+}
+
+/// Their commas belong to them. The next begins with the first `CN=` after a `DC=`.
+fn distinguished_names(text: &str) -> Vec<&str> {
+    let (lower, mut starts) = (text.to_ascii_lowercase(), vec![0]);
+    let mut before = 0;
+    for (at, _) in lower.match_indices("cn=") {
+        if lower[before..at].contains("dc=") {
+            starts.push(at);
+        }
+        before = at;
+    }
+    starts.push(text.len());
+    starts
+        .windows(2)
+        .map(|ends| text[ends[0]..ends[1]].trim_matches([' ', ',', '"', '\'']))
+        .collect()
+}

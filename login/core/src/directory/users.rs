@@ -1,0 +1,380 @@
+//! Users. Only an operator, or a site that verifies people itself, can define them.
+
+use crate::events::What;
+use crate::ids::UserId;
+use crate::names::{
+    LONGEST_TEXT, folded, folded_as_before, hidden_in, is_address, is_name, mailbox, shortened,
+};
+pub use crate::records::Person;
+use crate::records::User;
+use crate::words::is_language;
+use crate::{Error, Login, Result, budgets, random};
+
+const MOST_GROUPS: usize = 200;
+
+impl Person {
+    pub fn named(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    pub fn check(&self) -> std::result::Result<(), String> {
+        let groups = self.groups.as_deref().unwrap_or_default();
+        let given = |text: &&String| !text.is_empty();
+        let optional = [
+            &self.full_name,
+            &self.given_name,
+            &self.family_name,
+            &self.stable_id,
+        ];
+        let mut names = groups
+            .iter()
+            .chain([&self.name])
+            .chain(optional.into_iter().flatten().filter(given));
+        if let Some(bad) = names.find(|text| !is_name(text)) {
+            let why = match hidden_in(bad) {
+                Some(hidden) => {
+                    format!("it has the invisible character U+{:04X}", u32::from(hidden))
+                }
+                None => format!("expected 1 to {LONGEST_TEXT} bytes of visible text"),
+            };
+            return Err(format!("{:?} is not a valid name: {why}", shortened(bad)));
+        }
+        if groups.len() > MOST_GROUPS {
+            return Err(format!("a user can have at most {MOST_GROUPS} groups"));
+        }
+        if let Some(bad) = self
+            .email
+            .iter()
+            .filter(given)
+            .find(|text| !is_address(text))
+        {
+            let hidden = hidden_in(bad).map(|hidden| {
+                format!(
+                    "; it has the invisible character U+{:04X}",
+                    u32::from(hidden)
+                )
+            });
+            return Err(format!(
+                "{:?} is not a mail address such as ann@example.com{}",
+                shortened(bad),
+                hidden.unwrap_or_default()
+            ));
+        }
+        match self
+            .language
+            .iter()
+            .filter(given)
+            .find(|text| !is_language(text))
+        {
+            Some(bad) => Err(format!(
+                "unknown language {:?}; expected a code such as en",
+                shortened(bad)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The name stays as it is.
+    pub(crate) fn applied_to(&self, mut user: User) -> User {
+        for (field, given) in [
+            (&mut user.email, &self.email),
+            (&mut user.language, &self.language),
+            (&mut user.full_name, &self.full_name),
+            (&mut user.given_name, &self.given_name),
+            (&mut user.family_name, &self.family_name),
+            (&mut user.stable_id, &self.stable_id),
+        ] {
+            if given.is_some() {
+                *field = given.clone().filter(|text| !text.is_empty());
+            }
+        }
+        if let Some(groups) = &self.groups {
+            user.groups.clone_from(groups);
+        }
+        user
+    }
+}
+
+impl User {
+    /// What differs in `new`, such as `email "a@b" to "c@d"`.
+    pub(crate) fn changes_to(&self, new: &Self) -> Vec<String> {
+        let fields = |user: &Self| {
+            [
+                ("name", Some(user.name.clone())),
+                ("email", user.email.clone()),
+                ("groups", Some(user.groups.join(", "))),
+                ("language", user.language.clone()),
+                ("full name", user.full_name.clone()),
+                ("given name", user.given_name.clone()),
+                ("family name", user.family_name.clone()),
+                ("id", user.stable_id.clone()),
+            ]
+            .map(|(field, value)| (field, value.unwrap_or_default()))
+        };
+        let pairs = fields(self)
+            .into_iter()
+            .zip(fields(new))
+            .filter(|(old, new)| old != new);
+        pairs
+            .map(|((field, old), (_, new))| format!("{field} \"{old}\" to \"{new}\""))
+            .collect()
+    }
+
+    /// Whether the typed `text` refers to this user.
+    pub(crate) fn answers_to(&self, text: &str) -> bool {
+        self.email
+            .iter()
+            .chain([&self.name])
+            .any(|own| mailbox(own) == mailbox(text))
+    }
+
+    /// Whether a program means this user. It may know a look-alike as somebody else, so only ASCII case may differ.
+    pub(crate) fn is_exactly(&self, text: &str) -> bool {
+        self.email
+            .iter()
+            .chain([&self.name])
+            .any(|own| own.eq_ignore_ascii_case(text))
+    }
+}
+
+impl Login<'_> {
+    pub fn find_user(&self, name: &str) -> Result<Option<User>> {
+        if name.contains('\0') {
+            return Ok(None);
+        }
+        // An earlier release may have stored two names that are the same by today's rule. Each still finds its user.
+        let (before, today) = (folded_as_before(name), folded(name));
+        match self.store.user_named(&before)? {
+            None if today != before => self.store.user_named(&today),
+            found => Ok(found),
+        }
+    }
+
+    /// Nobody else can take this name in this transaction.
+    pub(crate) fn lock_for_name(&self, name: &str) -> Result<()> {
+        self.store.lock(&format!("the name {}", folded(name)))
+    }
+
+    /// Finds and locks the user with this name. If there is none, nobody else can add one in this transaction.
+    pub(crate) fn lock_name(&self, name: &str) -> Result<Option<User>> {
+        self.lock_for_name(name)?;
+        self.with_locked(|| self.find_user(name), |user| user.id, |_, user| Ok(user))
+    }
+
+    pub fn named(&self, name: &str) -> Result<User> {
+        self.find_user(name)?.ok_or_else(|| {
+            Error::Mistake(format!("there is no user {name:?}; see `dta user list`"))
+        })
+    }
+
+    /// Finds a user by name, or by mail address if only one user has it.
+    pub(crate) fn meant_by(&self, text: &str) -> Result<Option<User>> {
+        match self.find_user(text)? {
+            None if !text.contains('\0') => {
+                let mut found = self.store.users_at(text.trim())?;
+                Ok(found.pop().filter(|_| found.is_empty()))
+            }
+            named => Ok(named),
+        }
+    }
+
+    /// Whether `name` is some user's `sub`. A token of [`crate::stock`] with that name would pass for that user's.
+    pub(crate) fn is_a_sub(&self, name: &str) -> Result<bool> {
+        match folded(name).parse() {
+            Ok(id) => Ok(self.store.find_user(id)?.is_some()),
+            Err(_) => Ok(false),
+        }
+    }
+
+    /// The names of a few others who have this user's address. Applications that go by the address take them for one.
+    pub fn sharing_with(&self, user: &User) -> Result<Vec<String>> {
+        let all = user
+            .email
+            .as_ref()
+            .map(|address| self.store.users_at_any_form_of(address))
+            .transpose()?;
+        let others = all
+            .into_iter()
+            .flatten()
+            .filter(|other| other.id != user.id);
+        Ok(others.map(|other| other.name).collect())
+    }
+
+    /// A list may name any language, but an operator who types one expects texts in it.
+    pub fn check_language(&self, person: &Person) -> Result<()> {
+        let words = &self.settings.words;
+        match person
+            .language
+            .as_ref()
+            .filter(|language| !language.is_empty() && !words.has(language))
+        {
+            Some(bad) => Err(Error::Mistake(format!(
+                "unknown language {:?}; the languages are {}",
+                shortened(bad),
+                words.languages().join(", ")
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds a user, unless the name is taken.
+    pub fn add(&self, person: &Person) -> Result<User> {
+        self.atomically(|| match self.lock_name(&person.name)? {
+            None => self.save(person),
+            Some(user) if user.is_disabled() => Err(Error::Mistake(format!(
+                "{} already exists, and is disabled; to give the name to somebody else, `dta user remove` or `rename` that user",
+                user.name
+            ))),
+            Some(user) => Err(Error::Mistake(format!(
+                "{} already exists; use `dta user invite` for a new invitation",
+                user.name
+            ))),
+        })
+    }
+
+    /// Adds or updates the user with this name.
+    pub fn save(&self, person: &Person) -> Result<User> {
+        person.check().map_err(Error::Mistake)?;
+        self.atomically(|| {
+            let before = self.lock_name(&person.name)?;
+            let user = match before.clone() {
+                Some(user) => user,
+                None => self.newcomer(&person.name)?,
+            };
+            self.store.lock_user(user.id)?;
+            self.replace(before.as_ref(), person.applied_to(user))
+        })
+    }
+
+    /// Updates this user, who also takes the person's name. The `sub` and the devices stay.
+    pub fn update(&self, user: UserId, person: &Person) -> Result<User> {
+        person.check().map_err(Error::Mistake)?;
+        self.atomically(|| {
+            self.lock_for_name(&person.name)?;
+            self.store.lock_user(user)?;
+            let before = self.store.user(user)?;
+            if let Some(other) = self
+                .find_user(&person.name)?
+                .filter(|other| other.id != user)
+            {
+                return Err(Error::Mistake(format!(
+                    "{} already exists; rename or remove that user first",
+                    other.name
+                )));
+            }
+            let User { name, folded, .. } = match person.name == before.name {
+                true => before.clone(),
+                false => self.newcomer(&person.name)?,
+            };
+            self.replace(
+                Some(&before),
+                User {
+                    name,
+                    folded,
+                    ..person.applied_to(before.clone())
+                },
+            )
+        })
+    }
+
+    fn replace(&self, before: Option<&User>, user: User) -> Result<User> {
+        match before {
+            None => self.note(What::UserAdded, user.id, None, None)?,
+            Some(old) if *old == user => return Ok(user),
+            Some(old) => {
+                self.follow_user(old, &user)?;
+                self.note_with(
+                    What::UserChanged,
+                    user.id,
+                    &old.changes_to(&user).join(", "),
+                )?;
+            }
+        }
+        self.store.save_user(&user)?;
+        Ok(user)
+    }
+
+    /// Forgets the user and the devices. Whoever gets the name next is somebody else, with another `sub`.
+    pub fn remove(&self, user: UserId) -> Result<()> {
+        self.as_user(user, |_| {
+            let name = self.store.user(user)?.name;
+            if self.store.devices_of(&[user])?.iter().any(|device| device.owed) {
+                return Err(Error::Mistake(format!(
+                    "a D-TA has not confirmed the revocation of a device of {name}; disable the user until it has"
+                )));
+            }
+            self.end_user(user)?;
+            self.store.forget_user(user)?;
+            self.note_with(What::UserRemoved, user, &name)
+        })
+    }
+
+    /// Ends the user's sessions, tokens and invitations, also those that they made for others. The devices stay, and work again if the user is enabled.
+    pub fn disable(&self, user: UserId) -> Result<()> {
+        self.shut_out_user(user, false)
+    }
+
+    /// The same for an import, which leaves alone whom an operator has disabled.
+    pub(crate) fn unlist(&self, user: UserId) -> Result<()> {
+        self.shut_out_user(user, true)
+    }
+
+    fn shut_out_user(&self, user: UserId, by_import: bool) -> Result<()> {
+        self.as_user(user, |_| {
+            let before = self.store.user(user)?;
+            if by_import && before.is_disabled() {
+                return Ok(());
+            }
+            self.store.save_user(&User {
+                disabled_at: Some(self.now),
+                unlisted_at: by_import.then_some(self.now),
+                ..before
+            })?;
+            self.end_user(user)?;
+            self.note(What::UserDisabled, user, None, None)
+        })
+    }
+
+    /// Also forgets the user's wrong PINs without a proof.
+    pub fn enable(&self, user: UserId) -> Result<()> {
+        self.as_user(user, |_| {
+            let before = self.store.user(user)?;
+            if before.is_disabled() {
+                // Version 1 of the database kept a disabled user's tokens.
+                self.end_user(user)?;
+            }
+            self.store.save_user(&User {
+                disabled_at: None,
+                unlisted_at: None,
+                ..before
+            })?;
+            self.store.refill(&budgets::unproven_tries(user))?;
+            self.note(What::UserEnabled, user, None, None)
+        })
+    }
+
+    pub(crate) fn newcomer(&self, name: &str) -> Result<User> {
+        if self.is_a_sub(name)? {
+            return Err(Error::Mistake(format!(
+                "{name:?} is another user's `sub`, so it cannot be a name"
+            )));
+        }
+        Ok(User {
+            id: UserId(random()),
+            name: name.to_owned(),
+            folded: folded(name),
+            email: None,
+            groups: Vec::new(),
+            language: None,
+            disabled_at: None,
+            full_name: None,
+            given_name: None,
+            family_name: None,
+            stable_id: None,
+            unlisted_at: None,
+        })
+    }
+}

@@ -1,0 +1,416 @@
+//! `/authorize`: an application asks who the user is.
+//!
+//! The checked request is packed with the browser's mark and given to the page. So two tabs do not disturb each other, and no other
+//! browser can finish it.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::access::{Admitted, Flow, Locked, OFFLINE};
+use crate::api::Asked;
+use crate::applications::{Form, Hinted, Mode, Response};
+use crate::events::What;
+use crate::ids::{DeviceId, SessionId, UserId};
+use crate::records::{Authorization, Session, User, Via};
+use crate::secrets::Label;
+use crate::settings::{App, SCOPES};
+use crate::store::Sessions;
+use crate::{Browser, Error, HOUR, Login, MINUTE, OAuth, Refusal, Result, Seconds, random};
+
+const REQUEST_LIFE: Seconds = HOUR;
+const READING_TIME: Seconds = 10 * MINUTE;
+/// The size limit for the request that the browser carries, in bytes.
+const LONGEST_REQUEST: usize = 8 * 1024;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Request {
+    #[serde(rename = "terms")]
+    pub(super) authorization: Authorization,
+    state: Option<String>,
+    #[serde(default)]
+    mode: Mode,
+    /// The only acceptable user, from an `id_token_hint`.
+    pub(super) user: Option<UserId>,
+    hint: Option<String>,
+    languages: Option<String>,
+    /// The hash of the pushed request that has the text to sign.
+    pub(super) signing: Option<String>,
+}
+
+/// What a PIN that was typed for a request has shown.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Entry {
+    Session(SessionId),
+    /// It counts for one code.
+    Once(Proven, Via),
+    /// None was typed: the person will not sign.
+    Refused,
+}
+
+/// Who has typed the PIN, where, and when.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Proven {
+    user: UserId,
+    device: DeviceId,
+    began: Seconds,
+    /// The session that its approval has. A verifier of `1edc691` stores no approval, and names none.
+    #[serde(default)]
+    sid: Option<SessionId>,
+}
+
+impl Request {
+    pub(super) fn expect_user(&self, user: UserId) -> Result<()> {
+        match &self.user {
+            Some(wanted) if *wanted != user => Err(Refusal::OtherUser.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Login<'_> {
+    /// Where to send the browser: back to the application, or to the PIN page. The browser must have a mark.
+    ///
+    /// # Errors
+    /// A [`Refusal`] if the application or its redirect URL is unknown. There is no redirect in that case.
+    pub fn authorize(&self, form: &Form, browser: &Browser) -> Result<Response> {
+        let Some(app) = form.get("client_id").and_then(|id| self.settings.app(id)) else {
+            self.complain_of_id(form.get("client_id"))?;
+            return Err(Refusal::UnknownApplication.into());
+        };
+        let pushed = self.pushed(app, form)?;
+        let (form, signing) = pushed
+            .as_ref()
+            .map_or((form, None), |(form, signing)| (form, signing.clone()));
+        let redirect = form.get("redirect_uri").unwrap_or_default();
+        if !app.has_among(&app.redirect, redirect) {
+            self.complain(
+                What::UnknownRedirect,
+                Some(app),
+                &format!("redirect_uri: {redirect}"),
+            )?;
+            return Err(Refusal::UnknownRedirect.into());
+        }
+        let (error, description) = match self.check_request(form, app, redirect, signing) {
+            Err(Error::OAuth(error, description)) => {
+                self.complain(What::RequestRefused, Some(app), description)?;
+                (error, description)
+            }
+            request => match self.decide(form, app, &request?, browser) {
+                Err(Error::OAuth(error, description)) => (error, description),
+                decided => return decided,
+            },
+        };
+        let object = request_object(form).unwrap_or_default();
+        let given = |name| form.get(name).or(object[name].as_str());
+        Ok(Response::new(
+            redirect,
+            given("response_mode")
+                .and_then(Mode::named)
+                .unwrap_or_default(),
+            &[
+                ("error", Some(error.code())),
+                ("error_description", Some(description)),
+                ("state", given("state")),
+                ("iss", Some(self.settings.issuer.as_str())),
+            ],
+        ))
+    }
+
+    pub fn asked(&self, request: &str, browser: &Browser) -> Result<Asked> {
+        let (app, request) = self.held_request(request, browser)?;
+        let signed_in = self.session(browser)?;
+        let is_refused = |(user, session): (User, Session)| {
+            let checked = self.check_entry(session.device, user.id, app, Flow::Code);
+            matches!(checked, Err(Error::Refused(Refusal::NotAllowed)))
+        };
+        Ok(Asked {
+            phone: Flow::Phone.is_on_at(app, self) && request.signing.is_none(),
+            signing: request
+                .signing
+                .is_some()
+                .then(|| self.to_sign(&request))
+                .transpose()?
+                .map(|signed| json!(signed)),
+            application: request.authorization.client,
+            name: app.name.clone(),
+            hint: request.user.map(|user| user.to_string()).or(request.hint),
+            languages: request.languages,
+            posts: request.mode == Mode::FormPost,
+            refuses: request.signing.is_none() && signed_in.is_some_and(is_refused),
+        })
+    }
+
+    pub(super) fn held_request(&self, packed: &str, browser: &Browser) -> Result<(&App, Request)> {
+        let request: Request = browser
+            .marks
+            .iter()
+            .find_map(|mark| {
+                self.settings
+                    .key
+                    .unpack(Label::RequestOf(mark), packed, self.now)
+            })
+            .ok_or(Refusal::StaleRequest)?;
+        let app = self
+            .settings
+            .app(&request.authorization.client)
+            .ok_or(Refusal::UnknownApplication)?;
+        match app.has_among(&app.redirect, &request.authorization.redirect) {
+            true => Ok((app, request)),
+            false => Err(Refusal::UnknownRedirect.into()),
+        }
+    }
+
+    /// Proof that the PIN was typed for `request`. The page may need to show news before it continues.
+    pub(super) fn pack_onward(&self, request: &str, entry: &Entry) -> String {
+        let expires = self.now + READING_TIME;
+        self.fleeting().pack(
+            Label::Onward,
+            &(random::<32>(), expires, request, entry),
+            expires,
+        )
+    }
+
+    /// Redirects back to the application. Works once, and only in the browser that made the request and is still signed
+    /// in.
+    pub fn onward(&self, packed: &str, browser: &Browser) -> Result<Response> {
+        let (id, expires, request, entry): (_, _, String, Entry) = self
+            .fleeting()
+            .unpack(Label::Onward, packed, self.now)
+            .ok_or(Refusal::StaleRequest)?;
+        let (app, request) = self.held_request(&request, browser)?;
+        match entry {
+            Entry::Refused => Ok(self.back_to(&request, ("error", OAuth::AccessDenied.code()))),
+            Entry::Session(sid) => self
+                .with_session(browser, |who, session| {
+                    if session.sid != sid {
+                        return Ok(None);
+                    }
+                    self.store.answer_once(id, expires)?;
+                    self.grant_in(session, &who.enter(app, Flow::Code)?, &request)
+                        .map(Some)
+                })?
+                .ok_or(Refusal::SignedOut.into()),
+            Entry::Once(proven, via) => self.as_user(proven.user, |locked| {
+                self.store.answer_once(id, expires)?;
+                self.grant_once(locked, proven, via, app, &request)
+            }),
+        }
+    }
+
+    /// Has the mint remember that the PIN was typed just now, for one code.
+    pub(super) fn proven(&self, admitted: &Admitted<'_, '_>) -> Result<Proven> {
+        Ok(Proven {
+            user: admitted.user().id,
+            device: admitted.device(),
+            began: self.now,
+            sid: Some(admitted.approval()?),
+        })
+    }
+
+    /// Whether its approval has been used, or has ended with one of its owners.
+    pub(super) fn has_ended(&self, proven: &Proven) -> Result<bool> {
+        let approval = proven.sid.map(|sid| self.approval(sid)).transpose()?;
+        Ok(approval.is_some_and(|found| found.is_none()))
+    }
+
+    fn grant_in(
+        &self,
+        session: &Session,
+        admitted: &Admitted<'_, '_>,
+        request: &Request,
+    ) -> Result<Response> {
+        let code = admitted.code(request.authorization.clone(), session.sid, session.began)?;
+        Ok(self.back_to(request, ("code", &code.0)))
+    }
+
+    /// The code takes the place of the approval, in the same session.
+    fn grant_once(
+        &self,
+        locked: &Locked<'_, '_>,
+        proven: Proven,
+        via: Via,
+        app: &App,
+        request: &Request,
+    ) -> Result<Response> {
+        let authorization = Authorization {
+            via: Some(via),
+            ..request.authorization.clone()
+        };
+        let admitted = match locked.admit(proven.device, app, authorization.flow()) {
+            Err(Error::Refused(refusal)) if refusal.is_about_the_device() => {
+                Err(Refusal::SignedOut.into())
+            }
+            admitted => admitted,
+        }?;
+        if self.has_ended(&proven)? {
+            return Err(Refusal::SignedOut.into());
+        }
+        let sid = proven.sid.unwrap_or_else(SessionId::of_its_own);
+        self.store.end_sessions(Sessions::One(proven.user, sid))?;
+        let code = admitted.code(authorization, sid, proven.began)?;
+        Ok(self.back_to(request, ("code", &code.0)))
+    }
+
+    fn back_to(&self, request: &Request, (name, value): (&'static str, &str)) -> Response {
+        let fields = [
+            (name, Some(value)),
+            ("state", request.state.as_deref()),
+            ("iss", Some(self.settings.issuer.as_str())),
+        ];
+        Response::new(&request.authorization.redirect, request.mode, &fields)
+    }
+
+    pub(super) fn check_request(
+        &self,
+        form: &Form,
+        app: &App,
+        redirect: &str,
+        signing: Option<String>,
+    ) -> Result<Request> {
+        form.refuse_doubles()?;
+        if form.get("authorization_details").is_some() && signing.is_none() {
+            return Err(OAuth::InvalidAuthorizationDetails.because("push a text to sign to /par"));
+        }
+        for (name, error) in [
+            ("request", OAuth::RequestNotSupported),
+            ("request_uri", OAuth::RequestUriNotSupported),
+            ("registration", OAuth::RegistrationNotSupported),
+        ] {
+            if form.get(name).is_some() {
+                return Err(error.because("send plain parameters"));
+            }
+        }
+        if form
+            .get("response_type")
+            .ok_or(invalid("response_type is missing"))?
+            != "code"
+        {
+            return Err(OAuth::UnsupportedResponseType.because("response_type must be code"));
+        }
+        let mode = form
+            .get("response_mode")
+            .map_or(Some(Mode::Query), Mode::named);
+        let mode = mode.ok_or(invalid(
+            "response_mode must be query, fragment or form_post",
+        ))?;
+        let asked = form.words("scope");
+        if !asked.contains(&"openid") {
+            return Err(OAuth::InvalidScope.because("scope must include openid"));
+        }
+        match (
+            form.get("code_challenge"),
+            form.get("code_challenge_method"),
+        ) {
+            (Some(challenge), Some("S256")) if challenge.len() == 43 => {}
+            (None, None) if !app.public => {}
+            _ => return Err(invalid("expected a code_challenge with the method S256")),
+        }
+        let scopes = SCOPES
+            .into_iter()
+            .filter(|scope| app.may_see(scope))
+            .chain(Flow::Refresh.is_on_at(app, self).then_some(OFFLINE))
+            .filter(|scope| asked.contains(scope))
+            .map(str::to_owned)
+            .collect();
+        let request = Request {
+            authorization: Authorization {
+                client: app.id.clone(),
+                redirect: redirect.to_owned(),
+                scopes,
+                nonce: form.owned("nonce"),
+                challenge: form.owned("code_challenge"),
+                ..Authorization::default()
+            },
+            state: form.owned("state"),
+            mode,
+            user: match Hinted::in_form(form, self.settings) {
+                Hinted::Absent => None,
+                Hinted::Genuine(hint) => Some(hint.sub),
+                _ => return Err(invalid("id_token_hint is not an ID token from this issuer")),
+            },
+            hint: form.owned("login_hint"),
+            languages: form.owned("ui_locales"),
+            signing,
+        };
+        match serde_json::json!(request).to_string().len() <= LONGEST_REQUEST {
+            true => Ok(request),
+            false => Err(invalid("state, nonce and hints exceed 8 KiB")),
+        }
+    }
+
+    fn decide(
+        &self,
+        form: &Form,
+        app: &App,
+        request: &Request,
+        browser: &Browser,
+    ) -> Result<Response> {
+        let prompt = form.words("prompt");
+        let is_silent = prompt.contains(&"none");
+        if is_silent && prompt.len() > 1 {
+            return Err(invalid("prompt=none cannot be combined with other values"));
+        }
+        let max_age = form
+            .get("max_age")
+            .map(str::parse::<u64>)
+            .transpose()
+            .map_err(|_| invalid("max_age must be a number of seconds"))?;
+        let needs_a_person =
+            request.signing.is_some() || app.can_be_posed_as(&request.authorization.redirect);
+        let will_do = |user: &User, session: &Session| {
+            !needs_a_person
+                && !prompt
+                    .iter()
+                    .any(|word| ["login", "select_account"].contains(word))
+                && max_age.is_none_or(|most| self.now.abs_diff(session.began) < most)
+                && request.expect_user(user.id).is_ok()
+                && request
+                    .hint
+                    .as_ref()
+                    .is_none_or(|hint| user.answers_to(hint))
+        };
+        let granted = self.with_session(browser, |who, session| {
+            if !will_do(who.user(), session) {
+                return Ok(None);
+            }
+            self.keep_awake(session)?;
+            self.grant_in(session, &who.enter(app, Flow::Code)?, request)
+                .map(Some)
+        });
+        match granted {
+            Ok(Some(back)) => return Ok(back),
+            Ok(None) if is_silent => {
+                return Err(OAuth::LoginRequired.because("the user must enter a PIN"));
+            }
+            Err(Error::Refused(Refusal::NotAllowed)) if is_silent => {
+                return Err(
+                    OAuth::AccessDenied.because("the user is in none of this application's groups")
+                );
+            }
+            // The page asks for the PIN, or says why the application refuses.
+            Ok(None) | Err(Error::Refused(Refusal::NotAllowed)) => {}
+            Err(error) => return Err(error),
+        }
+        let mark = browser.marks.first().ok_or(Refusal::Malformed)?;
+        let packed =
+            self.settings
+                .key
+                .pack(Label::RequestOf(mark), request, self.now + REQUEST_LIFE);
+        Ok(Response::new(
+            &self.page(),
+            Mode::Fragment,
+            &[("request", Some(&packed))],
+        ))
+    }
+}
+
+fn invalid(description: &'static str) -> Error {
+    OAuth::InvalidRequest.because(description)
+}
+
+/// What a request object says, unverified. It is refused, and the refusal must go back the way that it asks for.
+fn request_object(form: &Form) -> Option<Value> {
+    let claims = form.get("request")?.split('.').nth(1)?;
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
+}

@@ -1,0 +1,137 @@
+//! What a member of the help desk may order. The console only passes the member's access token on, so whoever takes
+//! the console over gains no more than the members who use it may do.
+
+use serde::{Deserialize, Serialize};
+
+use crate::access::{Inviter, Locked, Member};
+use crate::ids::UserId;
+use crate::invitations::Invitation;
+use crate::names::could_pass_for;
+use crate::records::{Person, User};
+use crate::settings::HelpDesk;
+use crate::{Ending, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret};
+
+/// From the PIN on.
+pub const SESSION_LIFE: Seconds = 15 * MINUTE;
+const INVITATION_LIFE: Seconds = 72 * HOUR;
+
+/// A member's access token, and the help desk that it is for.
+#[derive(Clone, Copy)]
+pub struct Badge<'a> {
+    pub desk: &'a HelpDesk,
+    pub token: &'a Secret,
+}
+
+/// A user as the help desk adds one: without groups.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Newcomer {
+    pub name: String,
+    pub full_name: String,
+    pub email: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Change {
+    Invite { by_mail: bool },
+    Disable,
+    Enable,
+    Revoke { device: String, lost: bool },
+}
+
+impl Login<'_> {
+    /// The member whose token this is. A member may read everything.
+    ///
+    /// # Errors
+    /// [`Refusal::NotAllowed`] for somebody outside the group, and another refusal if the token is of no use any more.
+    pub fn member(&self, badge: Badge<'_>) -> Result<User> {
+        self.as_member(badge, None, |member| Ok(member.user().clone()))
+    }
+
+    /// Adds a user and invites them. With another's name or address, the new user would be that person wherever an
+    /// application goes by one of those.
+    pub fn add_for(&self, badge: Badge<'_>, new: &Newcomer, by_mail: bool) -> Result<Invitation> {
+        let person = Person {
+            email: Some(new.email.clone()),
+            full_name: Some(new.full_name.clone()),
+            ..Person::named(&new.name)
+        };
+        person.check().map_err(Error::Mistake)?;
+        // This reads every user, so it holds no lock. Whoever slips in meanwhile is no older than the new user.
+        self.member(badge)?;
+        self.refuse_look_alikes(new)?;
+        self.atomically(|| {
+            self.lock_for_name(&person.name)?;
+            self.as_member(badge, None, |member| {
+                let user = self.add(&person)?;
+                self.invite_as(&Inviter::Member(member), user.id, INVITATION_LIFE, by_mail)
+            })
+        })
+    }
+
+    /// Returns the invitation, if that is what was ordered.
+    pub fn change_for(
+        &self,
+        badge: Badge<'_>,
+        user: UserId,
+        change: &Change,
+    ) -> Result<Option<Invitation>> {
+        self.as_member(badge, Some(user), |member| {
+            let user = self.store.user(user)?;
+            member.expect_to_reach(&user)?;
+            match change {
+                Change::Invite { by_mail } => {
+                    let inviter = Inviter::Member(member);
+                    return self
+                        .invite_as(&inviter, user.id, INVITATION_LIFE, *by_mail)
+                        .map(Some);
+                }
+                Change::Disable => self.disable(user.id)?,
+                Change::Enable => self.enable(user.id)?,
+                Change::Revoke { device, lost } => {
+                    let ending = if *lost {
+                        Ending::Lost
+                    } else {
+                        Ending::Replaced
+                    };
+                    self.revoke(&user, std::slice::from_ref(device), ending)?
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    /// Runs `work` in one transaction with the check of the token, and with the locks of the member and of `other`.
+    fn as_member<T>(
+        &self,
+        Badge { desk, token }: Badge<'_>,
+        other: Option<UserId>,
+        work: impl FnOnce(&Member<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let find = || -> Result<_> {
+            let token = self.access_token(&token.0)?.filter(|token| {
+                token.authorization.client == desk.application
+                    && token.sid.is_of_a_browser()
+                    && self.now < token.began + SESSION_LIFE
+            });
+            Ok(token.ok_or(Refusal::SignedOut)?)
+        };
+        self.as_user_with(find()?.user, other, |locked: &Locked<'_, '_>| {
+            work(&locked.member(find()?.device, desk)?)
+        })
+    }
+
+    fn refuse_look_alikes(&self, new: &Newcomer) -> Result<()> {
+        let wanted = [("name", &new.name), ("mail address", &new.email)];
+        let wanted = wanted.map(|(kind, text)| (kind, could_pass_for(text)));
+        self.store.each_name(|name, email| {
+            let taken = wanted
+                .iter()
+                .find(|(_, passes)| passes(name) || email.is_some_and(passes));
+            taken.map_or(Ok(()), |(kind, _)| {
+                Err(Error::Mistake(format!("{name} has this {kind} already")))
+            })
+        })
+    }
+}

@@ -1,0 +1,22 @@
+//! The ways in which somebody gets something. Each asks the gate, and has the mint make what it gives.
+//!
+//! | file | who gets what |
+//! |---|---|
+//! | `pin`, `purposes` | a device, what its PIN was typed for |
+//! | `code`, `tokens` | an application, a code and then tokens |
+//! | `phone` | another screen, a code |
+//! | `pushed`, `sign` | an application, a signature |
+//! | `password` | an application that knows only passwords, a verdict |
+//! | [`stock`] | MIRACL's browser client, its tokens |
+//! | [`help_desk`] | a member of the help desk, a change of another user |
+
+mod code;
+pub mod help_desk;
+mod password;
+mod phone;
+pub(crate) mod pin;
+mod purposes;
+mod pushed;
+mod sign;
+pub mod stock;
+mod tokens;

@@ -1,0 +1,175 @@
+//! A phone signs in another screen.
+//!
+//! The screen shows a code, the phone approves it with the PIN and shows six digits, and the person types those at the
+//! screen. So somebody who mails a victim the code of their own screen gains nothing: the digits never reach them.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::code::{Entry, Proven};
+use crate::access::{Flow, Recognised};
+use crate::api::Approval;
+use crate::events::What;
+use crate::ids::UserId;
+use crate::names::shortened;
+use crate::records::{Via, Waiting};
+use crate::secrets::{Label, same};
+use crate::settings::App;
+use crate::{Browser, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets, random};
+
+const LIFE: Seconds = 2 * MINUTE;
+const MOST_TRIES: u32 = 3;
+
+/// A screen that waits.
+#[derive(Serialize, Deserialize)]
+struct Screen {
+    /// A tag of the request, which only the browser with its mark can use.
+    request: String,
+    client: String,
+    /// The only user who may approve.
+    user: Option<UserId>,
+    browser: String,
+    address: String,
+    /// With a tag of the digits.
+    approved: Option<(Proven, String)>,
+    tries: u32,
+}
+
+impl Login<'_> {
+    /// The code for a screen, and the address for its QR code. `described` is what the screen calls its browser.
+    pub fn ask_phone(
+        &self,
+        packed: &str,
+        browser: &Browser,
+        described: &str,
+    ) -> Result<(Secret, Secret)> {
+        let (app, request) = self.held_request(packed, browser)?;
+        if !Flow::Phone.is_on_at(app, self) || request.signing.is_some() {
+            return Err(Refusal::NotFound.into());
+        }
+        let code = Secret::short();
+        let screen = Screen {
+            request: self.fleeting().tag(Label::Screen, &[packed]),
+            client: app.id.clone(),
+            user: request.user,
+            browser: shortened(described),
+            address: self.address.to_owned(),
+            approved: None,
+            tries: 0,
+        };
+        let network = self.network();
+        let room = budgets::phone_codes(&network);
+        let (hash, content) = (self.hash_for_phone(&code), json!(screen).to_string());
+        self.store
+            .add_waiting(&room, hash, content, self.now, LIFE)?;
+        let url = Secret(format!("{}#approve={}", self.page(), code.0));
+        Ok((code, url))
+    }
+
+    /// What the phone shows before it asks for the PIN.
+    pub fn screen_to_approve(&self, code: &Secret) -> Result<Approval> {
+        let (_, screen, app) = self.unapproved(code)?;
+        Ok(Approval {
+            application: app.name.as_ref().unwrap_or(&app.id).clone(),
+            same_address: screen.address == self.address,
+            browser: screen.browser,
+        })
+    }
+
+    /// "Not me", or the screen has given up.
+    pub fn decline(&self, code: &Secret) -> Result<()> {
+        self.store
+            .take_waiting(&self.screen(code)?.0.hash)
+            .map(drop)
+    }
+
+    /// The application of a screen that `user` could approve.
+    pub(super) fn app_to_approve(&self, code: &Secret, user: UserId) -> Result<&App> {
+        let (_, screen, app) = self.unapproved(code)?;
+        match screen.user {
+            Some(wanted) if wanted != user => Err(Refusal::OtherUser.into()),
+            _ => Ok(app),
+        }
+    }
+
+    /// Returns the digits. Only the first approval counts.
+    pub(super) fn approve(&self, code: &Secret, who: Recognised<'_, '_>) -> Result<Secret> {
+        let (waiting, mut screen, app) = self.unapproved(code)?;
+        let admitted = who.enter(app, Flow::Phone)?;
+        let digits = Secret(format!("{:06}", u64::from_be_bytes(random().0) % 1_000_000));
+        screen.approved = Some((
+            self.proven(&admitted)?,
+            self.hash_of_digits(&waiting, &digits),
+        ));
+        if !self
+            .store
+            .change_waiting(&waiting, json!(screen).to_string())?
+        {
+            return Err(Refusal::UnknownPhoneCode.into());
+        }
+        admitted.note(What::Approved)?;
+        Ok(digits)
+    }
+
+    /// Takes the digits at the screen, and returns the value for [`Self::onward`]. A try is durable before it is compared.
+    pub fn confirm(
+        &self,
+        packed: &str,
+        browser: &Browser,
+        code: &Secret,
+        digits: &Secret,
+    ) -> Result<String> {
+        self.held_request(packed, browser)?;
+        let (waiting, mut screen, _) = self.screen(code)?;
+        if !self
+            .fleeting()
+            .vouches(&screen.request, Label::Screen, &[packed])
+        {
+            return Err(Refusal::UnknownPhoneCode.into());
+        }
+        let (proven, wanted) = screen.approved.clone().ok_or(Refusal::NotApproved)?;
+        screen.tries += 1;
+        if screen.tries > MOST_TRIES
+            || self.has_ended(&proven)?
+            || !self
+                .store
+                .change_waiting(&waiting, json!(screen).to_string())?
+        {
+            return Err(Refusal::UnknownPhoneCode.into());
+        }
+        let is_right = same(&wanted, &self.hash_of_digits(&waiting, digits));
+        match MOST_TRIES - screen.tries {
+            left @ 1.. if !is_right => Err(Refusal::WrongDigits { left }.into()),
+            _ if self.store.take_waiting(&waiting.hash)? && is_right => {
+                Ok(self.pack_onward(packed, &Entry::Once(proven, Via::Phone)))
+            }
+            _ => Err(Refusal::UnknownPhoneCode.into()),
+        }
+    }
+
+    fn unapproved(&self, code: &Secret) -> Result<(Waiting, Screen, &App)> {
+        let found = Some(self.screen(code)?).filter(|(_, screen, _)| screen.approved.is_none());
+        Ok(found.ok_or(Refusal::UnknownPhoneCode)?)
+    }
+
+    fn screen(&self, code: &Secret) -> Result<(Waiting, Screen, &App)> {
+        let read = |waiting: Waiting| {
+            let screen: Screen = serde_json::from_str(&waiting.content).ok()?;
+            let app = self
+                .apps_with(Flow::Phone)
+                .find(|app| app.id == screen.client)?;
+            Some((waiting, screen, app))
+        };
+        let waiting = self.store.waiting(&self.hash_for_phone(code), self.now)?;
+        Ok(waiting.and_then(read).ok_or(Refusal::UnknownPhoneCode)?)
+    }
+
+    fn hash_for_phone(&self, code: &Secret) -> String {
+        self.fleeting().tag(Label::Phone, &[&code.as_meant().0])
+    }
+
+    fn hash_of_digits(&self, waiting: &Waiting, digits: &Secret) -> String {
+        self.fleeting()
+            .tag(Label::Digits, &[&waiting.hash, &digits.0])
+    }
+}

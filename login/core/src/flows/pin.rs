@@ -1,0 +1,175 @@
+//! A login of the page or of `dta device`: challenge, answer and verdict.
+//!
+//! The order matters. The device's signature is checked first, so only the device's holder can spend a try. Its proof
+//! of `x` is next, so the try tests this device's PIN and nobody else's. Then the try is recorded as wrong. Only then
+//! is the pairing computed, so neither a crash nor a race gives a free guess.
+
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
+use base::Hex;
+use mpin::server::{Login as Verdict, PendingLogin};
+use mpin::{Challenge, Claim, Day, KnowledgeProof, LoginPoint, Suite};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Begin, Begun, Finish, Purpose, signed_text};
+use crate::events::What;
+use crate::ids::{DeviceId, MasterId, UserId};
+use crate::proof::tries::{ANSWER_WITHIN, Proof, Spent, Try};
+use crate::secrets::Label;
+use crate::settings::{Master, Settings};
+use crate::{Browser, Finished, Login, Refusal, Result, Seconds};
+
+/// A login in progress. The device carries it as its login id.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Pending {
+    pub(super) identity: DeviceId,
+    pub(super) user: UserId,
+    pub(super) master: MasterId,
+    #[serde(with = "hex::serde")]
+    pub(super) public_key: Vec<u8>,
+    pub(super) purpose: Purpose,
+    day: Option<u32>,
+    u: Hex<48>,
+    y: Hex<32>,
+    expires: Seconds,
+}
+
+/// An answer whose try is recorded as wrong.
+pub struct Counted {
+    spent: Spent,
+    purpose: Purpose,
+    master: MasterId,
+    opened: PendingLogin,
+    v: LoginPoint,
+}
+
+/// An answer whose pairing has been computed.
+pub struct Tested {
+    spent: Spent,
+    purpose: Purpose,
+    verdict: Verdict,
+}
+
+impl Counted {
+    /// `settings` are those under which it was counted.
+    pub fn test(self, settings: &Settings) -> Tested {
+        let master = settings.masters().find(|master| master.id == self.master);
+        Tested {
+            spent: self.spent,
+            purpose: self.purpose,
+            verdict: master.map_or(Verdict::BadPin, |master| {
+                master.verifier.finish(self.opened, &self.v)
+            }),
+        }
+    }
+}
+
+impl Login<'_> {
+    pub fn begin(&self, begin: Begin, browser: &Browser) -> Result<Begun> {
+        let (user, device) = self.check_name(&self.settings.master, &begin.device)?;
+        if begin.day.is_some_and(|day| day != self.today()) {
+            return Err(Refusal::Expired.into());
+        }
+        let y = Hex(<Challenge>::random()
+            .map_err(|_| Refusal::Unavailable)?
+            .to_be_bytes());
+        let pending = Pending {
+            identity: device.identity,
+            user: user.id,
+            master: device.master,
+            public_key: begin.device.public_key,
+            purpose: begin.purpose,
+            day: begin.day,
+            u: begin.u,
+            y,
+            expires: self.now + ANSWER_WITHIN,
+        };
+        self.check_purpose(&pending, browser)?;
+        Ok(Begun {
+            login: self
+                .fleeting()
+                .pack(Label::Login, &pending, pending.expires),
+            y,
+            takes_proof: true,
+        })
+    }
+
+    /// Checks all of an answer but its PIN, and spends a try.
+    pub fn count(&self, finish: &Finish, browser: &Browser) -> Result<Counted> {
+        let pending: Pending = self
+            .fleeting()
+            .unpack(Label::Login, &finish.login, self.now)
+            .ok_or(Refusal::Expired)?;
+        let signed = signed_text(
+            &finish.login,
+            &pending.identity.into(),
+            &pending.u,
+            &pending.y,
+            &finish.v,
+        );
+        UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &pending.public_key)
+            .verify(signed.as_bytes(), &finish.signature.0)
+            .map_err(|_| Refusal::BadSignature)?;
+        self.check_purpose(&pending, browser)?;
+        let master = self
+            .key_of(&self.settings.master, pending.master)
+            .ok_or(Refusal::Removed)?;
+        let (opened, v) = self
+            .reopen(master, &pending, &finish.v)
+            .ok_or(Refusal::Malformed)?;
+        let is_valid = |proof: Hex<64>| {
+            KnowledgeProof::from_bytes(&proof.0)
+                .is_ok_and(|proof| opened.check_proof(&proof, finish.login.as_bytes()).is_ok())
+        };
+        let attempt = Try {
+            device: pending.identity,
+            user: pending.user,
+            receipt: pending.y,
+            expires: pending.expires,
+            proof: finish.proof.map_or(Proof::Missing, |_| Proof::Checked),
+            displaces: self.named_by(browser)?.map(|session| session.user),
+        };
+        if !finish.proof.is_none_or(is_valid) {
+            return self.refuse(&attempt, Refusal::BadProof, What::BadProof);
+        }
+        Ok(Counted {
+            spent: self.count_try(master, attempt)?,
+            master: master.id,
+            purpose: pending.purpose,
+            opened,
+            v,
+        })
+    }
+
+    /// Refuses a wrong PIN. If the PIN was right, refunds the try and carries out the login's purpose.
+    pub fn conclude(&self, tested: &Tested, browser: &Browser) -> Result<Finished> {
+        let judged = self.judge(
+            &self.settings.master,
+            &tested.spent,
+            tested.verdict,
+            |who, finished| self.fulfil(&tested.purpose, who, browser, finished),
+        );
+        judged.map(|(finished, ())| finished)
+    }
+
+    /// The server's side of the login, and `V`. `None` if a point is invalid or a required permit is missing.
+    fn reopen(
+        &self,
+        master: &Master,
+        pending: &Pending,
+        v: &Hex<48>,
+    ) -> Option<(PendingLogin, LoginPoint)> {
+        let (u, v) = (
+            LoginPoint::from_compressed(&pending.u.0).ok()?,
+            LoginPoint::from_compressed(&v.0).ok()?,
+        );
+        let identity = &pending.identity.into();
+        let claim = match pending.day {
+            Some(day) => Claim::with_permit(Suite::Ro, identity, Day::new(day)),
+            None => Claim::without_permit(Suite::Ro, identity),
+        };
+        // Use the day on which the login began: midnight may have passed since.
+        let day = Day::new(pending.day.unwrap_or(self.today()));
+        let y = Challenge::from_be_bytes(&pending.y.0).ok()?;
+        Some((master.verifier.open_with(&claim, day, u, y).ok()?, v))
+    }
+}

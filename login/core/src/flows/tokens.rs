@@ -1,0 +1,125 @@
+//! `/token`, `/userinfo` and `/revoke`: an application exchanges a code for tokens, and tokens for claims.
+//!
+//! Each refresh replaces both tokens. A code or a refresh token that comes a second time has been copied, so it ends all
+//! that came of it. The exception is a refresh that is repeated at once: its answer was lost, or two tabs have asked.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use serde_json::Value;
+
+use crate::access::{Chain, Code, Flow, Issued, Locked};
+use crate::applications::{Form, credentials};
+use crate::events::What;
+use crate::records::Grant;
+use crate::settings::App;
+use crate::{Error, Login, OAuth, Result, unless_refused};
+
+const DEAD_CODE: Error = OAuth::InvalidGrant.because("the code is unknown, used or expired");
+const DEAD_REFRESH: Error =
+    OAuth::InvalidGrant.because("the refresh token is unknown, used, revoked or expired");
+const DEAD_TOKEN: Error =
+    OAuth::InvalidToken.because("the access token is unknown, revoked or expired");
+
+impl Login<'_> {
+    pub fn token(&self, app: &App, form: &Form) -> Result<Value> {
+        let issued = match form.required("grant_type", "grant_type is missing")? {
+            "authorization_code" => self.redeem(app, form)?,
+            "refresh_token" => self.refresh(app, form)?,
+            _ => {
+                return Err(OAuth::UnsupportedGrantType
+                    .because("grant_type must be authorization_code or refresh_token"));
+            }
+        };
+        issued.sign(self.settings)
+    }
+
+    pub fn userinfo(&self, authorization: Option<&str>, body: &Form) -> Result<Value> {
+        let token = match (
+            authorization.and_then(|field| credentials(field, "Bearer")),
+            body.get("access_token"),
+        ) {
+            (None, None) => return Err(OAuth::NoToken.because("no access token was sent")),
+            (header, field) => header.xor(field).ok_or(DEAD_TOKEN)?,
+        };
+        let token = self.access_token(token)?.ok_or(DEAD_TOKEN)?;
+        let app = self.settings.app(&token.authorization.client);
+        let app = app.ok_or(DEAD_TOKEN)?;
+        let user = self.check_entry(token.device, token.user, app, Flow::Code);
+        let user = unless_refused(user)?.ok_or(DEAD_TOKEN)?;
+        Ok(app.claims(&user, token.authorization.scopes_of_token()))
+    }
+
+    /// Ends a token of either kind, with its grant. One that is unknown has ended already (RFC 7009).
+    pub fn revoke_token(&self, app: &App, form: &Form) -> Result<()> {
+        let token = form.required("token", "token is missing")?;
+        let end = |_: &Locked<'_, '_>, grant: Grant| {
+            if grant.authorization.client != app.id {
+                return Err(OAuth::InvalidGrant.because("the token is another application's"));
+            }
+            self.store.end_grant(&grant.hash)?;
+            let device = Some(grant.device);
+            self.note_routine(What::TokenRevoked, grant.user, device, Some(&app.id))
+        };
+        self.with_locked(|| self.grant_of(token), |grant| grant.user, end)
+            .map(drop)
+    }
+
+    /// Whatever is wrong, the code is used up. So the inner result has the error, and the transaction commits.
+    fn redeem(&self, app: &App, form: &Form) -> Result<Issued> {
+        let code = form.required("code", "code is missing")?;
+        let redeem = |locked: &Locked<'_, '_>, code: Code| {
+            let is_open = code.is_open(self) && code.authorization.client == app.id;
+            let admitted = match check_binding(form, &code) {
+                Ok(()) if is_open => {
+                    unless_refused(locked.admit(code.device, app, code.flow()))?.ok_or(DEAD_CODE)
+                }
+                checked => checked.and(Err(DEAD_CODE)),
+            };
+            match admitted {
+                Ok(admitted) => admitted.tokens(code).map(Ok),
+                Err(error) => self.store.end_grant(&code.hash).map(|()| Err(error)),
+            }
+        };
+        self.with_locked(|| self.code(code), |code| code.user, redeem)?
+            .unwrap_or(Err(DEAD_CODE))
+    }
+
+    fn refresh(&self, app: &App, form: &Form) -> Result<Issued> {
+        let token = form.required("refresh_token", "refresh_token is missing")?;
+        let find = || {
+            let chain = self.chain(token)?;
+            Ok(chain.filter(|chain| chain.authorization.client == app.id))
+        };
+        let refresh = |locked: &Locked<'_, '_>, chain: Chain| {
+            let admitted = locked.admit(chain.device, app, Flow::Refresh);
+            let Some(admitted) = unless_refused(admitted)? else {
+                return Ok(None);
+            };
+            let hash = chain.hash.clone();
+            let issued = admitted.refreshed(chain, &form.words("scope"))?;
+            if issued.is_none() {
+                self.store.end_grant(&hash)?;
+                admitted.note(What::TokenReused)?;
+            }
+            Ok(issued)
+        };
+        self.with_locked(find, |chain| chain.user, refresh)?
+            .flatten()
+            .ok_or(DEAD_REFRESH)
+    }
+}
+
+/// A code is good only with the address and the PKCE verifier of its request.
+fn check_binding(form: &Form, code: &Code) -> Result<()> {
+    if form.get("redirect_uri") != Some(&code.authorization.redirect) {
+        return Err(OAuth::OtherRedirect
+            .because("redirect_uri does not match the one the code was issued for"));
+    }
+    let verifier = form.get("code_verifier");
+    if verifier.is_some_and(|text| !(43..=128).contains(&text.len()))
+        || verifier.map(|text| BASE64_URL_SAFE_NO_PAD.encode(base::sha256(text.as_bytes()).0))
+            != code.authorization.challenge
+    {
+        return Err(OAuth::InvalidGrant.because("code_verifier does not match code_challenge"));
+    }
+    Ok(())
+}

@@ -1,0 +1,49 @@
+//! Time permits, fetched ahead so that logins keep working while a D-TA is down.
+
+use base::Hex;
+use mpin::server::PermitPolicy;
+use sql::Access;
+
+use crate::api::DeviceName;
+use crate::ids::{DeviceId, MasterId, UserId};
+use crate::{DAY, Login, Result, Seconds, budgets};
+
+impl Login<'_> {
+    /// The key of a device that may log in, and its permit if that is stored.
+    pub fn permit(&self, name: &DeviceName, day: u32) -> Result<(MasterId, Option<Hex<48>>)> {
+        let (_, device) = self.check_name(&self.settings.master, name)?;
+        Ok((device.master, self.store.permit(device.identity, day)?))
+    }
+
+    /// Counts a request for a permit that is not stored, before it goes to the D-TAs.
+    pub fn ask_for_permit(&self, user: UserId) -> Result<()> {
+        self.spend_or_refuse(user, budgets::permit_fetches(user))
+    }
+
+    /// Whether some device lacks a permit for one of so many days from today on.
+    pub fn are_permits_due(&self, master: MasterId, days: u32) -> Result<bool> {
+        let until = self.store.permits_until(master)?;
+        Ok(until.is_some_and(|day| day < (self.today() + days).into()))
+    }
+
+    /// The identities that need a permit for `day`.
+    pub fn lacking_permits(&self, master: MasterId, day: u32) -> Result<Vec<DeviceId>> {
+        self.store.lacking_permits(master, day)
+    }
+
+    /// Skips devices that are no longer active.
+    pub fn keep_permits(&self, day: u32, permits: &[(DeviceId, Hex<48>)]) -> Result<()> {
+        self.in_turns(Access::Shared, permits, |(device, permit)| {
+            self.store
+                .keep_permit(*device, (day, self.today()), *permit)
+        })
+    }
+
+    pub(crate) fn covered_until(&self) -> Result<Option<Seconds>> {
+        if self.settings.master.permits == PermitPolicy::NotRequired {
+            return Ok(None);
+        }
+        let day = self.store.permits_until(self.settings.master.id)?;
+        Ok(day.map(|day| day.max(self.today().into()).saturating_mul(DAY)))
+    }
+}

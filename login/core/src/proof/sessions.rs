@@ -1,0 +1,137 @@
+//! Browser sessions. A session belongs to one device, and lasts from its PIN until a logout.
+//!
+//! After some time it *runs out*: it gets nobody in any more, and the sweep deletes its row. But applications may still
+//! have its tokens. So the cookie goes on naming it, a logout still ends it, and the next PIN continues it.
+
+use crate::access::{Locked, Recognised};
+use crate::api::Account;
+use crate::ids::{DeviceId, SessionId, UserId};
+use crate::records::{Session, User};
+use crate::secrets::Label;
+use crate::{Login, Result, Secret};
+
+/// A browser's cookies.
+#[derive(Clone, Debug, Default)]
+pub struct Browser {
+    /// Random values that tie a request to the browser that made it. Two tabs that arrive at the same time get one
+    /// each.
+    pub marks: Vec<Secret>,
+    pub session: Option<Secret>,
+}
+
+/// A session that has not ended, though it may have run out.
+#[derive(Clone, Copy)]
+pub(crate) struct Named {
+    pub(crate) user: UserId,
+    pub(crate) sid: SessionId,
+    device: DeviceId,
+}
+
+impl Login<'_> {
+    pub fn account(&self, browser: &Browser) -> Result<Option<Account>> {
+        let Some((user, session)) = self.session(browser)? else {
+            return Ok(None);
+        };
+        let mut devices = self.devices(user.id)?;
+        devices.retain(|device| device.state.is_kept());
+        Ok(Some(Account {
+            name: user.name,
+            device: session.device,
+            devices,
+        }))
+    }
+
+    /// The person signs out of this browser. That ends its session, and also the device's earlier ones that have run
+    /// out, whose cookies went when the browser was closed.
+    pub fn sign_out(&self, browser: &Browser) -> Result<()> {
+        let end = |_: &Locked<'_, '_>, Named { user, sid, device }| {
+            self.end_session(user, sid, device)?;
+            self.store.end_what_has_run_out(user, device, self.now)
+        };
+        self.with_locked(|| self.named_by(browser), |named| named.user, end)
+            .map(drop)
+    }
+
+    /// Ends this session and no other. It does nothing a second time.
+    pub(crate) fn end_session_named(&self, user: UserId, sid: SessionId) -> Result<()> {
+        let find = || self.store.device_of_session(user, sid);
+        let end = |_: &Locked<'_, '_>, device| self.end_session(user, sid, device);
+        self.with_locked(find, |_| user, end).map(drop)
+    }
+
+    /// The browser's session, if it still gets its user in.
+    pub(crate) fn session(&self, browser: &Browser) -> Result<Option<(User, Session)>> {
+        let Some(session) = self.awake_session(browser)? else {
+            return Ok(None);
+        };
+        let found = self.check_device(&self.settings.master, session.device, session.user);
+        Ok(crate::unless_refused(found)?.map(|(user, _)| (user, session)))
+    }
+
+    /// Runs `work` on the browser's session, with its user's lock. `None` if there is none that gets its user in.
+    pub(crate) fn with_session<T>(
+        &self,
+        browser: &Browser,
+        work: impl FnOnce(Recognised<'_, '_>, &Session) -> Result<Option<T>>,
+    ) -> Result<Option<T>> {
+        let enter = |locked: &Locked<'_, '_>, session: Session| {
+            let who = locked.recognise(&self.settings.master, session.device);
+            crate::unless_refused(who)?.map_or(Ok(None), |who| work(who, &session))
+        };
+        self.with_locked(|| self.awake_session(browser), |one| one.user, enter)
+            .map(Option::flatten)
+    }
+
+    /// Returns the new cookie. The same device continues the browser's session, and any other ends it. The caller has
+    /// the locks of both users.
+    pub(crate) fn begin_session(
+        &self,
+        who: &Recognised<'_, '_>,
+        browser: &Browser,
+    ) -> Result<(Secret, SessionId)> {
+        match self.named_by(browser)? {
+            Some(before) if before.device == who.device().identity => who.session(Some(before.sid)),
+            Some(Named { user, sid, device }) => {
+                self.end_session(user, sid, device)?;
+                who.session(None)
+            }
+            None => who.session(None),
+        }
+    }
+
+    pub(crate) fn keep_awake(&self, session: &Session) -> Result<()> {
+        let until = self.now + self.settings.session_idle;
+        self.store.prolong_session(session, until)
+    }
+
+    /// The session of this browser's cookie, while anything is left of it.
+    pub(crate) fn named_by(&self, browser: &Browser) -> Result<Option<Named>> {
+        let Some(cookie) = &browser.session else {
+            return Ok(None);
+        };
+        if let Some(Session {
+            user, sid, device, ..
+        }) = self.store.session(&self.hash_of_cookie(cookie))?
+        {
+            return Ok(Some(Named { user, sid, device }));
+        }
+        let named = self.settings.key.unpack(Label::Cookie, &cookie.0, self.now);
+        let Some((user, sid, _)): Option<(_, _, Secret)> = named else {
+            return Ok(None);
+        };
+        // A later PIN has replaced this cookie.
+        if self.store.has_cookie(user, sid)? {
+            return Ok(None);
+        }
+        let device = self.store.device_of_session(user, sid)?;
+        Ok(device.map(|device| Named { user, sid, device }))
+    }
+
+    fn awake_session(&self, browser: &Browser) -> Result<Option<Session>> {
+        let Some(cookie) = &browser.session else {
+            return Ok(None);
+        };
+        let session = self.store.session(&self.hash_of_cookie(cookie))?;
+        Ok(session.filter(|session| self.now < session.idle_until.min(session.expires)))
+    }
+}

@@ -1,0 +1,228 @@
+//! A try at a device's PIN. It is recorded as wrong before the pairing is computed, so neither a crash nor a race gives
+//! a free guess. A right one is always refunded, even if it then gets its owner nothing.
+
+use base::Hash;
+use mpin::server::Login as Verdict;
+
+use crate::access::{Locked, Recognised};
+use crate::api::Accepted;
+use crate::events::What;
+use crate::ids::{DeviceId, UserId};
+use crate::records::{Device, State};
+use crate::settings::Master;
+use crate::{Error, Login, Refusal, Result, Seconds, Secret, budgets};
+
+const MOST_IN_A_ROW: u32 = 3;
+/// The time allowed to answer a challenge.
+pub(crate) const ANSWER_WITHIN: Seconds = 30;
+
+/// One guess at a device's PIN.
+pub(crate) struct Try {
+    pub(crate) device: DeviceId,
+    pub(crate) user: UserId,
+    /// Unique to this try. It works once, and the refund takes back no other.
+    pub(crate) receipt: Hash,
+    pub(crate) expires: Seconds,
+    pub(crate) proof: Proof,
+    /// Who is signed in at that browser, and would be signed out.
+    pub(crate) displaces: Option<UserId>,
+}
+
+/// What shows that a try is about this device's own PIN.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Proof {
+    Checked,
+    Missing,
+    /// MIRACL's client has multiplied its share by a secret and forgotten it, so no other device's login can test it.
+    NotNeeded,
+}
+
+/// A try that is recorded as wrong.
+pub(crate) struct Spent {
+    attempt: Try,
+    /// The tries that the device has left after this one.
+    left: u32,
+}
+
+/// The result of a correct PIN.
+#[derive(Debug, Default)]
+pub struct Finished {
+    pub accepted: Accepted,
+    /// The browser's new session.
+    pub session: Option<Secret>,
+    /// A device was added or removed, so the D-TAs and the outbox have work.
+    pub devices_changed: bool,
+}
+
+impl Login<'_> {
+    /// Records the try as wrong.
+    pub(crate) fn count_try(&self, master: &Master, attempt: Try) -> Result<Spent> {
+        match self.as_user(attempt.user, |_| self.spend_try(master, &attempt)) {
+            Err(Error::Refused(Refusal::ProofRequired)) => {
+                self.refuse(&attempt, Refusal::ProofRequired, What::ProofRequired)
+            }
+            left => Ok(Spent {
+                attempt,
+                left: left?,
+            }),
+        }
+    }
+
+    /// Refuses a wrong PIN. For a right one, refunds the try and runs `reward` in one transaction.
+    pub(crate) fn judge<T>(
+        &self,
+        master: &Master,
+        Spent { attempt, left }: &Spent,
+        verdict: Verdict,
+        reward: impl FnOnce(Recognised<'_, '_>, &mut Finished) -> Result<T>,
+    ) -> Result<(Finished, T)> {
+        if verdict == Verdict::BadPin {
+            return self.refuse_wrong_pin(attempt, *left);
+        }
+        let rewarded = self.as_user_with(attempt.user, attempt.displaces, |locked| {
+            let (who, mut finished) = self.welcome(locked, master, attempt)?;
+            let reward = reward(who, &mut finished)?;
+            Ok((finished, reward))
+        });
+        // The refund went with the rest. But the PIN was right, whatever has changed during the pairing.
+        if let Err(error) = &rewarded
+            && error.is_rolled_back_refusal()
+        {
+            self.as_user(attempt.user, |_| {
+                let (before, after) = self.refund(attempt)?;
+                self.store.change_device(&before, &after)?;
+                match error.refusal().is_about_the_device() {
+                    true => Ok(()),
+                    false => {
+                        self.note_routine(What::Login, attempt.user, Some(attempt.device), None)
+                    }
+                }
+            })?;
+        }
+        rewarded
+    }
+
+    /// Refuses before the pairing, so the answer is the same for every PIN and costs no try.
+    pub(crate) fn refuse<T>(&self, attempt: &Try, refusal: Refusal, what: What) -> Result<T> {
+        self.as_user(attempt.user, |_| {
+            self.store.answer_once(attempt.receipt, attempt.expires)?;
+            self.note_routine(what, attempt.user, Some(attempt.device), None)
+        })?;
+        Err(refusal.into())
+    }
+
+    fn spend_try(&self, master: &Master, attempt: &Try) -> Result<u32> {
+        let (_, before) = self.check_device(master, attempt.device, attempt.user)?;
+        self.store.answer_once(attempt.receipt, attempt.expires)?;
+        if attempt.proof == Proof::Missing {
+            if self.settings.require_proof
+                || before.proves
+                || self.unproven_left(attempt.user)? == 0
+            {
+                return Err(Refusal::ProofRequired.into());
+            }
+            self.store.spend(
+                &budgets::unproven_tries(attempt.user),
+                self.now,
+                Some(attempt.receipt),
+            )?;
+        }
+        let lately = budgets::tries(attempt.device);
+        let left = MOST_IN_A_ROW
+            .saturating_sub(before.wrong_in_a_row)
+            .min(self.store.left_of(&lately, self.now)?)
+            .checked_sub(1)
+            .ok_or(Refusal::Locked)?;
+        let after = Device {
+            wrong_in_a_row: before.wrong_in_a_row + 1,
+            state: if left == 0 {
+                State::Locked
+            } else {
+                before.state
+            },
+            proves: before.proves || attempt.proof == Proof::Checked,
+            ..before.clone()
+        };
+        if !self.store.change_device(&before, &after)? {
+            return Err(Refusal::Expired.into());
+        }
+        self.store.spend(&lately, self.now, Some(attempt.receipt))?;
+        Ok(left)
+    }
+
+    fn refuse_wrong_pin<T>(&self, attempt: &Try, left: u32) -> Result<T> {
+        let (refusal, what) = match left {
+            0 => (Refusal::Locked, What::Locked),
+            left => (Refusal::WrongPin { left }, What::WrongPin),
+        };
+        let (user, device) = (attempt.user, Some(attempt.device));
+        self.as_user(user, |_| {
+            self.note(what, user, device, None)?;
+            if attempt.proof == Proof::Missing && self.unproven_left(user)? == 0 {
+                self.note(What::UnprovenLimit, user, device, None)?;
+            }
+            Ok(())
+        })?;
+        Err(refusal.into())
+    }
+
+    /// Gives the budgets their try back. Returns the device as it is, and as it is to be saved.
+    fn refund(&self, attempt: &Try) -> Result<(Device, Device)> {
+        let before = self.store.device(attempt.device)?.ok_or(Refusal::Removed)?;
+        self.store
+            .refund(&budgets::tries(attempt.device), attempt.receipt)?;
+        if attempt.proof == Proof::Missing {
+            self.store
+                .refund(&budgets::unproven_tries(attempt.user), attempt.receipt)?;
+        }
+        let after = Device {
+            wrong_in_a_row: 0,
+            // This very try may have locked it. Any other end stays.
+            state: match before.state {
+                State::Locked => State::Active,
+                state => state,
+            },
+            ..before.clone()
+        };
+        Ok((before, after))
+    }
+
+    /// Refunds the try, records the login and collects the news. A first login completes the enrolment.
+    fn welcome<'tx, 's>(
+        &self,
+        locked: &'tx Locked<'_, 's>,
+        master: &Master,
+        attempt: &Try,
+    ) -> Result<(Recognised<'tx, 's>, Finished)> {
+        let (before, after) = self.refund(attempt)?;
+        // The device or its user may have ended during the pairing.
+        let who = locked.recognise_row(master, after)?;
+        let (user, device, mut finished) = (who.user(), who.device(), Finished::default());
+        if device.last_login.is_none() {
+            finished.accepted.redirect = self.complete_enrolment(user, device)?;
+            finished.devices_changed = true;
+        }
+        let news = self.store.take_news(device.identity)?;
+        if !news.is_empty() {
+            let mut devices = self.devices(user.id)?;
+            devices.retain(|other| news.contains(&other.identity));
+            finished.accepted.new_devices = devices;
+        }
+        finished.accepted.name.clone_from(&user.name);
+        // The count includes this try.
+        finished.accepted.wrong = before.wrong_in_a_row.saturating_sub(1);
+        let after = Device {
+            last_login: Some(self.now),
+            ..device.clone()
+        };
+        if !self.store.change_device(&before, &after)? {
+            return Err(Refusal::Expired.into());
+        }
+        self.note_routine(What::Login, user.id, Some(device.identity), None)?;
+        Ok((who, finished))
+    }
+
+    fn unproven_left(&self, user: UserId) -> Result<u32> {
+        self.store.left_of(&budgets::unproven_tries(user), self.now)
+    }
+}

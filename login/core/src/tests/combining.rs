@@ -1,0 +1,1047 @@
+//! All features at random. After each step, every cookie, code, token, password and invitation that was ever made works
+//! exactly if the model says so: nothing outlives its owner, and nothing ends that should go on.
+//!
+//! A failure shrinks to a short list of steps. `DTA_TEST_LONG` draws a hundred times as many lists.
+
+use proptest::prelude::*;
+use proptest::sample::select;
+use serde_json::Value;
+
+use super::model::{self, DESK, Grant, Model, State};
+use super::site::{Approved, app, form, part, site, text};
+use super::world::{Phone, RIGHT, SIGN_IN, World, code_in};
+use crate::api::Purpose;
+use crate::help_desk::Change;
+use crate::ids::{SessionId, UserId};
+use crate::imports::Delivery;
+use crate::users::Person;
+use crate::{
+    Browser, Counted, DAY, Database, Ending, HOUR, Listing, Login, MINUTE, Result, Seconds, Secret,
+    Trust,
+};
+
+const APPS: [&str; 3] = ["shop", "wiki", "console"];
+const GROUPS: [&[&str]; 5] = [
+    &[],
+    &["staff"],
+    &["staff", DESK],
+    &[DESK],
+    &["staff", "admins"],
+];
+
+/// Picks one of whatever there is by then, counting back from the newest.
+#[derive(Clone, Copy, Debug)]
+struct Pick(usize);
+
+#[derive(Clone, Debug)]
+enum Step {
+    Invite {
+        user: Pick,
+    },
+    AddDevice {
+        device: Pick,
+    },
+    Enrol {
+        invitation: Pick,
+    },
+    SignIn {
+        device: Pick,
+        browser: Pick,
+    },
+    CloseBrowser {
+        browser: Pick,
+    },
+    WrongPin {
+        device: Pick,
+    },
+    /// A PIN up to its counted try. `Conclude` gives it its verdict.
+    Count {
+        device: Pick,
+        is_right: bool,
+    },
+    Conclude {
+        counted: Pick,
+    },
+    /// With `goes_on`, the application gets its tokens at once.
+    Code {
+        browser: Pick,
+        app: usize,
+        is_offline: bool,
+        goes_on: bool,
+    },
+    Approve {
+        device: Pick,
+        app: usize,
+        signs: bool,
+        goes_on: bool,
+    },
+    Password {
+        device: Pick,
+        app: usize,
+    },
+    /// Whoever has an approval, a code or a password presents it.
+    Present {
+        thing: Pick,
+    },
+    Refresh {
+        tokens: Pick,
+        times: usize,
+    },
+    RevokeToken {
+        tokens: Pick,
+    },
+    SignOut {
+        browser: Pick,
+        is_asked_to: bool,
+    },
+    LogOutByHint {
+        tokens: Pick,
+        browser: Option<Pick>,
+    },
+    ChangePin {
+        device: Pick,
+    },
+    Move {
+        device: Pick,
+    },
+    /// The user removes one device at another.
+    Remove {
+        device: Pick,
+        at: Pick,
+        lost: bool,
+    },
+    Revoke {
+        device: Pick,
+        lost: bool,
+    },
+    List {
+        device: Pick,
+        is_named: bool,
+    },
+    Disable {
+        user: Pick,
+    },
+    Enable {
+        user: Pick,
+    },
+    Rename {
+        user: Pick,
+    },
+    Replace {
+        user: Pick,
+    },
+    Groups {
+        user: Pick,
+        groups: &'static [&'static str],
+    },
+    AppGroups {
+        app: usize,
+        groups: &'static [&'static str],
+    },
+    HelpDesk {
+        member: Pick,
+        user: Pick,
+        invites: bool,
+    },
+    Import {
+        without: Pick,
+    },
+    NewKey,
+    Backup,
+    Restore,
+    Wait(Seconds),
+    Sweep,
+    OtherVerifier,
+    Crash,
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let (pick, app, yes) = (|| (0..6_usize).prop_map(Pick), || 0..2_usize, any::<bool>);
+    let mostly = || prop::bool::weighted(0.75);
+    let waits = [
+        30,
+        MINUTE,
+        6 * MINUTE,
+        HOUR,
+        2 * HOUR,
+        13 * HOUR,
+        3 * DAY,
+        30 * DAY,
+    ];
+    let step = prop_oneof![
+        2 => pick().prop_map(|user| Step::Invite { user }),
+        2 => pick().prop_map(|device| Step::AddDevice { device }),
+        4 => pick().prop_map(|invitation| Step::Enrol { invitation }),
+        8 => (pick(), pick()).prop_map(|(device, browser)| Step::SignIn { device, browser }),
+        2 => pick().prop_map(|browser| Step::CloseBrowser { browser }),
+        3 => pick().prop_map(|device| Step::WrongPin { device }),
+        3 => (pick(), yes()).prop_map(|(device, is_right)| Step::Count { device, is_right }),
+        3 => pick().prop_map(|counted| Step::Conclude { counted }),
+        10 => (pick(), app(), yes(), mostly()).prop_map(|(browser, app, is_offline, goes_on)| Step::Code { browser, app, is_offline, goes_on }),
+        8 => (pick(), app(), yes(), mostly()).prop_map(|(device, app, signs, goes_on)| Step::Approve { device, app, signs, goes_on }),
+        2 => (pick(), app()).prop_map(|(device, app)| Step::Password { device, app }),
+        4 => pick().prop_map(|thing| Step::Present { thing }),
+        6 => (pick(), 1..3_usize).prop_map(|(tokens, times)| Step::Refresh { tokens, times }),
+        1 => pick().prop_map(|tokens| Step::RevokeToken { tokens }),
+        3 => (pick(), yes()).prop_map(|(browser, is_asked_to)| Step::SignOut { browser, is_asked_to }),
+        4 => (pick(), prop::option::of(pick())).prop_map(|(tokens, browser)| Step::LogOutByHint { tokens, browser }),
+        1 => pick().prop_map(|device| Step::ChangePin { device }),
+        3 => pick().prop_map(|device| Step::Move { device }),
+        1 => (pick(), pick(), yes()).prop_map(|(device, at, lost)| Step::Remove { device, at, lost }),
+        2 => (pick(), yes()).prop_map(|(device, lost)| Step::Revoke { device, lost }),
+        3 => (pick(), yes()).prop_map(|(device, is_named)| Step::List { device, is_named }),
+        2 => pick().prop_map(|user| Step::Disable { user }),
+        4 => pick().prop_map(|user| Step::Enable { user }),
+        1 => pick().prop_map(|user| Step::Rename { user }),
+        1 => pick().prop_map(|user| Step::Replace { user }),
+        4 => (pick(), select(&GROUPS[..])).prop_map(|(user, groups)| Step::Groups { user, groups }),
+        2 => (app(), select(&GROUPS[..3])).prop_map(|(app, groups)| Step::AppGroups { app, groups }),
+        6 => (pick(), pick(), mostly()).prop_map(|(member, user, invites)| Step::HelpDesk { member, user, invites }),
+        1 => pick().prop_map(|without| Step::Import { without }),
+        1 => Just(Step::NewKey),
+        1 => Just(Step::Backup),
+        1 => Just(Step::Restore),
+        6 => select(waits.to_vec()).prop_map(Step::Wait),
+        3 => Just(Step::Sweep),
+        1 => Just(Step::OtherVerifier),
+        1 => Just(Step::Crash),
+    ];
+    prop::collection::vec(step, 1..100)
+}
+
+/// PostgreSQL takes several times as long for each list.
+fn cases() -> u32 {
+    let usual = if sql::harness::is_chosen() { 12 } else { 48 };
+    usual * std::env::var_os("DTA_TEST_LONG").map_or(1, |_| 100)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: cases(), failure_persistence: None, max_shrink_iters: 600, ..ProptestConfig::default() })]
+
+    #[test]
+    fn whatever_was_made_works_exactly_if_the_model_says_so(steps in steps()) {
+        let mut run = Run::new();
+        for step in &steps {
+            run.take(step);
+            run.compare(step);
+        }
+    }
+}
+
+/// What somebody holds of a grant.
+struct Thing {
+    grant: usize,
+    /// The grant's stage when this was made.
+    stage: u32,
+    expires: Seconds,
+    kind: Kind,
+}
+
+#[derive(Clone)]
+enum Kind {
+    Approval(Approved),
+    Code(String),
+    Tokens(Value),
+    Password(Secret),
+    Invitation(Secret),
+}
+
+/// The real login and the model, side by side.
+struct Run {
+    world: World,
+    model: Model,
+    users: Vec<UserId>,
+    phones: Vec<Phone>,
+    /// One for each of the model's sessions.
+    cookies: Vec<Browser>,
+    /// The cookie that each browser has.
+    browsers: [Option<usize>; 3],
+    things: Vec<Thing>,
+    /// With the device, the number of the try, and whether its PIN is right.
+    counted: Vec<(Counted, usize, usize, bool)>,
+    backup: Option<(Vec<u8>, Model)>,
+    other_verifier: Option<(Database, tempfile::TempDir)>,
+    numbers: std::ops::RangeFrom<usize>,
+}
+
+impl Pick {
+    fn among<T>(self, all: impl IntoIterator<Item = T>) -> Option<T> {
+        let mut all = Vec::from_iter(all);
+        let at = all.len().checked_sub(1)?.checked_sub(self.0 % all.len())?;
+        Some(all.swap_remove(at))
+    }
+}
+
+impl Run {
+    fn new() -> Self {
+        let world = site();
+        let mut run = Self {
+            model: Model {
+                now: world.now.get(),
+                ..Model::default()
+            },
+            world,
+            users: Vec::new(),
+            phones: Vec::new(),
+            cookies: Vec::new(),
+            browsers: [None; 3],
+            things: Vec::new(),
+            counted: Vec::new(),
+            backup: None,
+            other_verifier: None,
+            numbers: 0..,
+        };
+        for groups in [GROUPS[0], GROUPS[1], GROUPS[2]] {
+            run.add_user(groups);
+        }
+        (0..3).for_each(|number| run.sign_in(number, number));
+        run
+    }
+
+    /// A step that finds nothing to work on does nothing.
+    fn take(&mut self, step: &Step) -> Option<()> {
+        match *step {
+            Step::Invite { user } => {
+                let user = self.user(user)?;
+                let made = self.world.login().invite(self.users[user], HOUR, false);
+                let made = expect(made, self.model.is_enabled(user))?;
+                self.invited(user, None, &made.url, made.expires);
+            }
+            Step::AddDevice { device } => {
+                self.code_for_another(self.device(device)?, Purpose::AddDevice);
+            }
+            Step::Enrol { invitation } => {
+                let thing = self.thing(invitation, |kind| matches!(kind, Kind::Invitation(_)))?;
+                self.enrol(thing);
+            }
+            Step::SignIn { device, browser } => self.sign_in(self.device(device)?, browser.0 % 3),
+            Step::CloseBrowser { browser } => self.browsers[browser.0 % 3] = None,
+            Step::WrongPin { device } => {
+                self.count(self.device(device)?, false)?;
+                self.conclude(self.counted.len() - 1);
+            }
+            Step::Count { device, is_right } => self.count(self.device(device)?, is_right)?,
+            Step::Conclude { counted } => self.conclude(counted.among(0..self.counted.len())?),
+            Step::Code {
+                browser,
+                app,
+                is_offline,
+                goes_on,
+            } => {
+                let code = self.code(self.browsers[browser.0 % 3]?, app, is_offline)?;
+                goes_on.then(|| self.present(code));
+            }
+            Step::Approve {
+                device,
+                app,
+                signs,
+                goes_on,
+            } => {
+                let approval = self.approve(self.device(device)?, app, signs)?;
+                goes_on.then(|| self.present(approval).and_then(|code| self.present(code)));
+            }
+            Step::Password { device, app } => self.password(self.device(device)?, app)?,
+            Step::Present { thing } => {
+                let is_once = |kind: &Kind| {
+                    matches!(kind, Kind::Approval(_) | Kind::Code(_) | Kind::Password(_))
+                };
+                self.present(self.thing(thing, is_once)?);
+            }
+            Step::Refresh { tokens, times } => {
+                let has_chain = |kind: &Kind| matches!(kind, Kind::Tokens(tokens) if tokens["refresh_token"].is_string());
+                let thing = self.thing(tokens, has_chain)?;
+                for _ in 0..times {
+                    self.refresh(thing);
+                }
+            }
+            Step::RevokeToken { tokens } => {
+                let (thing, tokens) = self.tokens(tokens)?;
+                let token = tokens["refresh_token"]
+                    .as_str()
+                    .unwrap_or(text(&tokens["access_token"]));
+                let (grant, asked) = (self.things[thing].grant, form(&[("token", token)]));
+                let id = self.app_of(grant);
+                self.world
+                    .login()
+                    .revoke_token(app(id, &self.world), &asked)
+                    .unwrap();
+                // A refresh token names its chain until the chain's time is over.
+                let is_known = self.model.now < self.model.grants[grant].began + 30 * DAY;
+                self.model.grants[grant].has_ended |= is_known;
+            }
+            Step::SignOut {
+                browser,
+                is_asked_to,
+            } => self.sign_out(self.browsers[browser.0 % 3]?, is_asked_to),
+            Step::LogOutByHint { tokens, browser } => {
+                let (thing, tokens) = self.tokens(tokens)?;
+                let cookie = browser.and_then(|browser| self.browsers[browser.0 % 3]);
+                let browser = cookie
+                    .map(|cookie| self.cookies[cookie].clone())
+                    .unwrap_or_default();
+                self.world
+                    .log_out(&browser, &[("id_token_hint", text(&tokens["id_token"]))])
+                    .unwrap();
+                let grant = self.things[thing].grant;
+                match self.model.grants[grant].session {
+                    Some(sid) => self.model.log_out(sid),
+                    None => self.model.grants[grant].has_ended = true,
+                }
+            }
+            Step::ChangePin { device } => {
+                let old = self.device(device)?;
+                let code = self.code_for_another(old, Purpose::AddDevice)?;
+                let new = self.enrol(code)?;
+                self.remove(old, new, false);
+            }
+            Step::Move { device } => self.move_on(self.device(device)?)?,
+            Step::Remove { device, at, lost } => {
+                let device = self.device(device)?;
+                let is_own = |other: &usize| {
+                    self.model.devices[*other].user == self.model.devices[device].user
+                };
+                self.remove(device, at.among(self.known_devices().filter(is_own))?, lost);
+            }
+            Step::Revoke { device, lost } => {
+                let device = self.device(device)?;
+                let (login, name) = (self.world.login(), &self.phones[device].name);
+                let ending = if lost { Ending::Lost } else { Ending::Replaced };
+                let user = login.store.user(name.user()).unwrap();
+                login
+                    .revoke(&user, &[name.id().to_string()], ending)
+                    .unwrap();
+                match lost {
+                    true => self.model.revoke_device(device),
+                    false => self.model.remove_device(device),
+                }
+            }
+            Step::List { device, is_named } => self.list(self.device(device)?, is_named),
+            Step::Disable { user } => {
+                let user = self.user(user)?;
+                self.world.login().disable(self.users[user]).unwrap();
+                self.model.disable(user, false);
+            }
+            Step::Enable { user } => {
+                let user = self.user(user)?;
+                self.world.login().enable(self.users[user]).unwrap();
+                self.model.enable(user);
+            }
+            Step::Rename { user } => {
+                let (user, name) = (self.user(user)?, self.new_name());
+                self.world
+                    .login()
+                    .update(self.users[user], &Person::named(&name))
+                    .unwrap();
+            }
+            Step::Replace { user } => {
+                let (user, login) = (self.user(user)?, self.world.login());
+                login
+                    .settle(&Vec::from_iter(
+                        self.phones.iter().map(|phone| phone.name.id()),
+                    ))
+                    .unwrap();
+                login.remove(self.users[user]).unwrap();
+                drop(login);
+                self.model.remove(user);
+                self.add_user(GROUPS[1]);
+            }
+            Step::Groups { user, groups } => {
+                let user = self.user(user)?;
+                self.world.put_into(self.users[user], groups);
+                self.model.users[user].groups = groups.to_vec();
+                self.model.follow_groups();
+            }
+            Step::AppGroups { app, groups } => {
+                let named = groups.iter().map(|group| (*group).to_owned());
+                self.world
+                    .change_app(APPS[app], |app| app.groups = named.collect());
+                self.model.apps[app] = groups.to_vec();
+                self.model.follow_groups();
+            }
+            Step::HelpDesk {
+                member,
+                user,
+                invites,
+            } => self.help(member, self.user(user)?, invites)?,
+            Step::Import { without } => self.import(self.user(without)?),
+            Step::NewKey if self.model.old_key_until.is_none() => {
+                self.world.rotate();
+                self.model.old_key_until = Some(self.model.now + 2 * DAY);
+                self.model
+                    .devices
+                    .iter_mut()
+                    .for_each(|device| device.has_old_key = true);
+            }
+            Step::NewKey => {}
+            Step::Backup => self.backup = Some((self.world.backup(), self.model.clone())),
+            Step::Restore => {
+                let (bytes, then) = self.backup.take()?;
+                self.other_verifier = None;
+                self.world.restore(&bytes, Trust::Macs).unwrap();
+                self.model.restore(&then);
+                self.crash();
+            }
+            Step::Wait(seconds) => {
+                self.world.wait(seconds);
+                self.model.now += seconds;
+            }
+            Step::Sweep => self.world.login().sweep().unwrap(),
+            Step::OtherVerifier if self.world.postgres.is_some() => {
+                let (other, directory) = self
+                    .other_verifier
+                    .take()
+                    .unwrap_or_else(|| self.world.second_verifier());
+                let first = self.world.store.replace(other)?;
+                let directory = std::mem::replace(&mut self.world.directory, directory);
+                self.other_verifier = Some((first, directory));
+            }
+            Step::OtherVerifier | Step::Crash => self.crash(),
+        }
+        Some(())
+    }
+
+    // --- What works
+
+    fn compare(&self, after: &Step) {
+        let login = &self.world.login();
+        let works = |ask: &dyn Fn() -> Result<()>| match login.on_trial(ask) {
+            Err(error) if error.is_failure() => panic!("{error}"),
+            outcome => outcome.is_ok(),
+        };
+        for (number, cookie) in self.cookies.iter().enumerate() {
+            let is_in = login.account(cookie).unwrap().is_some();
+            assert_eq!(
+                is_in,
+                self.model.session_holds(number),
+                "cookie {number} after {after:?}"
+            );
+        }
+        for (number, thing) in self.things.iter().enumerate() {
+            let is_good = works(&|| self.ask(login, thing).map(drop));
+            assert_eq!(is_good, self.holds(thing), "thing {number} after {after:?}");
+            if let Kind::Tokens(tokens) = &thing.kind
+                && tokens["refresh_token"].is_string()
+            {
+                let is_good =
+                    works(&|| login.renew(self.app_of(thing.grant), tokens, "").map(drop));
+                let holds = self.model.refreshes(thing.grant, thing.stage);
+                assert_eq!(
+                    is_good, holds,
+                    "the refresh token of thing {number} after {after:?}"
+                );
+            }
+        }
+    }
+
+    fn holds(&self, thing: &Thing) -> bool {
+        self.model.grant_holds(thing.grant)
+            && self.model.grants[thing.grant].stage == thing.stage
+            && self.model.now < thing.expires
+    }
+
+    /// Presents a thing as its holder would, and returns what it buys.
+    fn ask(&self, login: &Login<'_>, thing: &Thing) -> Result<Option<Kind>> {
+        let id = || self.app_of(thing.grant);
+        match &thing.kind {
+            Kind::Approval(approved) => approved.code(login).map(Kind::Code).map(Some),
+            Kind::Code(code) => login.buy(id(), code).map(Kind::Tokens).map(Some),
+            Kind::Tokens(tokens) => login.claims_for(tokens).map(|_| None),
+            Kind::Invitation(code) => login.invited(code).map(|_| None),
+            Kind::Password(password) => {
+                let user = login
+                    .store
+                    .user(self.users[self.model.grants[thing.grant].user])?;
+                let redeemed = login.redeem_password(app(id(), &self.world), &user.name, password);
+                redeemed.map(|()| None)
+            }
+        }
+    }
+
+    // --- The longer steps
+
+    /// Returns the thing that it has bought.
+    fn present(&mut self, number: usize) -> Option<usize> {
+        let thing = &self.things[number];
+        let (grant, is_code) = (thing.grant, matches!(thing.kind, Kind::Code(_)));
+        let bought = expect(self.ask(&self.world.login(), thing), self.holds(thing));
+        // A code that fails has been copied. A password is used up.
+        self.model.grants[grant].has_ended |= bought.as_ref().map_or(is_code, Option::is_none);
+        let bought = bought??;
+        let life = if is_code { HOUR } else { MINUTE };
+        Some(self.advance(grant, life, bought))
+    }
+
+    fn refresh(&mut self, number: usize) -> Option<()> {
+        let Thing {
+            grant,
+            stage,
+            kind: Kind::Tokens(ref tokens),
+            ..
+        } = self.things[number]
+        else {
+            return None;
+        };
+        let renewed = self.world.login().renew(self.app_of(grant), tokens, "");
+        let Some(renewed) = expect(renewed, self.model.refreshes(grant, stage)) else {
+            self.model.grants[grant].has_ended |= self.model.chain_holds(grant);
+            return None;
+        };
+        if stage == self.model.grants[grant].stage {
+            self.advance(grant, HOUR, Kind::Tokens(renewed));
+            return Some(());
+        }
+        let Kind::Tokens(first) = &self.things.iter().rfind(|thing| thing.grant == grant)?.kind
+        else {
+            return None;
+        };
+        for token in ["access_token", "refresh_token"] {
+            assert_eq!(first[token], renewed[token]);
+        }
+        Some(())
+    }
+
+    fn sign_in(&mut self, device: usize, browser: usize) {
+        let before = self.browsers[browser];
+        let mut cookies = before
+            .map(|cookie| self.cookies[cookie].clone())
+            .unwrap_or_default();
+        let left = before.filter(|cookie| self.is_named(*cookie));
+        let signed_in = self.world.sign_in_at(&mut cookies, &self.phones[device]);
+        if self.typed(device, signed_in, true).is_none() {
+            return;
+        }
+        let (sid, now) = (
+            self.world.login().named_by(&cookies).unwrap().unwrap().sid,
+            self.model.now,
+        );
+        match left.map(|cookie| self.model.sessions[cookie].clone()) {
+            Some(old) if old.device == device => assert_eq!(old.sid, sid),
+            Some(old) => self.model.log_out(old.sid),
+            None => assert!(self.model.sessions.iter().all(|old| old.sid != sid)),
+        }
+        self.model.end_cookies(|session| session.sid == sid);
+        self.model.sessions.push(model::Session {
+            sid,
+            device,
+            began: now,
+            idle_until: now + HOUR,
+            has_ended: false,
+        });
+        self.browsers[browser] = Some(self.cookies.len());
+        self.cookies.push(cookies);
+    }
+
+    /// Whether the login still knows this cookie's session. It must while anything of it works, and must not once it has
+    /// ended. In between it depends on the sweep.
+    fn is_named(&self, cookie: usize) -> bool {
+        let session = &self.model.sessions[cookie];
+        let is_named = self
+            .world
+            .login()
+            .named_by(&self.cookies[cookie])
+            .unwrap()
+            .is_some();
+        let is_left = |thing: &Thing| {
+            let grant = &self.model.grants[thing.grant];
+            grant.session == Some(session.sid) && !grant.is_offline && self.holds(thing)
+        };
+        match session.has_ended {
+            true => assert!(!is_named),
+            false => assert!(
+                is_named || !(self.model.is_awake(session) || self.things.iter().any(is_left))
+            ),
+        }
+        is_named
+    }
+
+    /// By the page's button, or after `/logout` without a hint has asked.
+    fn sign_out(&mut self, cookie: usize, is_asked_to: bool) {
+        let (browser, is_named) = (&self.cookies[cookie], self.is_named(cookie));
+        let asks = || {
+            self.world
+                .log_out(browser, &[])
+                .unwrap()
+                .contains("#logout=")
+        };
+        if !is_asked_to || asks() {
+            self.world.login().sign_out(browser).unwrap();
+        }
+        let session = self.model.sessions[cookie].clone();
+        self.model.log_out(session.sid);
+        if is_named {
+            self.model.end_what_has_run_out(session.device);
+        }
+    }
+
+    fn code(&mut self, cookie: usize, app: usize, is_offline: bool) -> Option<usize> {
+        let scope = if is_offline {
+            "openid offline_access"
+        } else {
+            "openid"
+        };
+        let code = self
+            .world
+            .silent_code(&self.cookies[cookie], APPS[app], scope);
+        let (holds, session) = (
+            self.model.session_holds(cookie),
+            self.model.sessions[cookie].clone(),
+        );
+        let grant = Grant {
+            session: Some(session.sid),
+            began: session.began,
+            ..self.grant(session.device, app)
+        };
+        assert_eq!(
+            code.is_some(),
+            holds && self.model.may_enter(grant.user, app)
+        );
+        if holds {
+            self.model.sessions[cookie].idle_until = self.model.now + HOUR;
+        }
+        Some(self.made(grant, MINUTE, Kind::Code(code?)))
+    }
+
+    fn approve(&mut self, device: usize, app: usize, signs: bool) -> Option<usize> {
+        let (phone, grant) = (&self.phones[device], self.grant(device, app));
+        let approved = match signs {
+            true => self.world.sign(phone, APPS[app]),
+            false => self.world.approve_a_screen(phone, APPS[app]),
+        };
+        let approved = self.typed(device, approved, self.model.may_enter(grant.user, app))?;
+        Some(self.made(grant, 10 * MINUTE, Kind::Approval(approved)))
+    }
+
+    fn password(&mut self, device: usize, app: usize) -> Option<()> {
+        let (password, grant) = (
+            self.world.password(&self.phones[device], APPS[app]),
+            self.grant(device, app),
+        );
+        let password = self.typed(device, password, self.model.may_enter(grant.user, app))?;
+        for thing in self
+            .things
+            .iter()
+            .filter(|thing| matches!(thing.kind, Kind::Password(_)))
+        {
+            let earlier = &mut self.model.grants[thing.grant];
+            earlier.has_ended |= earlier.device == Some(device);
+        }
+        self.made(grant, 5 * MINUTE, Kind::Password(password));
+        Some(())
+    }
+
+    fn code_for_another(&mut self, device: usize, purpose: Purpose) -> Option<usize> {
+        let finished = self.world.type_pin(&self.phones[device], RIGHT, purpose);
+        let code = self.typed(device, finished, true)?.accepted.code?;
+        self.model
+            .end(|grant| grant.is_invitation && grant.device == Some(device));
+        let grant = Grant {
+            app: None,
+            is_invitation: true,
+            ..self.grant(device, 0)
+        };
+        Some(self.made(grant, 5 * MINUTE, Kind::Invitation(code)))
+    }
+
+    /// Returns the new device.
+    fn enrol(&mut self, number: usize) -> Option<usize> {
+        let Thing {
+            grant,
+            kind: Kind::Invitation(ref code),
+            ..
+        } = self.things[number]
+        else {
+            return None;
+        };
+        let user = self.model.grants[grant].user;
+        let phone = expect(
+            self.world.claim_as(self.users[user], code),
+            self.holds(&self.things[number]),
+        )?;
+        self.world.sign_in(&phone);
+        self.model.grants[grant].has_ended = true;
+        self.model.devices.push(model::Device {
+            user,
+            ..model::Device::default()
+        });
+        self.phones.push(phone);
+        Some(self.phones.len() - 1)
+    }
+
+    fn move_on(&mut self, old: usize) -> Option<()> {
+        let device = &self.model.devices[old];
+        let purpose = match (device.has_old_key, device.before) {
+            (true, _) => Purpose::Move,
+            (false, None) => Purpose::Renew,
+            (false, Some(_)) => return None,
+        };
+        let code = self.code_for_another(old, purpose)?;
+        let new = self.enrol(code)?;
+        self.model.devices[new].tries = std::mem::take(&mut self.model.devices[old].tries);
+        self.model.remove_device(old);
+        self.model.devices[new].before = Some(old);
+        // The page then removes the device that it was.
+        self.remove(old, new, false);
+        Some(())
+    }
+
+    fn remove(&mut self, device: usize, at: usize, lost: bool) {
+        let devices = vec![self.phones[device].name.id()];
+        let removed =
+            self.world
+                .type_pin(&self.phones[at], RIGHT, Purpose::Remove { devices, lost });
+        let mut past = std::iter::successors(self.model.devices[at].before, |one| {
+            self.model.devices[*one].before
+        });
+        let is_own_past = past.any(|one| one == device);
+        match self.typed(at, removed, true) {
+            Some(_) if lost => self.model.revoke_device(device),
+            Some(_) if !is_own_past => self.model.remove_device(device),
+            _ => {}
+        }
+    }
+
+    fn list(&mut self, device: usize, is_named: bool) {
+        match is_named {
+            true => self.model.list(device),
+            false => self.model.devices[device].is_listed = false,
+        }
+        let (settings, has_old_key) =
+            (&self.world.settings, self.model.devices[device].has_old_key);
+        let previous = settings.previous.as_ref().filter(|_| has_old_key);
+        let master = previous.map_or(&settings.master, |previous| &previous.master);
+        let listed = self
+            .known_devices()
+            .filter(|one| self.model.devices[*one].is_listed);
+        let listed = Vec::from_iter(listed.map(|one| self.phones[one].name.id()));
+        self.world
+            .login()
+            .heed_list(master, "one", &listed, Listing::Whole(Seconds::MAX))
+            .unwrap();
+    }
+
+    /// Somebody, if possible a member, opens the console and gives an order.
+    fn help(&mut self, member: Pick, user: usize, invites: bool) -> Option<()> {
+        let is_members = |one: &usize| {
+            self.model.users[self.model.devices[*one].user]
+                .groups
+                .contains(&DESK)
+        };
+        let of_members = self
+            .known_devices()
+            .filter(is_members)
+            .filter(|_| member.0 != 5);
+        let device = member.among(of_members).or(self.device(member))?;
+        let signed_in = self.world.type_pin(&self.phones[device], RIGHT, SIGN_IN);
+        let session = self.typed(device, signed_in, true)?.session;
+        let token = self.world.console_token(&Browser {
+            session,
+            ..Browser::default()
+        });
+        let change = if invites {
+            Change::Invite { by_mail: false }
+        } else {
+            Change::Disable
+        };
+        let done =
+            self.world
+                .login()
+                .change_for(self.world.badge(&token), self.users[user], &change);
+        let member = self.model.devices[device].user;
+        let may = self.model.may_help(member, user) && (!invites || self.model.is_enabled(user));
+        match expect(done, may)? {
+            Some(made) => self.invited(user, Some(member), &made.url, made.expires),
+            None => self.model.disable(user, false),
+        }
+        Some(())
+    }
+
+    fn import(&mut self, without: usize) {
+        let login = self.world.login();
+        let listed = Vec::from_iter(self.known_users().filter(|user| *user != without));
+        let named =
+            |user: &usize| Person::named(&login.store.user(self.users[*user]).unwrap().name);
+        let (people, lease) = (
+            Vec::from_iter(listed.iter().map(named)),
+            login.begin_import("one").unwrap(),
+        );
+        let delivery = Delivery {
+            life: HOUR,
+            by_mail: false,
+        };
+        let (_, invitations) = login.import(&lease, &people, true, delivery).unwrap();
+        login.handed_out(&lease).and(login.release(&lease)).unwrap();
+        assert!(invitations.is_empty());
+        if !self.model.users[without].is_disabled {
+            self.model.disable(without, true);
+        }
+        for user in listed {
+            if self.model.users[user].is_unlisted {
+                self.model.enable(user);
+            }
+        }
+    }
+
+    fn count(&mut self, device: usize, is_right: bool) -> Option<()> {
+        let answer = self.world.answer(
+            &self.phones[device],
+            if is_right { RIGHT } else { 1 },
+            SIGN_IN,
+        );
+        let counted =
+            answer.and_then(|answer| self.world.login().count(&answer, &Browser::default()));
+        let (counted, receipt) = (
+            expect(counted, self.model.tries_left(device) > 0)?,
+            self.numbers.next()?,
+        );
+        self.model.count(device, receipt);
+        self.counted.push((counted, device, receipt, is_right));
+        Some(())
+    }
+
+    fn conclude(&mut self, number: usize) {
+        let (counted, device, receipt, is_right) = self.counted.remove(number);
+        if is_right {
+            self.model.refund(device, receipt);
+        }
+        expect(
+            self.world.conclude(counted),
+            is_right && self.model.may_log_in(device),
+        );
+    }
+
+    /// A PIN that was counted stays wrong. On SQLite, what a browser carries between two calls is void.
+    fn crash(&mut self) {
+        self.counted.clear();
+        self.world.restart().unwrap();
+        for thing in &mut self.things {
+            if matches!(thing.kind, Kind::Approval(_)) && self.world.postgres.is_none() {
+                thing.expires = 0;
+            }
+        }
+    }
+
+    // --- The books
+
+    /// The outcome of a right PIN for something that the user `may` have.
+    fn typed<T>(&mut self, device: usize, outcome: Result<T>, may: bool) -> Option<T> {
+        let got = expect(outcome, may && self.model.tries_left(device) > 0)?;
+        self.model.devices[device].wrong_in_a_row = 0;
+        Some(got)
+    }
+
+    fn add_user(&mut self, groups: &[&'static str]) {
+        let name = self.new_name();
+        let (phone, user) = (self.world.person(&name, groups), self.users.len());
+        self.users.push(phone.name.user());
+        self.phones.push(phone);
+        self.model.users.push(model::User {
+            groups: groups.to_vec(),
+            ..model::User::default()
+        });
+        self.model.devices.push(model::Device {
+            user,
+            ..model::Device::default()
+        });
+    }
+
+    /// An invitation by an operator or a member replaces all others.
+    fn invited(&mut self, user: usize, member: Option<usize>, url: &Secret, expires: Seconds) {
+        self.model
+            .end(|grant| grant.is_invitation && grant.user == user);
+        let grant = Grant {
+            user,
+            member,
+            is_invitation: true,
+            ..Grant::default()
+        };
+        self.made(
+            grant,
+            expires - self.model.now,
+            Kind::Invitation(code_in(url)),
+        );
+    }
+
+    fn grant(&self, device: usize, app: usize) -> Grant {
+        let user = self.model.devices[device].user;
+        Grant {
+            user,
+            device: Some(device),
+            app: Some(app),
+            began: self.model.now,
+            ..Grant::default()
+        }
+    }
+
+    fn made(&mut self, grant: Grant, life: Seconds, kind: Kind) -> usize {
+        self.model.grants.push(grant);
+        self.advance(self.model.grants.len() - 1, life, kind)
+    }
+
+    /// Takes the grant to its next stage, of which `kind` is the secret.
+    fn advance(&mut self, number: usize, life: Seconds, kind: Kind) -> usize {
+        let (now, grant) = (self.model.now, &mut self.model.grants[number]);
+        (grant.stage, grant.stage_since) = (grant.stage + 1, now);
+        if let Kind::Tokens(tokens) = &kind {
+            let sid: SessionId = text(&part(text(&tokens["id_token"]), 1)["sid"])
+                .parse()
+                .unwrap();
+            assert!(grant.session.is_none_or(|own| own == sid));
+            assert_eq!(grant.session.is_some(), tokens["refresh_token"].is_string());
+            // Until it has bought its tokens, a code ends with its session like any other.
+            grant.is_offline = text(&tokens["scope"]).contains("offline_access");
+        }
+        self.things.push(Thing {
+            grant: number,
+            stage: grant.stage,
+            expires: now + life,
+            kind,
+        });
+        self.things.len() - 1
+    }
+
+    fn new_name(&mut self) -> String {
+        format!("user{}", self.numbers.next().unwrap())
+    }
+
+    fn app_of(&self, grant: usize) -> &'static str {
+        APPS[self.model.grants[grant].app.unwrap()]
+    }
+
+    fn known_users(&self) -> impl Iterator<Item = usize> {
+        (0..self.users.len()).filter(|user| !self.model.users[*user].is_gone)
+    }
+
+    fn known_devices(&self) -> impl Iterator<Item = usize> {
+        (0..self.phones.len()).filter(|device| self.model.devices[*device].state != State::Gone)
+    }
+
+    fn user(&self, pick: Pick) -> Option<usize> {
+        pick.among(self.known_users())
+    }
+
+    fn device(&self, pick: Pick) -> Option<usize> {
+        pick.among(self.known_devices())
+    }
+
+    fn thing(&self, pick: Pick, is_wanted: impl Fn(&Kind) -> bool) -> Option<usize> {
+        pick.among((0..self.things.len()).filter(|thing| is_wanted(&self.things[*thing].kind)))
+    }
+
+    fn tokens(&self, pick: Pick) -> Option<(usize, Value)> {
+        let thing = self.thing(pick, |kind| matches!(kind, Kind::Tokens(_)))?;
+        match &self.things[thing].kind {
+            Kind::Tokens(tokens) => Some((thing, tokens.clone())),
+            _ => None,
+        }
+    }
+}
+
+/// The login agrees with the model on whether this succeeds, and does not fail.
+#[track_caller]
+fn expect<T>(outcome: Result<T>, succeeds: bool) -> Option<T> {
+    match &outcome {
+        Ok(_) => assert!(succeeds, "it has succeeded, and should not"),
+        Err(error) => assert!(!succeeds && !error.is_failure(), "{error}"),
+    }
+    outcome.ok()
+}

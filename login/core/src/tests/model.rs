@@ -1,0 +1,317 @@
+//! Who may have what, and nothing else: the reference that `combining` holds the login to.
+//!
+//! Users, devices and grants are numbered in the order in which they were made.
+
+use crate::ids::SessionId;
+use crate::{DAY, MINUTE, Seconds};
+
+pub(super) const DESK: &str = "desk";
+const CONSOLE: usize = 2;
+const PROTECTED: [&str; 2] = [DESK, "admins"];
+
+#[derive(Clone, Default)]
+pub(super) struct Model {
+    pub(super) now: Seconds,
+    pub(super) users: Vec<User>,
+    pub(super) devices: Vec<Device>,
+    /// The groups that each application is for.
+    pub(super) apps: [Vec<&'static str>; 3],
+    /// After a new master key: the end of the old one.
+    pub(super) old_key_until: Option<Seconds>,
+    pub(super) sessions: Vec<Session>,
+    pub(super) grants: Vec<Grant>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct User {
+    pub(super) groups: Vec<&'static str>,
+    pub(super) is_disabled: bool,
+    /// An import has disabled them.
+    pub(super) is_unlisted: bool,
+    pub(super) is_gone: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Device {
+    pub(super) user: usize,
+    pub(super) state: State,
+    pub(super) is_locked: bool,
+    pub(super) is_listed: bool,
+    pub(super) has_old_key: bool,
+    /// What it was before its move.
+    pub(super) before: Option<usize>,
+    pub(super) wrong_in_a_row: usize,
+    /// When each try was counted that has not been refunded, and its number.
+    pub(super) tries: Vec<(Seconds, usize)>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum State {
+    #[default]
+    Active,
+    Removed,
+    Revoked,
+    /// The database does not know it.
+    Gone,
+}
+
+/// One cookie.
+#[derive(Clone)]
+pub(super) struct Session {
+    pub(super) sid: SessionId,
+    pub(super) device: usize,
+    pub(super) began: Seconds,
+    pub(super) idle_until: Seconds,
+    pub(super) has_ended: bool,
+}
+
+/// Anything else that lasts, with its owners.
+#[derive(Clone, Default)]
+pub(super) struct Grant {
+    pub(super) user: usize,
+    pub(super) device: Option<usize>,
+    pub(super) app: Option<usize>,
+    /// The browser's session, if it came of one.
+    pub(super) session: Option<SessionId>,
+    pub(super) is_offline: bool,
+    pub(super) is_invitation: bool,
+    /// The member of the help desk who made it.
+    pub(super) member: Option<usize>,
+    /// When the PIN was typed.
+    pub(super) began: Seconds,
+    /// Grows with each secret that takes the place of the one before: approval, code, tokens, and each refresh.
+    pub(super) stage: u32,
+    pub(super) stage_since: Seconds,
+    pub(super) has_ended: bool,
+}
+
+impl Model {
+    // --- Who may
+
+    pub(super) fn may_log_in(&self, number: usize) -> bool {
+        let device = &self.devices[number];
+        let is_barred =
+            |one: usize| self.devices[one].is_listed || self.devices[one].state == State::Revoked;
+        let has_a_key = !device.has_old_key || Some(self.now) < self.old_key_until;
+        device.state == State::Active
+            && !device.is_locked
+            && !self.past_of(number).any(is_barred)
+            && has_a_key
+            && self.is_enabled(device.user)
+    }
+
+    pub(super) fn is_enabled(&self, user: usize) -> bool {
+        !self.users[user].is_gone && !self.users[user].is_disabled
+    }
+
+    pub(super) fn may_enter(&self, user: usize, app: usize) -> bool {
+        let (wanted, own) = (&self.apps[app], &self.users[user].groups);
+        wanted.is_empty() || wanted.iter().any(|group| own.contains(group))
+    }
+
+    pub(super) fn may_help(&self, member: usize, user: usize) -> bool {
+        let is_protected = |group| PROTECTED.contains(group);
+        self.users[member].groups.contains(&DESK)
+            && self.may_enter(member, CONSOLE)
+            && !self.users[user].groups.iter().any(is_protected)
+    }
+
+    /// How many tries the device has.
+    pub(super) fn tries_left(&self, number: usize) -> usize {
+        let device = &self.devices[number];
+        let lately = device
+            .tries
+            .iter()
+            .filter(|(at, _)| self.now < at + 30 * DAY);
+        let left = (3 - device.wrong_in_a_row).min(10_usize.saturating_sub(lately.count()));
+        if self.may_log_in(number) { left } else { 0 }
+    }
+
+    // --- What holds
+
+    /// Whether its time has not run out. It may still be of no use while its device is locked.
+    pub(super) fn is_awake(&self, session: &Session) -> bool {
+        !session.has_ended && self.now < session.idle_until.min(session.began + 12 * 60 * MINUTE)
+    }
+
+    pub(super) fn session_holds(&self, number: usize) -> bool {
+        let session = &self.sessions[number];
+        self.is_awake(session) && self.may_log_in(session.device)
+    }
+
+    pub(super) fn grant_holds(&self, number: usize) -> bool {
+        let grant = &self.grants[number];
+        !grant.has_ended && grant.device.is_none_or(|device| self.may_log_in(device))
+    }
+
+    /// Whether the refresh token of this stage works. The one before the last does for a minute.
+    pub(super) fn refreshes(&self, number: usize, stage: u32) -> bool {
+        let grant = &self.grants[number];
+        let is_retry = stage + 1 == grant.stage && self.now < grant.stage_since + MINUTE;
+        self.chain_holds(number) && (stage == grant.stage || is_retry)
+    }
+
+    pub(super) fn chain_holds(&self, number: usize) -> bool {
+        self.grant_holds(number) && self.now < self.grants[number].began + 30 * DAY
+    }
+
+    // --- What changes
+
+    /// Counts a try as wrong.
+    pub(super) fn count(&mut self, number: usize, receipt: usize) {
+        let is_last = self.tries_left(number) == 1;
+        let device = &mut self.devices[number];
+        device.wrong_in_a_row += 1;
+        assert!(device.wrong_in_a_row <= 3);
+        device.tries.push((self.now, receipt));
+        device.is_locked = is_last;
+    }
+
+    /// The try was right.
+    pub(super) fn refund(&mut self, number: usize, receipt: usize) {
+        let device = &mut self.devices[number];
+        device.tries.retain(|(_, other)| *other != receipt);
+        (device.wrong_in_a_row, device.is_locked) = (0, false);
+    }
+
+    pub(super) fn end(&mut self, is_meant: impl Fn(&Grant) -> bool) {
+        let grants = self.grants.iter_mut();
+        grants.for_each(|grant| grant.has_ended |= is_meant(grant));
+    }
+
+    pub(super) fn end_cookies(&mut self, is_meant: impl Fn(&Session) -> bool) {
+        let sessions = self.sessions.iter_mut();
+        sessions.for_each(|session| session.has_ended |= is_meant(session));
+    }
+
+    pub(super) fn log_out(&mut self, sid: SessionId) {
+        self.end_cookies(|session| session.sid == sid);
+        self.end(|grant| grant.session == Some(sid) && !grant.is_offline);
+    }
+
+    /// A person who signs out of a browser also ends the device's sessions that have run out.
+    pub(super) fn end_what_has_run_out(&mut self, device: usize) {
+        let awake = self
+            .sessions
+            .iter()
+            .filter(|session| self.is_awake(session));
+        let awake = Vec::from_iter(awake.map(|session| session.sid));
+        self.end(|grant| {
+            grant.device == Some(device)
+                && !grant.is_offline
+                && grant.session.is_some_and(|sid| !awake.contains(&sid))
+        });
+    }
+
+    /// It is replaced, with all that it has become.
+    pub(super) fn remove_device(&mut self, number: usize) {
+        match self.devices[number].state {
+            State::Active => {
+                self.devices[number].state = State::Removed;
+                self.end_device(number);
+            }
+            State::Removed => self
+                .successors(number)
+                .into_iter()
+                .for_each(|next| self.remove_device(next)),
+            State::Revoked | State::Gone => {}
+        }
+    }
+
+    /// It is lost, with all that it was and has become.
+    pub(super) fn revoke_device(&mut self, number: usize) {
+        let device = &mut self.devices[number];
+        if matches!(device.state, State::Active | State::Removed) {
+            (device.state, device.is_listed) = (State::Revoked, false);
+            let before = device.before;
+            self.end_device(number);
+            let selves = self.successors(number).into_iter().chain(before);
+            selves.for_each(|other| self.revoke_device(other));
+        }
+    }
+
+    /// A D-TA's list begins to name it.
+    pub(super) fn list(&mut self, number: usize) {
+        let device = &mut self.devices[number];
+        if matches!(device.state, State::Active | State::Removed) && !device.is_listed {
+            device.is_listed = true;
+            let later = (0..self.devices.len())
+                .filter(|other| self.past_of(*other).any(|one| one == number));
+            Vec::from_iter(later)
+                .into_iter()
+                .for_each(|one| self.end_device(one));
+        }
+    }
+
+    pub(super) fn disable(&mut self, user: usize, by_import: bool) {
+        let devices = self.devices.clone();
+        (self.users[user].is_disabled, self.users[user].is_unlisted) = (true, by_import);
+        self.end_cookies(|session| devices[session.device].user == user);
+        self.end(|grant| grant.user == user || grant.member == Some(user));
+    }
+
+    pub(super) fn enable(&mut self, user: usize) {
+        (self.users[user].is_disabled, self.users[user].is_unlisted) = (false, false);
+    }
+
+    pub(super) fn remove(&mut self, user: usize) {
+        self.disable(user, false);
+        self.users[user].is_gone = true;
+        let own = self.devices.iter_mut().filter(|device| device.user == user);
+        own.for_each(|device| device.state = State::Gone);
+    }
+
+    /// After any change of a user's or an application's groups.
+    pub(super) fn follow_groups(&mut self) {
+        let now = self.clone();
+        self.end(|grant| {
+            grant.app.is_some_and(|app| !now.may_enter(grant.user, app))
+                || grant
+                    .member
+                    .is_some_and(|member| !now.may_help(member, grant.user))
+        });
+    }
+
+    /// Users and devices are as in the backup, and all else has ended.
+    pub(super) fn restore(&mut self, backup: &Self) {
+        for (number, user) in self.users.iter_mut().enumerate() {
+            let gone = || User {
+                is_gone: true,
+                ..User::default()
+            };
+            *user = backup.users.get(number).cloned().unwrap_or_else(gone);
+        }
+        for (number, device) in self.devices.iter_mut().enumerate() {
+            let gone = Device {
+                state: State::Gone,
+                ..device.clone()
+            };
+            let then = backup.devices.get(number).cloned().unwrap_or(gone);
+            *device = Device {
+                has_old_key: device.has_old_key,
+                ..then
+            };
+        }
+        self.end(|_| true);
+        self.end_cookies(|_| true);
+    }
+
+    fn end_device(&mut self, number: usize) {
+        let device = self.devices[number].clone();
+        let may_have_a_thief = device.is_listed || device.state != State::Removed;
+        self.end_cookies(|session| session.device == number);
+        self.end(|grant| {
+            grant.device == Some(number) || (may_have_a_thief && grant.member == Some(device.user))
+        });
+    }
+
+    /// The device, and what it was before each move.
+    fn past_of(&self, number: usize) -> impl Iterator<Item = usize> {
+        std::iter::successors(Some(number), |one| self.devices[*one].before)
+    }
+
+    fn successors(&self, number: usize) -> Vec<usize> {
+        let is_next = |other: &usize| self.devices[*other].before == Some(number);
+        (0..self.devices.len()).filter(is_next).collect()
+    }
+}

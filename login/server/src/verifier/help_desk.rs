@@ -1,0 +1,156 @@
+//! The console's socket: what a member of the help desk can order through it. [`login::help_desk`] decides each order,
+//! by the member's own access token.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use login::help_desk::{Badge, Change, Newcomer};
+use login::imports::Changes;
+use login::settings::HelpDesk;
+use login::{Error, Refusal, Result, Secret};
+use serde::{Deserialize, Serialize};
+
+use super::operator::{self, Answer, deliver};
+use super::state::Verifier;
+
+pub(super) const LONGEST_ORDER: usize = 64 << 10;
+/// Of users or events in one answer, and of days.
+const MOST_ROWS: u16 = 500;
+
+/// A request's body.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Sent {
+    pub order: Order,
+    /// Stands in for `[help_desk]` of `verifier.toml`, but only for a caller that could give an operator's orders anyway.
+    pub help_desk: Option<HelpDesk>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Order {
+    /// Returns a [`Membership`].
+    Enter,
+    // These return what an operator's order of the same name does.
+    Status,
+    Days(u16),
+    Search {
+        text: String,
+        most: u32,
+    },
+    Show(String),
+    Events {
+        name: Option<String>,
+        most: u32,
+    },
+    /// Returns an [`operator::Outcome`].
+    Add {
+        user: Newcomer,
+        by_mail: bool,
+    },
+    /// Returns an [`operator::Outcome`] for an invitation, and otherwise the user.
+    Change {
+        name: String,
+        change: Change,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Membership {
+    pub name: String,
+    pub desk: HelpDesk,
+}
+
+/// Beside the operator socket: `console.sock` for `operator.sock`.
+pub fn socket_beside(operator_socket: &Path) -> PathBuf {
+    let name = operator_socket.file_name().unwrap_or_default();
+    let name = name.to_string_lossy();
+    operator_socket.with_file_name(match name.contains("operator") {
+        true => name.replacen("operator", "console", 1),
+        false => format!("{name}.console"),
+    })
+}
+
+/// The status and the text of a refusal.
+pub(super) type Declined = (u16, String);
+
+pub(super) async fn answer(
+    verifier: &Arc<Verifier>,
+    is_an_operator: bool,
+    token: Option<Secret>,
+    body: &[u8],
+) -> std::result::Result<Answer, Declined> {
+    let Sent { order, help_desk } = serde_json::from_slice(body).map_err(|_| {
+        let text = "the verifier does not recognise this order; restart it and the console after an upgrade";
+        (500, text.to_owned())
+    })?;
+    let configured = verifier.context("").loaded.settings.help_desk.clone();
+    let desk = configured.or(help_desk.filter(|_| is_an_operator));
+    let desk = desk.ok_or((500, "verifier.toml has no `[help_desk]`".to_owned()))?;
+    let token = token.ok_or((401, String::new()))?;
+    let badge = Badge {
+        desk: &desk,
+        token: &token,
+    };
+    carry_out(verifier, badge, order)
+        .await
+        .map_err(|error| match error {
+            Error::Refused(Refusal::NotAllowed) => {
+                let only = format!(
+                    "the console is only for members of the group {}",
+                    desk.group
+                );
+                (403, only)
+            }
+            Error::Refused(refusal) if refusal.status() < 500 => (401, refusal.to_string()),
+            Error::Mistake(text) => (409, text),
+            other => (500, other.to_string()),
+        })
+}
+
+async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> Result<Answer> {
+    // A change checks the token again, in its own transaction.
+    let member = verifier
+        .context("console")
+        .decide(|login| login.member(badge))?;
+    let context = &verifier.context(&format!("console {}", member.name));
+    let reading = match order {
+        Order::Enter => {
+            return Ok(Answer::Membership(Membership {
+                name: member.name,
+                desk: badge.desk.clone(),
+            }));
+        }
+        Order::Status => operator::Order::Status,
+        Order::Days(count) => operator::Order::Days(count.min(MOST_ROWS)),
+        Order::Search { text, most } => operator::Order::Search {
+            text,
+            most: most.min(MOST_ROWS.into()),
+        },
+        Order::Show(name) => operator::Order::Show(name),
+        Order::Events { name, most } => operator::Order::Events {
+            name,
+            most: most.min(MOST_ROWS.into()),
+        },
+        Order::Add { user, by_mail } => {
+            let made = context.on_store(|login| login.add_for(badge, &user, by_mail))?;
+            let changes = Changes {
+                added: vec![user.name],
+                ..Changes::default()
+            };
+            return deliver(context, (changes, vec![made]), None).await;
+        }
+        Order::Change { name, change } => {
+            let made = context
+                .on_store(|login| login.change_for(badge, login.named(&name)?.id, &change))?;
+            if let Some(made) = made {
+                return deliver(context, (Changes::default(), vec![made]), None).await;
+            }
+            if matches!(change, Change::Revoke { .. }) {
+                context.pay_revocations().await?;
+            }
+            operator::Order::Show(name)
+        }
+    };
+    operator::carry_out(context, reading).await
+}

@@ -1,0 +1,42 @@
+//! A [`super::Status`] in words, for the command line and the console.
+
+use login::Durability;
+
+pub const FEW_LISTS: &str =
+    "too few parties have sent their revocations since the start, so some may be unknown here";
+pub const NO_LOSS: &str = "each commit waits for a standby";
+pub const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
+
+/// What PostgreSQL can lose with these settings, if anything.
+pub fn risk(durability: &Durability) -> Option<&'static str> {
+    match durability {
+        Durability { fsync: false, .. } => Some("fsync is off, so a power cut can lose anything"),
+        Durability {
+            synchronous: true,
+            standbys: 0,
+            ..
+        } => Some("commits wait for a standby, and none is connected"),
+        Durability {
+            synchronous: true, ..
+        } => None,
+        Durability { standbys: 0, .. } => {
+            Some("it has no standby, so logins stop with its machine")
+        }
+        _ => Some(
+            "its standby is asynchronous, so a fail-over can lose tries, sign-outs and the use of invitations",
+        ),
+    }
+}
+
+/// What a group's number of spare parties means.
+pub fn room(spare: i32) -> String {
+    match spare {
+        ..0 => format!(
+            "too few parties serve: nobody can enrol without {} more",
+            -spare
+        ),
+        0 => "no more parties may be away".to_owned(),
+        1 => "1 more party may be away".to_owned(),
+        _ => format!("{spare} more parties may be away"),
+    }
+}
