@@ -74,7 +74,8 @@ impl Config {
             .flatten()
     }
 
-    fn client_id(&self) -> &str {
+    /// The application that stands for the console at the login.
+    pub fn client_id(&self) -> &str {
         self.client_id.as_deref().unwrap_or("console")
     }
 

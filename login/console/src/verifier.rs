@@ -59,18 +59,19 @@ impl Verifier {
             .header(AUTHORIZATION, format!("Bearer {}", token.0))
             .body(serde_json::json!(sent).to_string().into())
             .map_err(|error| broken(&error))?;
-        let asking = async {
-            exchange(
-                UnixStream::connect(&self.socket).await?,
-                request,
-                LONGEST_REPLY,
-            )
-            .await
-        };
+        let stream = UnixStream::connect(&self.socket).await;
+        let asking = exchange(
+            stream.map_err(|error| broken(&error))?,
+            request,
+            LONGEST_REPLY,
+        );
         let reply = tokio::time::timeout(REPLY_WITHIN, asking).await;
-        let reply = reply
-            .map_err(|late| broken(&late))?
-            .map_err(|error| broken(&error))?;
+        let reply = reply.map_err(|late| broken(&late))?.map_err(|error| {
+            Declined::Other(failed(format!(
+                "the verifier has hung up ({error}). It does so while it stops, and if verifier.toml has no \
+                 `[help_desk]` or its `users` lack the console's user"
+            )))
+        })?;
         let text = || String::from_utf8_lossy(reply.body()).into_owned();
         match reply.status().as_u16() {
             200 => serde_json::from_slice(reply.body()).map_err(|error| broken(&error)),

@@ -7,6 +7,7 @@ use icu_properties::props::{
 };
 use icu_properties::{CodePointMapData, CodePointSetData};
 use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
 
 pub(crate) const LONGEST_TEXT: usize = 254;
 /// Unicode counts these as symbols, letters or marks, but they are blanks by design: of braille, of an embedded object,
@@ -29,6 +30,12 @@ pub fn visible(text: &str) -> String {
 pub(crate) fn hidden_in(text: &str) -> Option<char> {
     let found = text.char_indices().find(|&(at, c)| hides(text, at, c));
     found.map(|(_, c)| c)
+}
+
+/// Whether a line has nothing but blanks, and marks with no letter to stand on.
+pub(crate) fn is_blank(line: &str) -> bool {
+    line.chars()
+        .all(|c| c.is_whitespace() || is_combining_mark(c) || draws_nothing(c))
 }
 
 /// At most 64 visible characters.
@@ -162,11 +169,13 @@ pub(crate) fn mailbox(address: &str) -> String {
 pub(crate) fn could_pass_for(text: &str) -> impl Fn(&str) -> bool {
     let look = |text: &str| String::from_iter(unicode_security::skeleton(text)).to_lowercase();
     let looks = move |text: &str| [look(text), look(&folded(text))];
-    let (own, own_looks, is_ascii) = (mailbox(text), looks(text), text.is_ascii());
+    // A page shows several blanks as one.
+    let plain = |text: &str| Vec::from_iter(mailbox(text).split_whitespace()).join(" ");
+    let (own, own_looks, is_ascii) = (plain(text), looks(text), text.is_ascii());
     move |other| {
         let looks_alike = || looks(other).iter().any(|look| own_looks.contains(look));
         !own.is_empty()
-            && (mailbox(other) == own || (!(is_ascii && other.is_ascii()) && looks_alike()))
+            && (plain(other) == own || (!(is_ascii && other.is_ascii()) && looks_alike()))
     }
 }
 

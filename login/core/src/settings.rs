@@ -13,6 +13,7 @@ use crate::Seconds;
 pub use crate::apps::App;
 use crate::id_tokens::IdTokenKeys;
 use crate::ids::MasterId;
+use crate::names::folded;
 use crate::records::User;
 use crate::secrets::{Key, Label};
 use crate::words::Words;
@@ -153,10 +154,11 @@ pub struct HelpDesk {
 }
 
 impl HelpDesk {
-    /// The group that puts this user out of the help desk's reach.
+    /// The group that puts this user out of the help desk's reach. A slip in its case must not lift that.
     pub fn shield_of(&self, user: &User) -> Option<&String> {
         let mut shields = [&self.group].into_iter().chain(&self.protected_groups);
-        shields.find(|group| user.is_in(group))
+        let own = Vec::from_iter(user.groups.iter().map(|group| folded(group)));
+        shields.find(|group| own.contains(&folded(group)))
     }
 }
 

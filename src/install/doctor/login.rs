@@ -38,6 +38,16 @@ impl Visit<'_> {
         let (Some(verifier), user) = (verifier, self.user("console")) else {
             return;
         };
+        let (id, desk) = (config.client_id(), verifier.help_desk.as_ref());
+        if let Some(named) = desk
+            .map(|desk| desk.settings().application)
+            .filter(|named| named != id)
+        {
+            let what = format!(
+                "the console is the application {id}, but `help_desk.application` is {named}"
+            );
+            self.say(Level::Fail, "console", what, "make the two the same");
+        }
         let shares_the_user = user.is_some() && user == self.user("verifier");
         if shares_the_user {
             let what =

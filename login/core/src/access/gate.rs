@@ -173,7 +173,6 @@ impl<'s> Locked<'_, 's> {
             Inviter::Mail => (Maker::Mail, None),
             Inviter::App(app) => (Maker::App(app.id.clone()), Some(login.name_of_secret(app))),
             Inviter::Member(member) => {
-                member.expect_to_reach(&user)?;
                 let own = member.user();
                 let maker = Maker::Member {
                     app: member.desk.application.clone(),
@@ -479,14 +478,18 @@ impl<'s> Login<'s> {
             Maker::App(id) => self.settings.app(id).is_some_and(|app| {
                 app.may_enrol && made_with.is_none_or(|secret| secret == self.name_of_secret(app))
             }),
-            Maker::Member { id, .. } => {
+            Maker::Member { app, id, .. } => {
                 let group = made_with.unwrap_or_default();
                 let is_member = |member: User| self.is_still_a_member(&member, maker, made_with);
                 // A console that runs as the verifier's user may have named the group, so the settings can lack it.
                 let desk = self.settings.help_desk.as_ref();
                 self.store.find_user(*id)?.is_some_and(is_member)
                     && !user.is_in(group)
-                    && desk.is_none_or(|desk| desk.group == group && desk.shield_of(user).is_none())
+                    && desk.is_none_or(|desk| {
+                        desk.group == group
+                            && desk.application == *app
+                            && desk.shield_of(user).is_none()
+                    })
             }
             Maker::Device(maker) => self.store.device(*maker)?.is_some_and(|device| {
                 let mut masters = [&self.settings.master]

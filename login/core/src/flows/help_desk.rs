@@ -111,11 +111,16 @@ impl Login<'_> {
     ) -> Result<T> {
         let find = || -> Result<_> {
             let token = self.access_token(&token.0)?.filter(|token| {
-                token.authorization.client == desk.application
-                    && token.sid.is_of_a_browser()
-                    && self.now < token.began + SESSION_LIFE
+                token.sid.is_of_a_browser() && self.now < token.began + SESSION_LIFE
             });
-            Ok(token.ok_or(Refusal::SignedOut)?)
+            let token = token.ok_or(Refusal::SignedOut)?;
+            match token.authorization.client == desk.application {
+                true => Ok(token),
+                false => Err(Error::Mistake(format!(
+                    "this login was for the application {}, and `help_desk.application` is {}",
+                    token.authorization.client, desk.application
+                ))),
+            }
         };
         self.as_user_with(find()?.user, other, |locked: &Locked<'_, '_>| {
             work(&locked.member(find()?.device, desk)?)

@@ -13,7 +13,7 @@ use crate::access::{Flow, Recognised};
 use crate::applications::Form;
 use crate::events::What;
 use crate::ids::UserId;
-use crate::names::hidden_in;
+use crate::names::{hidden_in, is_blank};
 use crate::records::{Detail, Via};
 use crate::{Browser, Login, OAuth, Refusal, Result};
 
@@ -110,7 +110,7 @@ pub(super) fn detail_in(form: &Form) -> Result<Option<Detail>> {
         bad("expected an array of one object with the type sign, a text, and optionally sha256")
     })?;
     let Detail::Sign { text, sha256 } = &detail;
-    let blanks = Vec::from_iter(text.lines().map(|line| line.trim().is_empty()));
+    let blanks = Vec::from_iter(text.lines().map(is_blank));
     let mistakes = [
         (
             blanks.windows(2).any(|two| two == [true; 2]),

@@ -139,6 +139,7 @@ fn the_help_desk_changes_neither_its_members_nor_a_protected_group() {
     };
     for (name, group, why) in [
         ("ada", "admins", "protected group admins"),
+        ("eva", "Admins", "protected group admins"),
         ("max", "desk", "belongs to the help desk"),
     ] {
         let user = world.person(name, &["staff", group]).name.user();
@@ -170,9 +171,9 @@ fn only_a_members_fresh_token_for_the_console_gives_orders() {
     let outsider = world.console_token(&world.sign_in(&world.person("kim", &["staff"])));
     refused(member(&outsider), Refusal::NotAllowed);
     let of_the_shop = world.tokens(&hedy.browser, "shop", "openid");
-    refused(
+    says(
         member(&Secret(text(&of_the_shop["access_token"]).to_owned())),
-        Refusal::SignedOut,
+        "was for the application shop",
     );
     refused(member(&Secret::long()), Refusal::SignedOut);
 
@@ -211,5 +212,7 @@ fn the_help_desk_adds_nobody_who_could_pass_for_another() {
     ] {
         says(hedy.add(&world, name, email), why);
     }
+    hedy.add(&world, "Ann Boss", "").unwrap();
+    says(hedy.add(&world, "Ann  Boss", ""), "Ann Boss has this name");
     hedy.add(&world, "olaf", "ol@muller.example").unwrap();
 }

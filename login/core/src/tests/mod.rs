@@ -9,6 +9,7 @@ mod cost;
 mod denials;
 mod endings;
 mod errands;
+mod gate;
 mod groups;
 mod help_desk;
 mod importing;

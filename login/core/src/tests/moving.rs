@@ -66,7 +66,7 @@ fn the_old_device_works_until_its_successor_has_logged_in_or_its_last_day_is_ove
 fn moved(world: &mut World) -> (Phone, Phone) {
     let phone = world.enrol(&world.invite("ann"));
     rotate(world);
-    let next = succeed(world, &phone, Purpose::Move);
+    let next = world.succeed(&phone, Purpose::Move);
     (phone, next)
 }
 
@@ -118,7 +118,7 @@ fn a_move_keeps_the_count_of_wrong_pins() {
         world.sign_in(&phone);
     }
     rotate(&mut world);
-    let next = succeed(&world, &phone, Purpose::Move);
+    let next = world.succeed(&phone, Purpose::Move);
     refused(world.type_pin(&next, 1, SIGN_IN), Refusal::Locked);
 }
 
@@ -126,7 +126,7 @@ fn a_move_keeps_the_count_of_wrong_pins() {
 fn removing_a_device_by_its_identity_before_its_moves_removes_what_it_has_become() {
     let mut world = World::new();
     let (first, second) = moved(&mut world);
-    let third = succeed(&world, &second, Purpose::Renew);
+    let third = world.succeed(&second, Purpose::Renew);
     // The page does this after each move.
     let devices = vec![first.name.id(), second.name.id()];
     let own_past = Purpose::Remove {
@@ -147,15 +147,8 @@ fn a_device_renews_itself_once_under_one_key_and_nobody_is_told() {
     let world = World::new();
     let phone = world.enrol(&world.invite("ann"));
     let mails = world.count("outbox");
-    let next = succeed(&world, &phone, Purpose::Renew);
+    let next = world.succeed(&phone, Purpose::Renew);
     assert_eq!((world.count("outbox"), world.events("moved")), (mails, 1));
     refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Removed);
     refused(world.type_pin(&next, 1, Purpose::Renew), Refusal::Malformed);
-}
-
-fn succeed(world: &World, phone: &Phone, purpose: Purpose) -> Phone {
-    let code = world.type_pin(phone, RIGHT, purpose).unwrap().accepted.code;
-    let next = world.claim_as(phone.name.user(), &code.unwrap()).unwrap();
-    world.sign_in(&next);
-    next
 }

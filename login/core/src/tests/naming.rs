@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::world::World;
-use crate::names::{folded, hidden_in, is_name, mailbox, visible};
+use crate::names::{folded, hidden_in, is_blank, is_name, mailbox, visible};
 use crate::users::Person;
 
 #[test]
@@ -49,6 +49,12 @@ fn what_draws_nothing_is_found_wherever_it_stands() {
     ] {
         assert!(hidden_in(text).is_some(), "{text:?}");
     }
+}
+
+#[test]
+fn a_line_of_marks_without_a_letter_is_blank() {
+    assert!(["", " \u{a0}", "\u{323}", "\u{17d2}\u{200d}"].map(is_blank) == [true; 4]);
+    assert!(!is_blank("a\u{323}") && !is_blank("."));
 }
 
 #[test]

@@ -248,6 +248,14 @@ impl World {
         )
     }
 
+    /// The device's successor, after its first login.
+    pub(super) fn succeed(&self, phone: &Phone, purpose: Purpose) -> Phone {
+        let code = self.type_pin(phone, RIGHT, purpose).unwrap().accepted.code;
+        let next = self.claim_as(phone.name.user(), &code.unwrap()).unwrap();
+        self.sign_in(&next);
+        next
+    }
+
     /// Where `/authorize` sends the browser back to.
     pub(super) fn authorize(&self, browser: &Browser) -> Result<Secret> {
         let query = format!(
