@@ -1,8 +1,8 @@
 # The commands of this project. `make help` lists them.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-# It would put the program for tests in the place of the one for users.
-unexport CARGO_TARGET_DIR
+# The first would put the program for tests in the place of the one for users. The second changes the instruction counts.
+unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
 .PHONY: help release program package clients demo demo-clean test-tools test-programs test test-login test-long fuzz bench lint docs licences advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.

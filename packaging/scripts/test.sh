@@ -5,7 +5,7 @@
 #   test.sh ARGUMENT...  what `cargo nextest run` selects by these, such as a part of a test's name
 set -uo pipefail
 cd "$(dirname "$0")/../.."
-unset CARGO_TARGET_DIR
+unset CARGO_TARGET_DIR CARGO_INCREMENTAL
 # All test servers run on this machine.
 export no_proxy="localhost,127.0.0.1,::1,${no_proxy:-${NO_PROXY:-}}"
 # The gate draws the same cases every time. The long run looks for new ones.

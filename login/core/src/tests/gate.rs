@@ -9,6 +9,7 @@ use crate::access::{Flow, Open};
 use crate::api::Purpose;
 use crate::help_desk::Change;
 use crate::ids::UserId;
+use crate::invitations::{Verified, Who};
 use crate::records::{Device, Use, User};
 use crate::users::Person;
 use crate::{DAY, Ending, HOUR, Listing, MINUTE, Refusal, State};
@@ -189,4 +190,53 @@ fn a_new_pin_ends_the_old_cookie_a_new_address_the_invitations_and_a_revocation_
     assert_eq!(world.count("permit"), 1);
     login.revoke(&kim, &[], Ending::Lost).unwrap();
     assert_eq!(world.count("permit"), 0);
+}
+
+#[test]
+fn what_an_application_may_no_longer_have_does_not_come_back_with_its_right() {
+    let mut world = site();
+    world.change_app("shop", |shop| shop.may_enrol = true);
+    let phone = world.person("kim", &[]);
+    let tokens = world.tokens(&world.sign_in(&phone), "shop", "openid");
+    let password = world.password(&phone, "shop").unwrap();
+    let invite = |world: &World| {
+        let (who, label, redirect, expires) = (Who::Name("ann"), None, None, None);
+        let order = Verified {
+            who,
+            label,
+            redirect,
+            expires,
+        };
+        code_in(
+            &world
+                .login()
+                .invite_verified(app("shop", world), &order)
+                .unwrap()
+                .url,
+        )
+    };
+    let code = invite(&world);
+    for is_on in [false, true] {
+        world.change_app("shop", |shop| {
+            (shop.may_enrol, shop.radius, shop.refresh_tokens) = (is_on, is_on, is_on);
+        });
+    }
+    refused(world.login().invited(&code), Refusal::UnknownCode);
+    refused(
+        world
+            .login()
+            .redeem_password(app("shop", &world), "kim", &password),
+        Refusal::UnknownCode,
+    );
+
+    let code = invite(&world);
+    for secret in [Some(Hex([1; 32])), None] {
+        world.change_app("shop", |shop| shop.secret_sha256 = secret);
+    }
+    refused(world.login().invited(&code), Refusal::UnknownCode);
+
+    // The chain has ended, so its token is not taken for a copy.
+    world.wait(HOUR);
+    says(world.login().renew("shop", &tokens, ""), "invalid_grant");
+    assert_eq!(world.events("token-reused"), 0);
 }
