@@ -152,7 +152,7 @@ impl<'a> Label<'a> {
     }
 }
 
-/// An HMAC-SHA256 key. Every message begins with a [`Label`].
+/// An HMAC-SHA256 key. Every message begins with a `Label`.
 pub struct Key(hmac::Key);
 
 impl Key {
