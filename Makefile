@@ -3,13 +3,13 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 # The first would put the program for tests in the place of the one for users. The second changes the instruction counts.
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
-.PHONY: help release program package clients demo demo-clean test-tools test-programs test test-login test-long fuzz bench lint docs licences advisories
+.PHONY: help release program package clients demo demo-clean test-tools test-programs test test-login test-login-core test-long fuzz bench lint docs licences advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --locked
 
 help: ## what each target does
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 release: ## build target/release/dta as the package has it
 	@packaging/scripts/prerequisites.sh
@@ -47,6 +47,9 @@ test: test-tools program ## every test, and target/release/dta
 
 test-login: test-tools ## only the login's tests, on SQLite and on PostgreSQL
 	@packaging/scripts/test.sh login
+
+test-login-core: test-tools ## only those of login/core, on both databases
+	@packaging/scripts/test.sh login-core
 
 test-long: test-tools program ## every test with 1,000 or more repetitions, plus a timing test, other HSMs and OpenID clients, the package, old processors and the image
 	@packaging/scripts/prerequisites.sh long-tests

@@ -2,6 +2,7 @@
 # Runs the tests, and says which took longest.
 #   test.sh              every test, and the login's once more on PostgreSQL
 #   test.sh login        only the login's, on both databases
+#   test.sh login-core   only those of its decisions, on both databases
 #   test.sh ARGUMENT...  what `cargo nextest run` selects by these, such as a part of a test's name
 set -uo pipefail
 cd "$(dirname "$0")/../.."
@@ -20,7 +21,10 @@ export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}
 
 checked=(--release --config .cargo/checked.toml --workspace --locked)
 targets=(--lib --tests)
-[ "$*" != login ] || targets=(--test system --lib)
+case $* in
+  login) targets=(--test system --lib) ;;
+  login-core) targets=(--lib) ;;
+esac
 log=target/test.log summary=target/schemathesis/summary.txt
 mkdir -p target
 rm -f "$summary"
@@ -31,13 +35,14 @@ sync
 run() { cargo nextest run "${checked[@]}" "${targets[@]}" --cargo-quiet --show-progress none "$@"; }
 on_postgres() {
   printf '\n== the login on PostgreSQL\n'
-  DTA_TEST_DATABASE=postgres run --profile "postgres${DTA_TEST_LONG:+-long}"
+  DTA_TEST_DATABASE=postgres run --profile "postgres${DTA_TEST_LONG:+-long}" "$@"
 }
 chosen() {
   local status=0
   case $* in
     '') cargo test "${checked[@]}" --doc --quiet || status=1; run || status=1; on_postgres || status=1 ;;
     login) run --profile login || status=1; on_postgres || status=1 ;;
+    login-core) run -E 'package(login)' || status=1; on_postgres -E 'package(login)' || status=1 ;;
     *) run "$@" || status=1 ;;
   esac
   return "$status"
