@@ -145,16 +145,16 @@ assert.deepEqual(
 await desktop.goto(`${ISSUER}/authorize?client_id=example&redirect_uri=https://evil.example`);
 await examine(desktop, 'problem', 'has not registered');
 
-// Where each secret went.
-const [{ token, mpin_id, exportable }] = await desktop.evaluate(async () => {
+// Where each of Alice's secrets went.
+const { token, mpin_id, exportable } = await desktop.evaluate(async () => {
   const all = await (await import('/device.js')).locals();
-  return Promise.all(
-    all.map(async ({ token: { key, iv, sealed }, device, signer }) => ({
-      token: [...new Uint8Array(await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, key, sealed))],
-      mpin_id: device.mpin_id,
-      exportable: signer.extractable || key.extractable,
-    })),
-  );
+  const { token, device, signer } = all.find(({ name }) => name === 'Alice');
+  const { key, iv, sealed } = token;
+  return {
+    token: [...new Uint8Array(await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, key, sealed))],
+    mpin_id: device.mpin_id,
+    exportable: signer.extractable || key.extractable,
+  };
 });
 const carriers = (secret) => [
   ...new Set(sent.filter((line) => line.match(secret)).map((line) => line.split(' ')[0].split('/').pop())),
