@@ -192,9 +192,20 @@ impl Command {
     }
 }
 
-/// Parses the command line. Help and usage errors use colour only where allowed, and never exceed 80 columns, even in a
-/// file.
 fn read_command_line() -> Cli {
+    // Laying out the help of every command takes longer than most commands do, so only a reader of it waits for that.
+    let matches = Cli::command()
+        .try_get_matches()
+        .unwrap_or_else(|_| command_for_a_reader().get_matches());
+    if wants_json(&matches) {
+        ceremony::terminal::console::stand_aside();
+    }
+    let read = Cli::from_arg_matches(&matches);
+    read.unwrap_or_else(|error| error.exit())
+}
+
+/// Its help and usage errors use colour only where allowed, and never exceed 80 columns, even in a file.
+fn command_for_a_reader() -> clap::Command {
     let mut command = help::laid_out(Cli::command());
     if !term::is_coloured() {
         command = command.color(clap::ColorChoice::Never);
@@ -202,12 +213,7 @@ fn read_command_line() -> Cli {
     if !std::io::stdout().is_terminal() {
         command = command.term_width(80);
     }
-    let matches = command.get_matches();
-    if wants_json(&matches) {
-        ceremony::terminal::console::stand_aside();
-    }
-    let read = Cli::from_arg_matches(&matches);
-    read.unwrap_or_else(|error| error.exit())
+    command
 }
 
 /// Whether `--json` was passed. False for a subcommand that has no such flag.
