@@ -1,4 +1,6 @@
 //! Embeds the commit that the program is built from. Outside a checkout, set `DTA_COMMIT`.
+//!
+//! It also links the program of `make test` for a quick start.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +12,13 @@ fn main() {
         "cargo::rustc-env=DTA_COMMIT={}",
         commit.as_deref().unwrap_or("unknown commit")
     );
+    let is_set = |name| std::env::var_os(name).is_some();
+    if is_set("DTA_CHECKED_BUILD") && is_set("CARGO_CFG_DEBUG_ASSERTIONS") {
+        // The tests start it many thousand times. At each start the loader would rewrite 200,000 addresses, and an
+        // authority would hash 25 MB of symbols.
+        println!("cargo::rustc-link-arg=-no-pie");
+        println!("cargo::rustc-link-arg-bins=-Wl,--strip-all");
+    }
 }
 
 fn checked_out() -> Option<String> {

@@ -11,10 +11,19 @@ unset CARGO_TARGET_DIR CARGO_INCREMENTAL
 export no_proxy="localhost,127.0.0.1,::1,${no_proxy:-${NO_PROXY:-}}"
 # The gate draws the same cases every time. The long run looks for new ones.
 [ -n "${DTA_TEST_LONG:-}" ] || export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+# Most tests are not about the disk, and their files stay in memory. .config/nextest.toml names the others.
+export DTA_TEST_DISK=${TMPDIR:-/tmp}
+memory=$DTA_TEST_DISK
+# A container's /dev/shm is small, and runs no programs.
+if findmnt --types tmpfs --options noexec /dev/shm >/dev/null; then :
+elif [ "$(df --output=avail /dev/shm 2>/dev/null | tr -dc 0-9)" -gt 4000000 ] 2>/dev/null; then memory=/dev/shm; fi
+TMPDIR=$(mktemp -d "$memory/dta.XXX") || exit
+trap 'rm -rf "$TMPDIR"' EXIT
+# Some tests start programs as other users.
+chmod 1777 "$TMPDIR"
 # See ceremony/src/keys/cheap.rs, and `made_once` in crates/sql/src/harness.rs.
-export DTA_TEST_CHEAP_KEYS=1 DTA_TEST_TEMPLATES
-DTA_TEST_TEMPLATES=$(mktemp -d) || exit
-trap 'rm -rf "$DTA_TEST_TEMPLATES"' EXIT
+export TMPDIR DTA_TEST_CHEAP_KEYS=1 DTA_TEST_TEMPLATES=$TMPDIR/templates
+mkdir "$DTA_TEST_TEMPLATES"
 # Most tests wait for a process or a disk part of the time, so each core gets two.
 export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}
 [ -z "${DTA_TEST_LONG:-}" ] || export NEXTEST_PROFILE=long
@@ -56,6 +65,8 @@ awk -F '[][]' '/^== the login on PostgreSQL/ { where = ", on PostgreSQL" }
                $1 ~ /^ +(PASS|LEAK) $/ { sub(/^ *(\([^)]*\))? */, "", $3); printf "%5.0f s  %s%s\n", $2, $3, where }' "$log" | sort -rn | head -n 10
 if [ "$status" -ne 0 ]; then
   printf '\n== what failed; %s has the output\n' "$log"
+  # A failed story of a browser has its reason far into the message.
+  grep -E -A 12 "thread '.*panicked at" "$log" | cut -c 1-200 | tail -n 40
   grep -E '^ +(FAIL|TIMEOUT|SIG[A-Z]+) +\[|^test .* FAILED$|^error(\[|:)' "$log" | sort -u | tail -n 40
 fi
 awk '/^ +Summary \[/ { for (i = 2; i <= NF; i++) if ($i ~ /^passed/) passed += $(i - 1); else if ($i ~ /^(failed|timed)/) failed += $(i - 1) }

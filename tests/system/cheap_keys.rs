@@ -1,4 +1,4 @@
-//! The tests' cheap key derivation stays out of the program that users get.
+//! What makes the tests quick stays out of the program that users get.
 
 use std::path::Path;
 use std::process::Command;
@@ -44,4 +44,11 @@ fn the_program_that_users_get_has_no_setting_for_cheap_keys() {
         searcher.is_match(&std::fs::read(program).unwrap())
     };
     assert!(knows_it(dta()) && !knows_it(Path::new(PROGRAM)));
+}
+
+#[test]
+fn the_program_that_users_get_is_loaded_at_a_random_address() {
+    /// `ET_DYN`, as the field `e_type` of a little-endian ELF header.
+    const RELOCATABLE: [u8; 2] = [3, 0];
+    assert_eq!(std::fs::read(PROGRAM).unwrap()[16..18], RELOCATABLE);
 }
