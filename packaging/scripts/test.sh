@@ -15,7 +15,7 @@ export no_proxy="localhost,127.0.0.1,::1,${no_proxy:-${NO_PROXY:-}}"
 export DTA_TEST_DISK=${TMPDIR:-/tmp}
 memory=$DTA_TEST_DISK
 # A container's /dev/shm is small, and runs no programs.
-if findmnt --types tmpfs --options noexec /dev/shm >/dev/null; then :
+if findmnt --types tmpfs --options noexec /dev/shm >/dev/null 2>&1; then :
 elif [ "$(df --output=avail /dev/shm 2>/dev/null | tr -dc 0-9)" -gt 4000000 ] 2>/dev/null; then memory=/dev/shm; fi
 TMPDIR=$(mktemp -d "$memory/dta.XXX") || exit
 trap 'rm -rf "$TMPDIR"' EXIT

@@ -246,8 +246,8 @@ pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
         let next = std::process::id() * 131 % 14_000 + NEXT.fetch_add(1, Ordering::Relaxed);
-        // Stay below the ports of the fixtures in `tests/compat`, which begin at 24441.
-        let port = u16::try_from(10_000 + next % 14_000).unwrap();
+        // Browsers refuse 10080, and the ports of the fixtures in `tests/compat` begin at 24441.
+        let port = u16::try_from(10_100 + next % 14_000).unwrap();
         // Tests in other processes choose ports too. A socket's name reserves this one until the process ends.
         let name = SocketAddr::from_abstract_name(format!("dta-test-port-{port}")).unwrap();
         if let Ok(reserved) = UnixListener::bind_addr(&name)
