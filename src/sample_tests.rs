@@ -44,11 +44,6 @@ fn a_mistyped_key_or_name_further_down_is_refused_and_the_nearest_is_offered() {
             "per_minut",
             "per_minute",
         ),
-        (
-            "operations = [\"time-permits\"]",
-            "time-permits",
-            "time-permit",
-        ),
         ("max_bach = 7", "max_bach", "max_batch"),
     ] {
         let error = parse::<state::Policy>(text, Path::new("policy.toml")).unwrap_err();
@@ -57,5 +52,27 @@ fn a_mistyped_key_or_name_further_down_is_refused_and_the_nearest_is_offered() {
             format!("unknown key `{key}` in policy.toml")
         );
         assert_eq!(error.remedy(), format!("did you mean `{meant}`?"));
+    }
+}
+
+#[test]
+fn a_wrong_value_is_refused_with_its_line_and_is_not_called_a_key() {
+    let (path, sample) = (
+        Path::new("a.toml"),
+        include_str!("../docs/samples/tunnel.toml"),
+    );
+    let policy = parse::<state::Policy>("\noperations = ['time-permits']", path).err();
+    let [unknown, a_keys_name] = ["server", "allow"].map(|value| {
+        let text = sample.replace("tls = \"to\"", &format!("tls = '{value}'"));
+        parse::<tunnel::Config>(&text, path).err()
+    });
+    for (error, parts) in [
+        (policy, ["line 2", "; did you mean `time-permit`?"]),
+        (unknown, ["tls = 'server'", "expected `listen` or `to`"]),
+        (a_keys_name, ["line 8", "unknown value `allow`"]),
+    ] {
+        let said = error.unwrap().to_string();
+        assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+        assert!(!said.contains("unknown key"), "{said}");
     }
 }

@@ -15,16 +15,15 @@ pub enum Mistake {
         /// All known keys, with commas between them.
         known: String,
     },
-    /// Not TOML, a key missing, or a value of the wrong type. The message shows the line.
+    /// Not TOML, a key missing, or a wrong value. The message shows the line.
     Invalid(String),
 }
 
 impl Mistake {
     fn unknown(key: &str, known: &[&str]) -> Self {
-        let is_typo = |name: &&str| strsim::levenshtein(key, name) <= key.len().max(name.len()) / 2;
         Self::UnknownKey {
             key: key.to_owned(),
-            meant: nearest(key, known).filter(is_typo).map(str::to_owned),
+            meant: meant(key, known).map(str::to_owned),
             known: known.join(", "),
         }
     }
@@ -39,9 +38,34 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
         return Err(Mistake::unknown(key, field_names::<T>()));
     }
     toml::from_str(text).map_err(|error| match unknown_within(error.message()) {
+        Some((value, known)) if is_about_a_value(&error, value, &table) => {
+            let hint = meant(value, &known).map(|meant| format!("; did you mean `{meant}`?"));
+            let message = error
+                .to_string()
+                .replace("unknown variant", "unknown value");
+            Mistake::Invalid(message.trim_end().to_owned() + &hint.unwrap_or_default())
+        }
         Some((key, known)) => Mistake::unknown(key, &known),
         None => invalid(error),
     })
+}
+
+/// Serde calls an enum's name a variant, whether it stands as a key or as a value.
+fn is_about_a_value(error: &toml::de::Error, name: &str, table: &toml::Table) -> bool {
+    fn holds(value: &toml::Value, name: &str) -> bool {
+        match value {
+            toml::Value::Array(all) => all.iter().any(|one| holds(one, name)),
+            toml::Value::Table(all) => all.values().any(|one| holds(one, name)),
+            other => other.as_str() == Some(name),
+        }
+    }
+    error.message().starts_with("unknown variant") && table.values().any(|one| holds(one, name))
+}
+
+/// The nearest known name, if it is near enough for a typo.
+fn meant<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
+    let is_typo = |name: &&str| strsim::levenshtein(typed, name) <= typed.len().max(name.len()) / 2;
+    nearest(typed, known).filter(is_typo)
 }
 
 /// The first key of `table` that is not a field of `T`.
