@@ -28,10 +28,22 @@ pub(super) fn seal(
     let ephemeral = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new())?;
     let enc: [u8; 32] = ephemeral.compute_public_key()?.as_ref().try_into()?;
     let peer = UnparsedPublicKey::new(&X25519, recipient);
-    let shared = agree_ephemeral(ephemeral, peer, Unspecified, |dh| {
-        let prk = extract(KEM, &[], b"eae_prk", dh);
-        expand::<32>(KEM, &prk, b"shared_secret", &[enc, *recipient].concat())
+    let ciphertext = agree_ephemeral(ephemeral, peer, Unspecified, |dh| {
+        encrypt(dh, [enc, *recipient], info, plaintext, &[])
     })?;
+    Ok(Sealed { enc, ciphertext })
+}
+
+/// All that follows the key agreement. `keys` are the ephemeral public key and the recipient's.
+fn encrypt(
+    dh: &[u8],
+    keys: [[u8; 32]; 2],
+    info: &[u8],
+    plaintext: &[u8],
+    aad: &[u8],
+) -> Result<Vec<u8>, Unspecified> {
+    let prk = extract(KEM, &[], b"eae_prk", dh);
+    let shared = expand::<32>(KEM, &prk, b"shared_secret", keys.as_flattened())?;
 
     let hashes = [hash(b"psk_id_hash", &[]), hash(b"info_hash", info)];
     let context = [BASE_MODE, hashes[0].as_ref(), hashes[1].as_ref()].concat();
@@ -44,8 +56,8 @@ pub(super) fn seal(
     ciphertext.extend_from_slice(plaintext);
     let key = LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &*key)?);
     let nonce = Nonce::assume_unique_for_key(*nonce);
-    key.seal_in_place_append_tag(nonce, Aad::empty(), &mut ciphertext)?;
-    Ok(Sealed { enc, ciphertext })
+    key.seal_in_place_append_tag(nonce, Aad::from(aad), &mut ciphertext)?;
+    Ok(ciphertext)
 }
 
 /// `LabeledExtract`.
@@ -77,4 +89,35 @@ fn expand<const N: usize>(
     let labelled = [&(N as u16).to_be_bytes(), VERSION, suite, label, info];
     prk.expand(&labelled, Length(N))?.fill(&mut *out)?;
     Ok(out)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use aws_lc_rs::agreement::{PrivateKey, agree};
+    use hex::FromHex;
+
+    use super::*;
+
+    /// RFC 9180, appendix A.2.1, is the one vector of this suite and mode. A reply is always the first message.
+    #[test]
+    fn the_sender_gives_the_ciphertext_of_rfc_9180() {
+        let [ephemeral, enc, recipient] = [
+            "f4ec9b33b792c372c1d2c2063507b684ef925b8c75a42dbcbf57d63ccd381600",
+            "1afa08d3dec047a643885163f1180476fa7ddb54c6a8029ea33f95796bf2ac4a",
+            "4310ee97d88cc1f088a5576c77ab0cf5c3ac797f3d95139c6c84b5429c59662a",
+        ]
+        .map(|key| <[u8; 32]>::from_hex(key).unwrap());
+        let ephemeral = PrivateKey::from_private_key(&X25519, &ephemeral).unwrap();
+        assert_eq!(ephemeral.compute_public_key().unwrap().as_ref(), enc);
+        let (info, plaintext) = (b"Ode on a Grecian Urn", b"Beauty is truth, truth beauty");
+        let peer = UnparsedPublicKey::new(&X25519, recipient);
+        let ciphertext = agree(&ephemeral, peer, Unspecified, |dh| {
+            encrypt(dh, [enc, recipient], info, plaintext, b"Count-0")
+        });
+        assert_eq!(
+            hex::encode(ciphertext.unwrap()),
+            "1c5250d8034ec2b784ba2cfd69dbdb8af406cfe3ff938e131f0def8c8b60b4db21993c62ce81883d2dd1b51a28"
+        );
+    }
 }
