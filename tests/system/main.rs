@@ -89,5 +89,6 @@ mod three_sets;
 mod tickets;
 mod tokens;
 mod tunnel;
+mod two_servers;
 mod unlock;
 mod whole_path;

@@ -19,7 +19,7 @@ use crate::{
 pub const MOST_MEMBERS: usize = 8;
 
 /// A public factor by which one of several secrets counts towards the whole.
-pub struct Weight<C: Curve = DefaultCurve>(C::Scalar);
+pub struct Weight<C: Curve = DefaultCurve>(pub(crate) C::Scalar);
 
 impl<C: Curve> Weight<C> {
     /// The weight of a secret that is simply added to the others.

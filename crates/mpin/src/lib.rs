@@ -16,6 +16,7 @@
 //! | [`KnowledgeProof`], [`ShareProof`] | proofs that a D-TA knows `s` or a device `x`, and that shares match `C` |
 //! | [`pass`] | a share and a permit as a machine's pass |
 //! | [`device`], [`server`] | the login protocol, two-pass and one-pass, both sides |
+//! | [`two_servers`] | the server's side, for two servers that each hold one D-TA's share |
 //!
 //! The crate refuses infinity and points outside the curve or the prime-order subgroup. It refuses scalars that are
 //! zero or not below the group order. It does not combine equal shares, or shares that sum to infinity.
@@ -40,6 +41,8 @@ mod random;
 pub mod server;
 mod share;
 mod suite;
+#[cfg(feature = "blst")]
+pub mod two_servers;
 mod unchecked;
 
 pub use commitment::Commitment;

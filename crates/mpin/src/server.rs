@@ -46,6 +46,16 @@ pub enum PermitPolicy {
     NotRequired,
 }
 
+impl PermitPolicy {
+    pub(crate) fn check<C: Curve>(self, claim: &Claim<C>, today: Day) -> Result<(), LoginError> {
+        match claim.day() {
+            Some(named) if named != today => Err(LoginError::WrongDay { named, today }),
+            None if self == Self::Required => Err(LoginError::PermitRequired),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
 /// How a login ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "ignoring the result of a login lets everybody in"]
@@ -101,7 +111,7 @@ impl<C: Curve> Verifier<C> {
         u: LoginPoint<C>,
         y: Challenge<C>,
     ) -> Result<PendingLogin<C>, LoginError> {
-        self.check_day(claim, today)?;
+        self.permits.check(claim, today)?;
         Ok(PendingLogin {
             base: claim.base(),
             u,
@@ -168,7 +178,7 @@ impl<C: Curve> Verifier<C> {
         now: u64,
         cache: &mut ReplayCache,
     ) -> Result<Login, LoginError> {
-        self.check_day(claim, Day::from_unix_seconds(now))?;
+        self.permits.check(claim, Day::from_unix_seconds(now))?;
         let base = claim.base();
         let slot = cache.slot::<C>(&base, login, now)?;
         let y = one_pass_challenge(login.time, &login.u, &login.message);
@@ -177,14 +187,6 @@ impl<C: Curve> Verifier<C> {
             cache.remember(slot);
         }
         Ok(outcome)
-    }
-
-    fn check_day(&self, claim: &Claim<C>, today: Day) -> Result<(), LoginError> {
-        match claim.day() {
-            Some(named) if named != today => Err(LoginError::WrongDay { named, today }),
-            None if self.permits == PermitPolicy::Required => Err(LoginError::PermitRequired),
-            Some(_) | None => Ok(()),
-        }
     }
 
     fn decide(

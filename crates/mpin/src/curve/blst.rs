@@ -57,6 +57,14 @@ impl Zeroize for G2 {
     }
 }
 
+impl Blst {
+    /// The product of the pairings, encoded. None of the points may be infinity.
+    pub(crate) fn pairing_product(pairs: &[(&G1, &G2)]) -> Zeroizing<[u8; 576]> {
+        let pairs = pairs.iter().map(|(p, q)| (&p.0, &q.0));
+        Zeroizing::new(ffi::pairing_product(pairs).to_bendian())
+    }
+}
+
 impl sealed::Sealed for Blst {}
 
 impl Curve for Blst {

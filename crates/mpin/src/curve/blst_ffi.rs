@@ -383,6 +383,16 @@ pub(super) fn pairings_equal(
     )
 }
 
+/// None of the points may be infinity.
+pub(super) fn pairing_product<'a>(
+    pairs: impl Iterator<Item = (&'a blst_p1, &'a blst_p2)>,
+) -> blst_fp12 {
+    let loops = pairs.map(|(p, q)| blst_fp12::miller_loop(&g2_to_affine(q), &g1_to_affine(p)));
+    // The default is 1.
+    let product = loops.fold(blst_fp12::default(), |product, one| product * one);
+    product.final_exp()
+}
+
 /// One line for each of the Miller loop's 63 doublings and 5 additions.
 pub(super) type Lines = [blst_fp6; 68];
 

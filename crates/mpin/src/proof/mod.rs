@@ -129,15 +129,15 @@ impl<C: Curve> Response<C> {
 }
 
 /// The bytes that a hash covers, each field with its length.
-struct Transcript(Zeroizing<Vec<u8>>);
+pub(crate) struct Transcript(Zeroizing<Vec<u8>>);
 
 impl Transcript {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Zeroizing::new(Vec::with_capacity(512)))
     }
 
     /// Appends `f(bytes)`. All fields are points, hashes and constants of this crate.
-    fn field(mut self, bytes: &[u8]) -> Self {
+    pub(crate) fn field(mut self, bytes: &[u8]) -> Self {
         let length = u16::try_from(bytes.len()).expect("fields are below 64 KiB");
         self.0.extend_from_slice(&length.to_be_bytes());
         self.0.extend_from_slice(bytes);
@@ -156,12 +156,16 @@ impl Transcript {
         self
     }
 
-    fn hash_to_scalar<C: Curve>(self, purpose: &[u8], context_string: &[u8]) -> C::Scalar {
+    pub(crate) fn hash_to_scalar<C: Curve>(
+        self,
+        purpose: &[u8],
+        context_string: &[u8],
+    ) -> C::Scalar {
         let tag = [b"HashToScalar-", context_string].concat();
         C::hash_to_scalar(&self.end(purpose).0, &tag)
     }
 
-    fn digest(&self) -> [u8; 32] {
+    pub(crate) fn digest(&self) -> [u8; 32] {
         Sha256::digest(&*self.0).into()
     }
 }

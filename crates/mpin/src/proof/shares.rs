@@ -215,7 +215,8 @@ impl<C: Curve> MasterSecret<C> {
 
 impl<C: Curve> ShareProof<C> {
     /// Checks the proof for these shares, in this order, against the commitment that the caller
-    /// **pinned** (never one from the reply).
+    /// **pinned** (never one from the reply). Refuses a proof in which any point is infinity: about `M` at infinity it would
+    /// show nothing, and `T2` at infinity gives away `s`.
     pub fn verify(
         &self,
         commitment: &Commitment<C>,
@@ -228,8 +229,9 @@ impl<C: Curve> ShareProof<C> {
             .response
             .first_move(&C::g1_generator(), &commitment.point);
         let t3 = self.response.first_move(&base, &image);
-        let challenge = batch.challenge([base, image, t2, t3]);
-        if !self.response.has_challenge(&challenge) {
+        let points = [base, image, t2, t3];
+        let has_infinity = points.iter().chain(&*batch.shares).any(C::g1_is_identity);
+        if has_infinity || !self.response.has_challenge(&batch.challenge(points)) {
             return Err(ProofError::Refused);
         }
         Ok(())
@@ -358,4 +360,33 @@ fn short_scalar<C: Curve>(short: &[u8]) -> C::Scalar {
     let mut bytes = [0; 32];
     bytes[32 - short.len()..].copy_from_slice(short);
     C::scalar_from_be_bytes(&bytes).expect("the group order is longer")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::{Identity, Suite};
+
+    #[test]
+    fn a_proof_whose_first_moves_are_infinity_is_refused() {
+        type C = DefaultCurve;
+        let master = MasterSecret::<C>::random().unwrap();
+        let point = IdentityPoint::hash(Suite::Ro, &Identity::of_mpin_id(b"alice"));
+        let (share, commitment) = (master.client_share(&point), master.commitment());
+        let statements = [Statement::client_share(&point, &share)];
+        for version in ProofVersion::ALL {
+            let batch = Batch::new(version, &commitment, &statements, b"").unwrap();
+            let (base, image) = (batch.sum(&batch.bases), batch.sum(&batch.shares));
+            let holds_with = |nonce: u8| {
+                let nonce = short_scalar::<C>(&[nonce]);
+                let (t2, t3) = (C::g1_generator_mul(&nonce), C::g1_mul(&base, &nonce));
+                let challenge = batch.challenge([base, image, t2, t3]);
+                let response = Response::<C>::answer(&master.scalar, &nonce, challenge);
+                let proof = ShareProof { version, response };
+                proof.verify(&commitment, &statements, b"").is_ok()
+            };
+            assert_eq!([1, 0].map(holds_with), [true, false]);
+        }
+    }
 }

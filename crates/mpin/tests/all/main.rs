@@ -15,3 +15,4 @@ mod one_pass;
 mod proofs;
 mod shares;
 mod timing;
+mod two_servers;

@@ -1,0 +1,285 @@
+//! A login that two servers decide together. Each holds the server share of one D-TA, and their sum exists nowhere.
+//!
+//! So the thief of one server's share and of a token cannot test PINs offline. Devices need no change, but they must
+//! prove `x`. **This has no proof of security, and no outside review.** `docs/two-servers.md` has the argument.
+//!
+//! Both servers take the same steps, over a channel that the caller authenticates:
+//!
+//! | step | takes | gives |
+//! |---|---|---|
+//! | [`Server::open`] | the device's claim and `U` | a nonce, for the other server |
+//! | [`Opened::join`] | the other's nonce | `y`, for the device |
+//! | [`Challenged::check`] | the device's `V` and proof | a login that must now be counted |
+//! | [`Uncounted::count`] | a function that stores the try | a point, for the other server |
+//! | [`Counted::confirm`] | the other's point | a MAC, for the other server |
+//! | [`Confirming::finish`] | the other's MAC | the verdict. Only an accepted login gets its try back |
+//!
+//! With `W = U + y * B`, the first server computes `h = e(V, Q) * e(W, S_1)`, and the second `h = e(-W, S_2)`. The two are
+//! equal exactly if the PIN is right. Either would let the other server test PINs offline, so they compare them as CPace
+//! compares passwords: each hashes its `h` to a generator of G1, and they confirm a Diffie-Hellman key under it.
+//!
+//! Only the backend `blst` can encode `h`.
+
+use std::fmt;
+
+use hkdf::Hkdf;
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+use zeroize::Zeroizing;
+
+use crate::group::Weight;
+use crate::proof::{Relation, Transcript};
+use crate::server::{Login, LoginError, PermitPolicy};
+use crate::{
+    Blst, Challenge, Claim, Curve, Day, DecodeError, KnowledgeProof, LoginPoint, ServerShare,
+    random,
+};
+
+const CONTEXT_STRING: &[u8] = b"DTA-V1-TWO-SERVERS-BLS12381G1-SHA256";
+const GENERATOR_TAG: &[u8] = b"DTA-V1-TWO-SERVERS-BLS12381G1_XMD:SHA-256_SSWU_RO_";
+
+type G1 = <Blst as Curve>::G1;
+
+/// Which of the two a server is. It does not matter which one talks to the device.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    /// It computes `e(V, Q) * e(W, S_1)`.
+    First,
+    /// It computes `e(-W, S_2)`.
+    Second,
+}
+
+impl Place {
+    /// The first server's value, then the second's. It is its own inverse.
+    fn order<T>(self, [own, other]: [T; 2]) -> [T; 2] {
+        match self {
+            Self::First => [own, other],
+            Self::Second => [other, own],
+        }
+    }
+}
+
+/// One of two servers, with its own share and its policy.
+#[derive(Debug)]
+pub struct Server {
+    place: Place,
+    share: ServerShare,
+    permits: PermitPolicy,
+}
+
+impl Server {
+    /// For a customer of two D-TAs. `share` is the server share of one, and the other server has the other's.
+    pub fn new(place: Place, share: ServerShare, permits: PermitPolicy) -> Self {
+        Self {
+            place,
+            share,
+            permits,
+        }
+    }
+
+    /// For a group with a threshold of 2. `share` is that of the party `own`, and the other server has that of the party
+    /// `other`. Returns `None` unless these are two different numbers from 1.
+    pub fn in_group(
+        own: u8,
+        other: u8,
+        share: &ServerShare,
+        permits: PermitPolicy,
+    ) -> Option<Self> {
+        if own == other || own.min(other) == 0 {
+            return None;
+        }
+        let place = match own < other {
+            true => Place::First,
+            false => Place::Second,
+        };
+        let weight = Weight::<Blst>::of(own, [own, other]);
+        let weighted = ServerShare::new(Blst::g2_mul(&share.point, &weight.0));
+        Some(Self::new(place, weighted, permits))
+    }
+
+    /// Takes the device's first message. Returns a nonce for the other server.
+    ///
+    /// Each server must build `claim` itself, from the identity under which it will count the try.
+    pub fn open(
+        &self,
+        claim: &Claim,
+        today: Day,
+        u: LoginPoint,
+    ) -> Result<(Opened<'_>, [u8; 32]), LoginError> {
+        self.permits.check(claim, today)?;
+        let nonce = *random::bytes()?;
+        let opened = Opened {
+            server: self,
+            base: claim.base(),
+            u,
+            nonce,
+        };
+        Ok((opened, nonce))
+    }
+}
+
+/// A login that waits for the other server's nonce.
+pub struct Opened<'s> {
+    server: &'s Server,
+    base: G1,
+    u: LoginPoint,
+    nonce: [u8; 32],
+}
+
+impl<'s> Opened<'s> {
+    /// `y` is a hash over `U` and both nonces. A server that could choose it would make `W` zero, pass without a PIN, and
+    /// so clear the other's count.
+    pub fn join(self, others_nonce: &[u8; 32]) -> Challenged<'s> {
+        let [first, second] = self.server.place.order([&self.nonce, others_nonce]);
+        let scalar = Transcript::new()
+            .field(&Blst::g1_to_compressed(&self.base))
+            .field(&self.u.to_compressed())
+            .field(first)
+            .field(second)
+            .hash_to_scalar::<Blst>(b"Challenge", CONTEXT_STRING);
+        Challenged {
+            opened: self,
+            y: Challenge { scalar },
+        }
+    }
+}
+
+/// A login that waits for the device's answer.
+pub struct Challenged<'s> {
+    opened: Opened<'s>,
+    y: Challenge,
+}
+
+impl<'s> Challenged<'s> {
+    /// `y`, which is the same at both servers. One of them sends it to the device.
+    pub fn challenge(&self) -> &Challenge {
+        &self.y
+    }
+
+    /// Takes the device's answer, and checks its proof of `x`. A refusal here costs no try. `login` is what the device
+    /// passed to [`crate::device::TwoPass::proof`].
+    ///
+    /// Without the proof, the other server could test one user's PIN while this one counts the tries of another.
+    pub fn check(
+        self,
+        v: LoginPoint,
+        proof: &KnowledgeProof,
+        login: &[u8],
+    ) -> Result<Uncounted<'s>, LoginError> {
+        let Opened {
+            server, base, u, ..
+        } = self.opened;
+        let w = Blst::g1_add(&u.point, &Blst::g1_public_sum(&[(&base, &self.y.scalar)]));
+        if Relation::of_login(base, &u, login).verify(proof).is_err() || Blst::g1_is_identity(&w) {
+            return Err(LoginError::BadProof);
+        }
+        let y = self.y.to_be_bytes();
+        Ok(Uncounted { server, y, v, w })
+    }
+}
+
+/// A login that has told nobody anything about its PIN yet.
+pub struct Uncounted<'s> {
+    server: &'s Server,
+    y: [u8; 32],
+    v: LoginPoint,
+    w: G1,
+}
+
+impl Uncounted<'_> {
+    /// Calls `store_try`, and then returns a point for the other server.
+    ///
+    /// `store_try` must refuse a locked device, and otherwise store one more wrong try in this server's own database,
+    /// durably. The other server can learn the verdict and then fall silent, so the try must count from here on.
+    pub fn count<E: From<LoginError>>(
+        self,
+        store_try: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(Counted, [u8; 48]), E> {
+        let secret = Zeroizing::new(random::nonzero_scalar::<Blst>().map_err(LoginError::from)?);
+        store_try()?;
+        let (place, share) = (self.server.place, &**self.server.share.point);
+        let h = match place {
+            Place::First => {
+                Blst::pairing_product(&[(&self.v.point, &Blst::g2_generator()), (&self.w, share)])
+            }
+            Place::Second => Blst::pairing_product(&[(&Blst::g1_neg(&self.w), share)]),
+        };
+        let session = Transcript::new()
+            .field(&self.y)
+            .field(&self.v.to_compressed())
+            .digest();
+        let seed = Sha256::new().chain_update(session).chain_update(&h[..]);
+        let seed = Zeroizing::new(<[u8; 32]>::from(seed.finalize()));
+        let generator = Zeroizing::new(Blst::hash_to_g1(&*seed, GENERATOR_TAG));
+        let point = Blst::g1_to_compressed(&Blst::g1_mul(&generator, &secret));
+        let counted = Counted {
+            place,
+            session,
+            secret,
+            point,
+        };
+        Ok((counted, point))
+    }
+}
+
+/// A login that waits for the other server's point.
+pub struct Counted {
+    place: Place,
+    session: [u8; 32],
+    secret: Zeroizing<<Blst as Curve>::Scalar>,
+    point: [u8; 48],
+}
+
+impl Counted {
+    /// Returns a MAC for the other server. Refuses infinity, under which every PIN would be right, and any point
+    /// outside G1.
+    pub fn confirm(self, others_point: &[u8; 48]) -> Result<(Confirming, [u8; 32]), DecodeError> {
+        let other = LoginPoint::<Blst>::from_compressed(others_point)?;
+        let shared = Zeroizing::new(Blst::g1_mul(&other.point, &self.secret));
+        let shared = Zeroizing::new(Blst::g1_to_compressed(&shared));
+        let key = Hkdf::<Sha256>::new(Some(&self.session), &*shared);
+        let [first, second] = self.place.order([&self.point, others_point]);
+        // Each MAC names its sender, so that nobody can send ours back.
+        let macs = [b"1", b"2"].map(|sender| {
+            let mut mac = Zeroizing::new([0; 32]);
+            key.expand_multi_info(&[CONTEXT_STRING, sender, first, second], &mut *mac)
+                .expect("32 bytes are within the limit of HKDF");
+            mac
+        });
+        let [own, expected] = self.place.order(macs);
+        Ok((Confirming { expected }, *own))
+    }
+}
+
+/// A login that waits for the other server's MAC.
+pub struct Confirming {
+    expected: Zeroizing<[u8; 32]>,
+}
+
+impl Confirming {
+    /// The verdict. A dishonest other server can turn a right PIN into a wrong one, but not the reverse.
+    pub fn finish(self, others_mac: &[u8; 32]) -> Login {
+        match bool::from(self.expected.ct_eq(others_mac)) {
+            true => Login::Accepted,
+            false => Login::BadPin,
+        }
+    }
+}
+
+macro_rules! debug_without_contents {
+    ($($step:ty),+) => {$(
+        impl fmt::Debug for $step {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(concat!(stringify!($step), "(..)"))
+            }
+        }
+    )+};
+}
+
+debug_without_contents!(
+    Opened<'_>,
+    Challenged<'_>,
+    Uncounted<'_>,
+    Counted,
+    Confirming
+);
