@@ -2,27 +2,33 @@
 //!
 //! A folder has one file for each machine. It holds nothing secret: a pass minus its permit is the client share anyway.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::{Hex, Result};
 use ceremony::terminal::{console, print_json};
-use client::{Client, Config, DayRange, Issued, Source};
+use client::{Client, Config, DayRange, Issued, Permit, Source};
 use futures_util::future::join_all;
-use mpin::ClientShare;
 use mpin::pass::{CUSTOMER_SUFFIX, SUITE};
+use mpin::{ClientShare, Commitment, Identity, ServerShare};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tunnel::pass::{Name, Pass, today};
-use wire::api::{IdentityHex, MAX_DAYS, PermitDate};
+use wire::api::{IdentityHex, MAX_DAYS, PermitDate, Role};
 use wire::keys::Algorithm;
 
 use super::{KeyChoice, failure, revoke, wait, wait_naming};
 use crate::customer_keys::read_public_key;
+use crate::device::files::read_server_share;
 
 const EXTENSION: &str = "machine";
+/// The file in the folder that keeps the output of `dta machine public`.
+const PUBLIC: &str = "public";
+/// A machine's file begins with this and its name, so that a renamed or copied file shows. It is a comment, because
+/// earlier releases refuse a key that they do not know.
+const HEADING: &str = "# machine: ";
 
 /// Give machines the passes that `dta tunnel` needs.
 #[derive(Debug, clap::Args)]
@@ -96,36 +102,43 @@ struct Current {
     commitment: String,
 }
 
+/// The machines that wait for a pass. Only copies of a file share an identity.
+type Waiting = HashMap<IdentityHex, Vec<(Name, Current)>>;
+
 pub(crate) fn run(args: &MachineCommand) -> Result {
     let client = Config::load(&args.config)
         .map_err(failure::config)
         .and_then(|config| Client::new(config).map_err(failure::client))?;
-    let days = || wait(permit_days(&client))?;
+    let terms = || wait(terms(&client))?;
     match &args.command {
         Command::Public(key) => {
-            days()?;
-            let issued = of_the_suite(
-                wait_naming(&client, client.server_share(key.which(), Source::All))?
-                    .map_err(failure::client)?,
-            )?;
-            let public = hex::encode(*issued.share.to_compressed());
+            terms()?;
+            let public = hex::encode(*args.fetch_public(&client, key)?.to_compressed());
             args.tell(&json!({ "public": public }), &public)
         }
-        Command::Add { name, file, key } => days().and_then(|_| args.add(&client, name, file, key)),
-        Command::Renew { out, key } => args.renew(&client, days()?, out, key),
+        Command::Add { name, file, key } => {
+            terms().and_then(|_| args.add(&client, name, file, key))
+        }
+        Command::Renew { out, key } => args.renew(&client, &terms()?, out, key),
         Command::Revoke { name } => args.revoke(&client, name),
     }
 }
 
-/// For how many days the D-TAs give permits. Fails if any of them has this customer for people.
-async fn permit_days(client: &Client) -> Result<u32> {
+/// What the D-TAs give this customer's signing key.
+struct Terms {
+    permit_days: u32,
+    may_fetch_public: bool,
+}
+
+/// Fails if any D-TA has this customer for people.
+async fn terms(client: &Client) -> Result<Terms> {
     let answers = join_all(
         client
             .names()
             .map(|dta| client.authorities(Source::One(dta))),
     )
     .await;
-    let (mut days, mut absence) = (Vec::new(), None);
+    let (mut customers, mut absence) = (Vec::new(), None);
     for answer in answers {
         match answer.map(|mut infos| infos.remove(0)) {
             Ok((dta, info)) => {
@@ -133,14 +146,20 @@ async fn permit_days(client: &Client) -> Result<u32> {
                     refused(format!("at D-TA {dta}, this customer's id does not end in {CUSTOMER_SUFFIX}"))
                         .remedy_is("machines need a customer of their own: their server share is public, and one of people would give away PINs")
                 })?;
-                days.push(customer.limits.permit_days);
+                customers.push(customer);
             }
             Err(error) => absence = Some(error),
         }
     }
+    let days = customers.iter().map(|one| one.limits.permit_days);
     match absence {
-        Some(error) if days.is_empty() || client.group().is_none() => Err(failure::client(error)),
-        _ => Ok(days.into_iter().fold(MAX_DAYS.into(), u32::min)),
+        Some(error) if customers.is_empty() || client.group().is_none() => {
+            Err(failure::client(error))
+        }
+        _ => Ok(Terms {
+            permit_days: days.fold(MAX_DAYS.into(), u32::min),
+            may_fetch_public: (customers.iter()).all(|one| one.roles.contains(&Role::ServerShare)),
+        }),
     }
 }
 
@@ -153,6 +172,39 @@ fn of_the_suite<T>(issued: Issued<T>) -> Result<Issued<T>> {
         ))
         .remedy_is("ask the operators for a key with that suite")),
     }
+}
+
+fn pass_file(out: &Path, name: &Name) -> PathBuf {
+    out.join(format!("{name}.pass"))
+}
+
+/// With `public`, a pass that no tunnel would take does not replace the old one.
+fn write_pass(
+    out: &Path,
+    name: Name,
+    current: &Current,
+    permit: &Permit,
+    last_day: PermitDate,
+    public: Option<&ServerShare>,
+) -> Result {
+    let damaged = failed(format!("the file of {name} is damaged; add it again"));
+    let Ok(share) = ClientShare::from_compressed(&current.share.0) else {
+        return Err(damaged);
+    };
+    let pass = Pass {
+        name,
+        last_day,
+        point: mpin::pass::Pass::new(&share, &permit.permit).to_compressed(),
+    };
+    let (path, text) = (&pass_file(out, &pass.name), format!("{pass}\n"));
+    if std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
+        return Ok(());
+    }
+    let identity = Identity::from_bytes(*permit.identity.as_bytes());
+    if public.is_some_and(|public| !pass.is_genuine(&identity, public)) {
+        return Err(damaged);
+    }
+    Ok(files::replace(path, text.as_bytes(), Privacy::Public)?)
 }
 
 impl MachineCommand {
@@ -188,12 +240,23 @@ impl MachineCommand {
         });
         self.write(name, &machine)?;
         self.tell(
-            &json!({ "name": name.as_str(), "identity": identity }),
+            &json!({ "name": name.as_str(), "identity": identity, "keyid": public.keyid() }),
             &format!("added {name}; `dta machine renew` writes its pass"),
         )
     }
 
-    fn renew(&self, client: &Client, days: u32, out: &Path, key: &KeyChoice) -> Result {
+    /// Fetches the public key, and keeps it in the folder for `renew`.
+    fn fetch_public(&self, client: &Client, key: &KeyChoice) -> Result<ServerShare> {
+        let fetched = wait_naming(client, client.server_share(key.which(), Source::All))?;
+        let public = of_the_suite(fetched.map_err(failure::client)?)?.share;
+        let text = format!("{}\n", hex::encode(*public.to_compressed()));
+        // Whoever only wants to read the key may have no such folder, or no right to write there.
+        let _ = files::replace(&self.dir.join(PUBLIC), text.as_bytes(), Privacy::Public);
+        Ok(public)
+    }
+
+    fn renew(&self, client: &Client, terms: &Terms, out: &Path, key: &KeyChoice) -> Result {
+        let days = terms.permit_days;
         let last_day = PermitDate::from_day_number(today() + days.saturating_sub(1))
             .filter(|_| days > 1)
             .ok_or_else(|| {
@@ -206,21 +269,10 @@ impl MachineCommand {
         std::fs::create_dir_all(out).map_err(|error| {
             failed(format!("cannot make {}: {error}", out.display())).remedy_is("check --out")
         })?;
-        let file = |name: &Name| out.join(format!("{name}.pass"));
-        // One bad file must not let the other machines' passes run out.
-        let (mut waiting, mut troubles) = (HashMap::new(), Vec::new());
-        for name in self.names()? {
-            match self.read(&name).map(Option::unwrap_or_default) {
-                Ok(Machine {
-                    mut identities,
-                    current: Some(current),
-                    ..
-                }) => waiting.extend(identities.pop().map(|identity| (identity, (name, current)))),
-                Ok(_) => files::raw::remove_if_there(&file(&name)).map_err(failed)?,
-                Err(error) => troubles.push(base::error::causes(&error)),
-            }
-        }
+        let (mut waiting, mut troubles) = self.gather(out)?;
+        let public = self.checking_key(client, terms, key, &waiting);
         let (identities, mut renewed) = (Vec::from_iter(waiting.keys().copied()), 0);
+        let mut is_unchecked = false;
         let fetching = async {
             if identities.is_empty() {
                 return Ok(());
@@ -235,41 +287,33 @@ impl MachineCommand {
                 .map_err(failure::client)?;
             while let Some(issued) = chunks.next().await.map_err(failure::client)? {
                 let issued = of_the_suite(issued)?;
+                let public = (public.as_ref()).filter(|key| key.verify(&issued.commitment).is_ok());
+                is_unchecked |= public.is_none();
                 for permit in &issued.share.permits {
-                    let Some((name, current)) = waiting.remove(&permit.identity) else {
-                        continue;
-                    };
-                    let share = ClientShare::from_compressed(&current.share.0)
-                        .ok()
-                        .filter(|_| current.commitment == issued.commitment.to_string());
-                    let Some(share) = share else {
-                        troubles.push(format!(
-                            "{name} was added under another master key; add it again"
-                        ));
-                        continue;
-                    };
-                    let path = file(&name);
-                    let text = format!(
-                        "{}\n",
-                        Pass {
-                            name,
-                            last_day,
-                            point: mpin::pass::Pass::new(&share, &permit.permit).to_compressed()
+                    for (name, current) in waiting.remove(&permit.identity).unwrap_or_default() {
+                        if current.commitment != issued.commitment.to_string() {
+                            troubles.push(format!(
+                                "{name} was added under another master key; add it again"
+                            ));
+                            continue;
                         }
-                    );
-                    if std::fs::read(&path)
-                        .ok()
-                        .is_none_or(|old| old != text.as_bytes())
-                    {
-                        files::replace(&path, text.as_bytes(), Privacy::Public)?;
+                        match write_pass(out, name, &current, permit, last_day, public) {
+                            Ok(()) => renewed += 1,
+                            Err(error) => troubles.push(base::error::causes(&error)),
+                        }
                     }
-                    renewed += 1;
                 }
             }
             Ok::<_, base::Error>(())
         };
         wait_naming(client, fetching)??;
-        let mut revoked = Vec::from_iter(waiting.values().map(|(name, _)| name.as_str()));
+        if is_unchecked {
+            console::print_complaint(
+                "note: ",
+                "the passes were not checked; run `dta machine public` once with this --dir",
+            );
+        }
+        let mut revoked = Vec::from_iter(waiting.values().flatten().map(|(name, _)| name.as_str()));
         revoked.sort_unstable();
         for name in &revoked {
             console::print_complaint(
@@ -288,6 +332,55 @@ impl MachineCommand {
             .ok_or_else(|| failed(troubles.join("; ")))
     }
 
+    /// Reads every machine's file, and removes the passes of those that are revoked. Also returns what is wrong, since one
+    /// bad file must not let the other machines' passes run out.
+    fn gather(&self, out: &Path) -> Result<(Waiting, Vec<String>)> {
+        let (mut waiting, mut troubles) = (Waiting::new(), Vec::new());
+        for name in self.names()? {
+            match name.and_then(|name| Ok((self.read_current(&name)?, name))) {
+                Ok((Some((identity, current)), name)) => {
+                    waiting.entry(identity).or_default().push((name, current));
+                }
+                Ok((None, name)) => {
+                    files::raw::remove_if_there(&pass_file(out, &name)).map_err(failed)?;
+                }
+                Err(error) => troubles.push(base::error::causes(&error)),
+            }
+        }
+        // Without a heading nobody can tell a copy from the original, so each gets a pass.
+        for twins in waiting.values().filter(|files| files.len() > 1) {
+            let names = Vec::from_iter(twins.iter().map(|(name, _)| name.as_str())).join(" and ");
+            troubles.push(format!(
+                "the files of {names} are copies, and only one of their passes works; remove the copies"
+            ));
+        }
+        Ok((waiting, troubles))
+    }
+
+    /// The public key in the folder. If it does not fit every machine, a signing key that has the role fetches it again.
+    fn checking_key(
+        &self,
+        client: &Client,
+        terms: &Terms,
+        key: &KeyChoice,
+        waiting: &Waiting,
+    ) -> Option<ServerShare> {
+        let commitments = waiting.values().flatten().map(|(_, one)| &one.commitment);
+        let fits_all = |public: &ServerShare| {
+            HashSet::<&String>::from_iter(commitments)
+                .iter()
+                .all(|text| {
+                    let bytes = hex::decode(text).unwrap_or_default();
+                    Commitment::from_compressed(&bytes).is_ok_and(|one| public.verify(&one).is_ok())
+                })
+        };
+        let kept = read_server_share(&self.dir.join(PUBLIC)).ok();
+        match terms.may_fetch_public && !kept.as_ref().is_some_and(fits_all) {
+            true => self.fetch_public(client, key).ok().or(kept),
+            false => kept,
+        }
+    }
+
     fn revoke(&self, client: &Client, name: &Name) -> Result {
         let mut machine = self.read(name)?.ok_or_else(|| {
             usage(format!("{} has no machine {name}", self.dir.display()))
@@ -297,7 +390,7 @@ impl MachineCommand {
         (machine.current, machine.revoked) = (None, machine.identities.len());
         self.write(name, &machine)?;
         let from = wait(async {
-            permit_days(client).await?;
+            terms(client).await?;
             let mut latest = None;
             for identity in &machine.identities {
                 let answers = client
@@ -316,7 +409,7 @@ impl MachineCommand {
         let day = from.map_or_else(|| "today".to_owned(), |day| day.to_string());
         self.tell(
             &json!({ "name": name.as_str(), "keys": machine.identities.len(), "in_force_from": from }),
-            &format!("{name} has no pass from {day} on; to stop it now, take it out of each `allow`"),
+            &format!("{name} has no pass from {day} on; to stop it now, add it to each tunnel's `deny` and reload"),
         )
     }
 
@@ -324,7 +417,8 @@ impl MachineCommand {
         self.dir.join(format!("{name}.{EXTENSION}"))
     }
 
-    fn names(&self) -> Result<Vec<Name>> {
+    /// The name of each machine's file. Hidden files are those of editors and file managers.
+    fn names(&self) -> Result<Vec<Result<Name>>> {
         let unreadable = |error| {
             failed(format!("cannot read {}: {error}", self.dir.display()))
                 .remedy_is("check --dir; `dta machine add` makes the folder")
@@ -335,26 +429,50 @@ impl MachineCommand {
                 .collect::<std::io::Result<Vec<_>>>()
         });
         let name = |path: &PathBuf| {
-            path.file_stem()
-                .filter(|_| path.extension() == Some(EXTENSION.as_ref()))?
-                .to_str()?
-                .parse()
-                .ok()
+            let (stem, extension) = (path.file_stem()?.to_string_lossy(), path.extension()?);
+            let misnamed = |why| failed(format!("{} gets no pass: {why}", path.display()));
+            let read = || match extension == EXTENSION {
+                true => stem.parse().map_err(misnamed),
+                false => Err(misnamed(format!("expected .{EXTENSION} in lower case"))),
+            };
+            (extension.eq_ignore_ascii_case(EXTENSION) && !stem.starts_with('.')).then(read)
         };
-        Ok(files.map_err(unreadable)?.iter().filter_map(name).collect())
+        let mut files = files.map_err(unreadable)?;
+        files.sort_unstable();
+        Ok(files.iter().filter_map(name).collect())
+    }
+
+    /// `None` if the machine is revoked.
+    fn read_current(&self, name: &Name) -> Result<Option<(IdentityHex, Current)>> {
+        let mut machine = self.read(name)?.unwrap_or_default();
+        let lacking = || failed(format!("the file of {name} has no identity; add it again"));
+        let with_identity = |current| Ok((machine.identities.pop().ok_or_else(lacking)?, current));
+        machine.current.map(with_identity).transpose()
     }
 
     fn read(&self, name: &Name) -> Result<Option<Machine>> {
         let path = self.path(name);
-        let read = || Ok(service::config::load(&path)?);
-        path.exists().then(read).transpose()
+        if !path.exists() {
+            return Ok(None);
+        }
+        let text = files::read_text(&path, base::text::LONGEST_FILE)?;
+        let heading = text.lines().find_map(|line| line.strip_prefix(HEADING));
+        if let Some(other) = heading.map(str::trim).filter(|one| *one != name.as_str()) {
+            let problem = format!("{} is the file of {other}", path.display());
+            return Err(failed(problem).remedy_is("remove a copy, or give the file its name back"));
+        }
+        Ok(Some(service::config::load(&path)?))
     }
 
     fn write(&self, name: &Name, machine: &Machine) -> Result {
         files::make_directories(&self.dir)?;
+        let text = format!(
+            "{HEADING}{name}\n{}",
+            toml::to_string(machine).map_err(failed)?
+        );
         Ok(files::replace(
             &self.path(name),
-            toml::to_string(machine).map_err(failed)?.as_bytes(),
+            text.as_bytes(),
             Privacy::Public,
         )?)
     }

@@ -52,11 +52,54 @@ impl Fleet {
         fs::write(self.0.path(&format!("{name}.toml")), table.to_string()).unwrap();
     }
 
+    fn change(&self, name: &str, keys: &str) {
+        let path = self.0.path(&format!("{name}.toml"));
+        let mut table: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
+        table.extend(keys.parse::<toml::Table>().unwrap());
+        fs::write(path, table.to_string()).unwrap();
+    }
+
+    /// Changes these keys, and waits until the tunnel has read them.
+    fn reload(&self, name: &str, end: &End, keys: &str) {
+        self.change(name, keys);
+        let reloads = || end.process.log().matches("reloaded the").count();
+        let before = reloads();
+        end.process.signal(Signal::HUP);
+        wait_for("the reload", || reloads() > before);
+    }
+
+    /// A D-TA, and passes for these machines.
+    fn with(names: &[&str]) -> (Dta, Self) {
+        let dta = Dta::unlocked("one");
+        let fleet = Self::of(&[&dta]);
+        names.iter().for_each(|name| fleet.add(name));
+        fleet.run("machine renew").ok();
+        (dta, fleet)
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path(file)).unwrap()
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.0.path(file), text).unwrap();
+    }
+
     fn start(&self, name: &str, (tls, to): (&str, u16), allow: &str, clock: Option<&Clock>) -> End {
         let [port, monitor] = [free_port(), free_port()];
         self.configure(name, &format!(
             "listen = '127.0.0.1:{port}'\nto = 'localhost:{to}'\ntls = '{tls}'\nallow = [{allow}]\nmonitor_listen = '127.0.0.1:{monitor}'"
         ));
+        self.launch(name, [port, monitor], clock)
+    }
+
+    fn restart(&self, name: &str, end: End) -> End {
+        let ports = [end.port, end.monitor];
+        drop(end);
+        self.launch(name, ports, None)
+    }
+
+    fn launch(&self, name: &str, [port, monitor]: [u16; 2], clock: Option<&Clock>) -> End {
         let mut command = self.command(&format!("tunnel --config {name}.toml"));
         command.envs(clock.into_iter().flat_map(Clock::environment));
         let mut process = Server::start(command, &self.0.path(&format!("{name}.log")));
@@ -285,6 +328,216 @@ fn mistakes_are_named_on_the_machine_that_has_them() {
         !fs::read_to_string(fleet.0.path("machines/a.plant.machine"))
             .unwrap()
             .contains("[current]")
+    );
+}
+
+#[test]
+fn a_damaged_pass_or_an_absent_web_server_leaves_a_tunnel_its_last_good_pass() {
+    let (_dta, fleet) = Fleet::with(&["broker", "a.plant"]);
+    let [broker, mut sensor] = fleet.connect(None);
+    let is_stale = |end: &End| end.get("/metrics").contains("stale{role=\"tunnel\"} 1");
+    let good = fleet.read("passes/a.plant.pass");
+    let (head, others) = (&good[..good.len() - 97], fleet.read("passes/broker.pass"));
+    fleet.write(
+        "passes/a.plant.pass",
+        &format!("{head}{}", others.rsplit('/').next().unwrap()),
+    );
+    fleet.reload("a.plant", &sensor, "");
+    wait_for("the complaint", || is_stale(&sensor));
+    // A restarted peer has no memory of the good pass.
+    let _broker = fleet.restart("broker", broker);
+    assert!(answers(&mut sensor.dial()));
+
+    let away = format!("pass = 'http://127.0.0.1:{}/a.plant.pass'", free_port());
+    for keys in ["", &away] {
+        fleet.change("a.plant", keys);
+        sensor = fleet.restart("a.plant", sensor);
+        assert!(answers(&mut sensor.dial()) && is_stale(&sensor));
+    }
+    assert!(
+        sensor
+            .process
+            .log()
+            .contains("starting with the last good pass")
+    );
+
+    // The copy is of no use to another key.
+    drop(sensor);
+    fleet.change("a.plant", "key = 'broker.key'");
+    let refused = fleet.run("tunnel --config a.plant.toml").failed(1);
+    assert!(refused.contains("cannot fetch"), "{refused}");
+}
+
+#[test]
+fn a_reload_takes_a_new_key_even_if_its_pass_is_shorter() {
+    let (dta, fleet) = Fleet::with(&["broker", "a.plant"]);
+    let renew_for = |days: u32| {
+        fleet.write("policy.toml", &format!("permit_window_days = {days}"));
+        let file = fleet.0.arg("policy.toml");
+        dta.operator(&[
+            "customer",
+            "policy",
+            "set",
+            "plant-machines",
+            "--file",
+            &file,
+        ])
+        .ok();
+        fleet.run("machine renew").ok();
+    };
+    renew_for(9);
+    let [broker, sensor] = fleet.connect(None);
+    fleet.run("request new-key --out new.key").ok();
+    let added: serde_json::Value = fleet
+        .run("machine add a.plant new.pub --json")
+        .ok()
+        .parse()
+        .unwrap();
+    renew_for(3);
+    fleet.reload("a.plant", &sensor, "key = 'new.key'");
+    wait_for("the new key", || {
+        sensor.process.log().contains("has a new pass")
+    });
+    assert!(answers(&mut sensor.dial()));
+    assert!(
+        broker
+            .process
+            .log()
+            .contains(added["keyid"].as_str().unwrap())
+    );
+}
+
+#[test]
+fn one_peer_is_named_limited_and_denied_by_name_or_key_and_the_others_go_on() {
+    let (_dta, fleet) = Fleet::with(&["broker", "a.plant", "b.plant"]);
+    let [broker, lost] = fleet.connect(None);
+    let other = fleet.start("b.plant", ("to", broker.port), "'broker'", None);
+    let mut kept = other.dial();
+    assert!(answers(&mut kept));
+    let key = wire::keys::VerifyingKey::from_pem(&fleet.read("a.plant.pub"))
+        .unwrap()
+        .keyid();
+    let names_it = |line: &str| line.contains("a.plant") && line.contains(&key);
+    assert!(broker.process.log().lines().any(names_it));
+
+    for denied in ["a.plant", &format!("key:{key}")] {
+        let mut open = lost.dial();
+        assert!(answers(&mut open));
+        fleet.reload("broker", &broker, &format!("deny = ['{denied}']"));
+        assert!(open.read(&mut [0]).is_err() && !answers(&mut lost.dial()));
+        assert!(answers(&mut kept) && answers(&mut other.dial()));
+        fleet.reload("broker", &broker, "deny = []");
+    }
+    broker.wait_for_refusal("denied");
+
+    let mut held = [lost.dial(), lost.dial(), lost.dial()];
+    assert!(held.iter_mut().all(answers));
+    fleet.reload("broker", &broker, "max_connections_per_peer = 3");
+    assert!(!answers(&mut lost.dial()) && answers(&mut kept));
+    broker.wait_for_refusal("peer-full");
+    wait_for("a place for the other", || answers(&mut other.dial()));
+    drop(held);
+    wait_for("a free place", || answers(&mut lost.dial()));
+}
+
+#[test]
+fn a_tunnel_does_not_take_its_own_identity_for_a_peer() {
+    let (_dta, fleet) = Fleet::with(&["a.plant"]);
+    let server = fleet.start("a.plant", ("listen", serve(echo)), "'*.plant'", None);
+    let client = fleet.start("a.plant", ("to", server.port), "'*.plant'", None);
+    assert!(!answers(&mut client.dial()));
+    client.wait_for_refusal("itself");
+}
+
+#[test]
+fn only_a_clean_end_of_a_stream_is_passed_on_as_one() {
+    let (_dta, fleet) = Fleet::with(&["broker", "a.plant"]);
+    let (report, uploads) = std::sync::mpsc::channel();
+    let server = serve(move |mut stream| {
+        stream.write_all(b"?").unwrap();
+        let upload = std::io::copy(&mut stream, &mut std::io::sink());
+        report.send(upload.ok()).unwrap();
+        let _ = stream.write_all(&vec![0; 4 << 20]);
+    });
+    let mut ends = vec![fleet.start("broker", ("listen", server), "'*.plant'", None)];
+    ends.push(fleet.start("a.plant", ("to", ends[0].port), "'broker'", None));
+    let begin = |sensor: &End| {
+        let mut stream = sensor.dial();
+        stream.read_exact(&mut [0]).unwrap();
+        stream.write_all(b"first half").unwrap();
+        stream
+    };
+    let download = |mut stream: TcpStream| std::io::copy(&mut stream, &mut std::io::sink()).ok();
+
+    let whole = begin(&ends[1]);
+    whole.shutdown(std::net::Shutdown::Write).unwrap();
+    assert_eq!(
+        (uploads.recv().unwrap(), download(whole)),
+        (Some(10), Some(4 << 20))
+    );
+
+    for (at, name) in [(0, "broker"), (1, "a.plant")] {
+        for signal in [Signal::TERM, Signal::KILL] {
+            let cut = begin(&ends[1]);
+            ends[at].process.signal(signal);
+            assert_eq!(
+                (uploads.recv().unwrap(), download(cut)),
+                (None, None),
+                "{name} {signal:?}"
+            );
+            let stopped = ends.remove(at);
+            ends.insert(at, fleet.restart(name, stopped));
+        }
+    }
+    // No answer must not look like an empty one.
+    ends[0].process.kill();
+    assert_eq!(download(ends[1].dial()), None);
+}
+
+#[test]
+fn renew_names_each_file_that_gives_no_good_pass_and_renews_the_others() {
+    let (_dta, fleet) = Fleet::with(&["a", "b", "c", "d"]);
+    let [a, b, c] = ["a", "b", "c"].map(|name| fleet.read(&format!("machines/{name}.machine")));
+    let line = |text: &str, key: &str| {
+        text.lines()
+            .find(|line| line.starts_with(key))
+            .unwrap()
+            .to_owned()
+    };
+    // As an earlier release wrote it.
+    let earlier = b.replace(&line(&b, "# machine"), "");
+    let damaged = c.replace(&line(&c, "share"), &line(&a, "share"));
+    for (name, text) in [
+        ("a.old", &a),
+        ("a (copy)", &a),
+        ("._a", &a),
+        ("b", &earlier),
+        ("b.old", &earlier),
+        ("c", &damaged),
+    ] {
+        fleet.write(&format!("machines/{name}.machine"), text);
+    }
+    let said = fleet.run("machine renew --out fresh").failed(1);
+    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    for part in [
+        "a.old.machine is the file of a",
+        "a (copy).machine gets no pass",
+        "b and b.old are copies",
+        "the file of c is damaged",
+    ] {
+        assert!(said.contains(part) && !said.contains("._a"), "{said}");
+    }
+    for name in ["a", "b", "d"] {
+        assert!(
+            fleet
+                .read(&format!("fresh/{name}.pass"))
+                .starts_with(&format!("dta-machine:{name}/"))
+        );
+    }
+    assert!(
+        ["a.old", "c"]
+            .iter()
+            .all(|name| !fleet.0.path(&format!("fresh/{name}.pass")).exists())
     );
 }
 

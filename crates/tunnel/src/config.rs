@@ -9,6 +9,7 @@ use mpin::ServerShare;
 use serde::Deserialize;
 use service::config::{HostPort, Loopback, UpTo, load};
 use url::Url;
+use wire::keys::{KEYID_LEN, VerifyingKey};
 
 use crate::pass::Name;
 
@@ -18,7 +19,9 @@ pub struct Config {
     pub(crate) listen: SocketAddr,
     pub(crate) to: HostPort,
     pub(crate) tls: Side,
-    pub(crate) allow: Vec<Allowed>,
+    allow: Vec<Names>,
+    #[serde(default)]
+    deny: Vec<Denied>,
     public: String,
     pub(crate) key: PathBuf,
     pub(crate) pass: Source,
@@ -27,7 +30,16 @@ pub struct Config {
     anybody_may_connect: bool,
     #[serde(default = "UpTo::usual::<4096>")]
     pub(crate) max_connections: UpTo<1_000_000>,
+    max_connections_per_peer: Option<UpTo<1_000_000>>,
     pub(crate) monitor_listen: Option<Loopback>,
+}
+
+/// Who may be at the other end, and with how many connections. A reload changes it.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    pub(crate) allow: Vec<Names>,
+    pub(crate) deny: Vec<Denied>,
+    pub(crate) most_connections: u32,
 }
 
 /// Where the other tunnel is.
@@ -57,12 +69,12 @@ impl From<String> for Source {
 /// A name, or `*.` and the end of names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) enum Allowed {
+pub(crate) enum Names {
     One(Name),
     Below(Name),
 }
 
-impl Allowed {
+impl Names {
     pub(crate) fn covers(&self, name: &Name) -> bool {
         match self {
             Self::One(one) => one == name,
@@ -74,7 +86,7 @@ impl Allowed {
     }
 }
 
-impl TryFrom<String> for Allowed {
+impl TryFrom<String> for Names {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -82,6 +94,42 @@ impl TryFrom<String> for Allowed {
             || text.parse().map(Self::One),
             |end| end.parse().map(Self::Below),
         )
+    }
+}
+
+/// Names, or `key:` and a key's id.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) enum Denied {
+    Names(Names),
+    Key(String),
+}
+
+impl Denied {
+    pub(crate) fn covers(&self, name: &Name, key: &VerifyingKey) -> bool {
+        match self {
+            Self::Names(names) => names.covers(name),
+            Self::Key(keyid) => *keyid == key.keyid(),
+        }
+    }
+}
+
+impl TryFrom<String> for Denied {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let expected = "`key:` and a keyid of 22 characters, as the log shows it";
+        let is_base64 = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        let is_keyid = |id: &str| id.len() == KEYID_LEN && id.chars().all(is_base64);
+        // A key or an identity in hex would pass for a name, and deny nobody.
+        let is_hex = text.len() == 64 && text.chars().all(|c| c.is_ascii_hexdigit());
+        match text.strip_prefix("key:") {
+            Some(keyid) if is_keyid(keyid) => Ok(Self::Key(keyid.to_owned())),
+            None if !is_hex => Names::try_from(text)
+                .map(Self::Names)
+                .map_err(|why| format!("{why}; or {expected}")),
+            _ => Err(format!("expected a name, or {expected}")),
+        }
     }
 }
 
@@ -110,6 +158,15 @@ impl Config {
             tracing::warn!("`allow` is empty, so every peer is refused");
         }
         Ok(config)
+    }
+
+    pub(crate) fn peers(&self) -> Peers {
+        let most = self.max_connections_per_peer;
+        Peers {
+            allow: self.allow.clone(),
+            deny: self.deny.clone(),
+            most_connections: most.map_or(u32::MAX, UpTo::get),
+        }
     }
 
     pub(crate) fn public_key(&self) -> Result<ServerShare> {

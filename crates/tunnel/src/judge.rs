@@ -1,11 +1,11 @@
 //! Whether a peer may be here: its certificate must carry a pass for that certificate's key. TLS proves that it has the key.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use base::sync::lock;
-use mpin::{Day, Identity, ServerShare};
+use mpin::{Identity, ServerShare};
 use prometheus::IntCounterVec;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -18,7 +18,7 @@ use wire::api::PermitDate;
 use wire::keys::{Algorithm, VerifyingKey};
 use x509_parser::extensions::GeneralName;
 
-use crate::config::Allowed;
+use crate::config::Peers;
 use crate::pass::{Name, Pass, today};
 
 /// No D-TA gives permits for longer.
@@ -31,6 +31,14 @@ pub(crate) enum Refusal {
     NoPass,
     #[error("{0} is not in `allow`")]
     NotAllowed(Name),
+    #[error("{0} is in `deny`")]
+    Denied(Name),
+    #[error(
+        "the peer is {0} with this machine's own key; check `to`, and that each machine has a key of its own"
+    )]
+    Itself(Name),
+    #[error("{0} has reached `max_connections_per_peer`")]
+    PeerFull(Name),
     #[error(
         "the pass of {0} ended with {1}; check that `dta machine renew` runs, and that the machine is not revoked"
     )]
@@ -40,7 +48,7 @@ pub(crate) enum Refusal {
     )]
     TooLong(Name, PermitDate),
     #[error(
-        "the pass of {0} was made for another key, or under another `public`; see `dta machine add`"
+        "the pass of {0} is damaged, or was made for another key or under another `public`; see `dta machine add`"
     )]
     NotGenuine(Name),
 }
@@ -79,7 +87,7 @@ impl Claim {
         read().ok_or(Refusal::NoPass)
     }
 
-    fn identity(&self) -> Identity {
+    pub(crate) fn identity(&self) -> Identity {
         self.pass.name.identity(&self.key)
     }
 }
@@ -87,18 +95,30 @@ impl Claim {
 pub(crate) struct Judge {
     public: ServerShare,
     /// Its receivers also hear of each new day.
-    allowed: watch::Sender<Vec<Allowed>>,
-    /// The last day of the longest genuine pass seen, by identity.
-    known: Mutex<HashMap<[u8; 32], PermitDate>>,
+    peers: watch::Sender<Peers>,
+    /// This machine's.
+    identity: Mutex<Option<Identity>>,
+    /// The longest genuine pass seen, by identity.
+    known: Mutex<HashMap<[u8; 32], Pass>>,
+    /// How many connections each peer has open, if any.
+    open: Mutex<BTreeMap<Name, u32>>,
     pub(crate) checks: IntCounterVec,
 }
 
+/// One of a peer's open connections.
+pub(crate) struct Seat<'j> {
+    judge: &'j Judge,
+    name: &'j Name,
+}
+
 impl Judge {
-    pub(crate) fn new(public: ServerShare, allowed: Vec<Allowed>) -> Self {
+    pub(crate) fn new(public: ServerShare, peers: Peers) -> Self {
         Self {
             public,
-            allowed: watch::Sender::new(allowed),
+            peers: watch::Sender::new(peers),
+            identity: Mutex::default(),
             known: Mutex::default(),
+            open: Mutex::default(),
             checks: service::monitor::counter(
                 "dta_tunnel_pass_checks_total",
                 "Passes that were new, and cost a pairing.",
@@ -107,59 +127,71 @@ impl Judge {
         }
     }
 
-    pub(crate) fn allow(&self, allowed: Vec<Allowed>) {
-        self.allowed.send_replace(allowed);
+    pub(crate) fn set_peers(&self, peers: Peers) {
+        self.peers.send_replace(peers);
+    }
+
+    pub(crate) fn set_identity(&self, own: Identity) {
+        *lock(&self.identity) = Some(own);
     }
 
     pub(crate) fn begin_day(&self) {
         let today = today();
-        lock(&self.known).retain(|_, last_day| last_day.day_number() >= today);
-        self.allowed.send_modify(|_| {});
+        lock(&self.known).retain(|_, pass| pass.last_day.day_number() >= today);
+        self.peers.send_modify(|_| {});
     }
 
     /// The name comes first, so that most strangers cost no pairing.
     pub(crate) fn admit(&self, claim: &Claim, today: u32) -> Result<(), Refusal> {
-        self.check_name(&claim.pass.name)?;
+        self.check_name(claim)?;
+        // Otherwise a connection that is led back to this machine would pass for one to a peer.
+        if *lock(&self.identity) == Some(claim.identity()) {
+            return Err(Refusal::Itself(claim.pass.name.clone()));
+        }
         self.check_pass(claim, today)
     }
 
     pub(crate) fn check_pass(&self, claim: &Claim, today: u32) -> Result<(), Refusal> {
-        let (
-            Pass {
-                name,
-                last_day,
-                point,
-            },
-            identity,
-        ) = (claim.pass.clone(), claim.identity());
+        let (pass, identity) = (&claim.pass, claim.identity());
+        let (name, last_day) = (pass.name.clone(), pass.last_day);
         match last_day.day_number().checked_sub(today) {
             None => return Err(Refusal::Expired(name, last_day)),
             Some(ahead) if ahead > MOST_DAYS_AHEAD => return Err(Refusal::TooLong(name, last_day)),
-            Some(_) if self.known_until(&identity) >= Some(last_day) => return Ok(()),
+            Some(_) if lock(&self.known).get(identity.as_bytes()) == Some(pass) => return Ok(()),
             Some(_) => self.checks.with_label_values::<&str>(&[]).inc(),
         }
-        let pass = <mpin::pass::Pass>::from_compressed(&point);
-        if !pass
-            .is_ok_and(|pass| pass.is_for(&identity, Day::new(last_day.day_number()), &self.public))
-        {
+        if !pass.is_genuine(&identity, &self.public) {
             return Err(Refusal::NotGenuine(name));
         }
         let mut known = lock(&self.known);
-        let until = known.entry(*identity.as_bytes()).or_insert(last_day);
-        *until = last_day.max(*until);
+        let longest = known.entry(*identity.as_bytes()).or_insert(pass.clone());
+        if longest.last_day < last_day {
+            longest.clone_from(pass);
+        }
         Ok(())
     }
 
-    /// Resolves when an admitted peer's name has left `allow`, or the last pass that it has shown has ended.
+    pub(crate) fn seat<'j>(&'j self, name: &'j Name) -> Result<Seat<'j>, Refusal> {
+        let most = self.peers.borrow().most_connections;
+        let mut open = lock(&self.open);
+        let count = open.entry(name.clone()).or_default();
+        if *count >= most {
+            return Err(Refusal::PeerFull(name.clone()));
+        }
+        *count += 1;
+        Ok(Seat { judge: self, name })
+    }
+
+    /// Resolves when an admitted peer has left `allow` or entered `deny`, or the last pass that it has shown has ended.
     pub(crate) async fn dismissal(&self, claim: &Claim) -> Refusal {
-        let (mut changes, Pass { name, last_day, .. }) = (self.allowed.subscribe(), &claim.pass);
+        let (mut changes, Pass { name, last_day, .. }) = (self.peers.subscribe(), &claim.pass);
         loop {
-            if let Err(refusal) = self.check_name(name) {
+            if let Err(refusal) = self.check_name(claim) {
                 return refusal;
             }
-            if self
-                .known_until(&claim.identity())
-                .is_none_or(|until| until.day_number() < today())
+            if lock(&self.known)
+                .get(claim.identity().as_bytes())
+                .is_none_or(|longest| longest.last_day.day_number() < today())
             {
                 return Refusal::Expired(name.clone(), *last_day);
             }
@@ -168,19 +200,25 @@ impl Judge {
         }
     }
 
-    fn known_until(&self, identity: &Identity) -> Option<PermitDate> {
-        lock(&self.known).get(identity.as_bytes()).copied()
+    fn check_name(&self, Claim { pass, key }: &Claim) -> Result<(), Refusal> {
+        let (peers, name) = (self.peers.borrow(), &pass.name);
+        if peers.deny.iter().any(|denied| denied.covers(name, key)) {
+            return Err(Refusal::Denied(name.clone()));
+        }
+        match peers.allow.iter().any(|names| names.covers(name)) {
+            true => Ok(()),
+            false => Err(Refusal::NotAllowed(name.clone())),
+        }
     }
+}
 
-    fn check_name(&self, name: &Name) -> Result<(), Refusal> {
-        let is_allowed = self
-            .allowed
-            .borrow()
-            .iter()
-            .any(|allowed| allowed.covers(name));
-        is_allowed
-            .then_some(())
-            .ok_or_else(|| Refusal::NotAllowed(name.clone()))
+impl Drop for Seat<'_> {
+    fn drop(&mut self) {
+        let mut open = lock(&self.judge.open);
+        match open.get_mut(self.name) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(open.remove(self.name)),
+        }
     }
 }
 

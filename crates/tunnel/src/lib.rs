@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout};
 
 pub use self::config::Config;
 use self::judge::Judge;
-use self::own::Own;
+use self::own::{LastPass, Own};
 use self::pass::today;
 
 /// How often the pass is read again, and how often while there is no good one.
@@ -36,10 +36,11 @@ const RETRY: Duration = Duration::from_secs(10);
 const GLANCE: Duration = Duration::from_secs(1);
 
 struct Tunnel {
-    /// As at the start. The judge has the current `allow`.
+    /// As at the start. The judge has the current peers.
     config: Config,
     judge: Arc<Judge>,
     own: Mutex<Arc<Own>>,
+    last_pass: LastPass,
     places: Arc<Semaphore>,
     meters: relay::Meters,
     is_stale: AtomicBool,
@@ -68,12 +69,26 @@ pub fn run(file: PathBuf) -> Result {
 pub async fn serve(file: &Path, hangup: &Notify) -> Result {
     let config = Config::read(file)?;
     let (listen, most) = (config.listen, config.max_connections.get());
-    let judge = Arc::new(Judge::new(config.public_key()?, config.allow.clone()));
+    let judge = Arc::new(Judge::new(config.public_key()?, config.peers()));
+    let last_pass = LastPass::of(file);
+    let (own, is_stale) = match Own::fetch(&config, &config.pass, &judge).await {
+        Ok(own) => (own, false),
+        Err(error) => match Own::fetch(&config, &last_pass.source(), &judge).await {
+            Ok(own) => {
+                tracing::error!(error = causes(&error), "starting with the last good pass");
+                (own, true)
+            }
+            Err(_) => return Err(error),
+        },
+    };
+    judge.set_identity(own.identity);
+    last_pass.keep(&own.pass);
     let tunnel = Arc::new(Tunnel {
-        own: Mutex::new(Arc::new(Own::fetch(&config, &judge).await?)),
+        own: Mutex::new(Arc::new(own)),
         places: Arc::new(Semaphore::new(most as usize)),
         meters: relay::Meters::default(),
-        is_stale: AtomicBool::new(false),
+        is_stale: AtomicBool::new(is_stale),
+        last_pass,
         judge,
         config,
     });
@@ -141,18 +156,26 @@ impl Tunnel {
                 Err(_) => {}
             }
             refreshed = Instant::now();
-            let fetched = Own::fetch(&config, &self.judge).await;
+            let fetched = Own::fetch(&config, &config.pass, &self.judge).await;
             self.is_stale.store(fetched.is_err(), Ordering::Relaxed);
             match fetched {
-                // A cache on the way may hand out an earlier one.
-                Ok(own)
-                    if own.pass.name == self.own().pass.name
-                        && own.pass.last_day < self.own().pass.last_day => {}
-                Ok(own) => *lock(&self.own) = Arc::new(own),
+                Ok(own) => self.adopt(own),
                 Err(error) => tracing::error!(error = causes(&error), "keeping the old pass"),
             }
             self.show_passes().await;
         }
+    }
+
+    fn adopt(&self, new: Own) {
+        let old = self.own();
+        // A cache on the way may hand out an earlier pass. That of a new key counts, however short it is.
+        if new.identity == old.identity && new.pass.last_day <= old.pass.last_day {
+            return;
+        }
+        self.judge.set_identity(new.identity);
+        self.last_pass.keep(&new.pass);
+        tracing::info!(name = %new.pass.name, last_day = %new.pass.last_day, "has a new pass");
+        *lock(&self.own) = Arc::new(new);
     }
 
     fn reload(&self, file: &Path, config: &mut Config) {
@@ -160,10 +183,10 @@ impl Tunnel {
             Ok(new) => {
                 if new.needs_restart_after(&self.config) {
                     tracing::warn!(
-                        "only `allow`, `key`, `pass` and `ca_file` were reloaded; the other changes need a restart"
+                        "only `allow`, `deny`, `max_connections_per_peer`, `key`, `pass` and `ca_file` were reloaded; the other changes need a restart"
                     );
                 }
-                self.judge.allow(new.allow.clone());
+                self.judge.set_peers(new.peers());
                 *config = new;
                 tracing::info!("reloaded the configuration");
             }

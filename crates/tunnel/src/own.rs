@@ -1,12 +1,15 @@
 //! This machine's pass: where it comes from, and the TLS settings that show it.
 
 use std::error::Error;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Result;
 use base::error::{causes, failed, refused};
-use base::{Result, files};
+use base::files::{self, Privacy};
 use http::header::HOST;
+use mpin::Identity;
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -33,18 +36,23 @@ type Any = Box<dyn Error + Send + Sync>;
 
 pub(crate) struct Own {
     pub(crate) pass: Pass,
+    pub(crate) identity: Identity,
     pub(crate) acceptor: TlsAcceptor,
     pub(crate) connector: TlsConnector,
 }
 
 impl Own {
     /// Fails unless the peers would accept it, so that the error shows on the machine that has it.
-    pub(crate) async fn fetch(config: &Config, judge: &Arc<Judge>) -> Result<Self> {
+    pub(crate) async fn fetch(
+        config: &Config,
+        source: &Source,
+        judge: &Arc<Judge>,
+    ) -> Result<Self> {
         let key = client::config::read_signing_key(&config.key).map_err(|error| {
             let remedy = error.remedy();
             failed(error).with_remedy(remedy)
         })?;
-        let (text, source) = match &config.pass {
+        let (text, source) = match source {
             Source::File(path) => (
                 files::read_text(path, LONGEST_FILE as u64)?.to_string(),
                 path.display().to_string(),
@@ -85,6 +93,7 @@ impl Own {
 
     /// Without resumption, since a resumed session shows no pass.
     pub(crate) fn new(pass: Pass, key: &SigningKey, judge: &Arc<Judge>) -> Result<Self, Any> {
+        let identity = pass.name.identity(key.verifying_key());
         let (certificate, key) = self_signed(&pass, key)?;
         let provider = Arc::new(default_provider());
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -103,9 +112,35 @@ impl Own {
         client.enable_sni = false;
         Ok(Self {
             pass,
+            identity,
             acceptor: Arc::new(server).into(),
             connector: Arc::new(client).into(),
         })
+    }
+}
+
+/// A copy of the last good pass, so that a tunnel can start while the source of its pass is away or damaged.
+pub(crate) struct LastPass(PathBuf);
+
+impl LastPass {
+    /// In the state directory that systemd gives, or else beside the configuration.
+    pub(crate) fn of(config: &Path) -> Self {
+        Self(std::env::var_os("STATE_DIRECTORY").map_or_else(
+            || config.with_extension("last-pass"),
+            |directory| Path::new(&directory).join("last-pass"),
+        ))
+    }
+
+    /// It is checked like any other pass.
+    pub(crate) fn source(&self) -> Source {
+        Source::File(self.0.clone())
+    }
+
+    pub(crate) fn keep(&self, pass: &Pass) {
+        if let Err(error) = files::replace(&self.0, format!("{pass}\n").as_bytes(), Privacy::Public)
+        {
+            tracing::warn!(error = causes(&error), "the next start will need `pass`");
+        }
     }
 }
 

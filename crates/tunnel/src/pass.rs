@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use base::time::unix_seconds;
-use mpin::{Day, Identity};
+use mpin::{Day, Identity, ServerShare};
 use wire::api::PermitDate;
 use wire::keys::VerifyingKey;
 
@@ -59,6 +59,15 @@ pub struct Pass {
     pub last_day: PermitDate,
     /// See [`mpin::pass::Pass`].
     pub point: [u8; 48],
+}
+
+impl Pass {
+    /// Whether the D-TAs have given it to this identity. It costs two pairings.
+    pub fn is_genuine(&self, identity: &Identity, public: &ServerShare) -> bool {
+        let day = Day::new(self.last_day.day_number());
+        mpin::pass::Pass::from_compressed(&self.point)
+            .is_ok_and(|pass| pass.is_for(identity, day, public))
+    }
 }
 
 impl FromStr for Pass {

@@ -126,10 +126,10 @@ impl Tunnel {
             let ((stream, from), tunnel) = (listeners.accept().await, Arc::clone(self));
             tune(&stream);
             if self.config.tls == Side::To {
+                let plain = Plain::new(stream);
                 tokio::spawn(async move {
-                    tunnel
-                        .meters
-                        .note(Some(from), tunnel.carry_out(stream).await)
+                    let outcome = tunnel.carry_out(plain, from).await;
+                    tunnel.meters.note(Some(from), outcome);
                 });
                 continue;
             }
@@ -146,7 +146,7 @@ impl Tunnel {
             tokio::spawn(async move {
                 let carrying = async {
                     tunnel
-                        .carry_in(handshake.await.map_err(io::Error::other)??)
+                        .carry_in(handshake.await.map_err(io::Error::other)??, from)
                         .await
                 };
                 tunnel.meters.note(Some(from), carrying.await);
@@ -165,42 +165,46 @@ impl Tunnel {
         }
     }
 
-    async fn carry_out(&self, plain: TcpStream) -> Result<(), Trouble> {
+    async fn carry_out(&self, plain: Plain, from: SocketAddr) -> Result<(), Trouble> {
         let _place = self.place()?;
         let tls = self.dial(CARRY).await?;
-        self.carry(&peer_of(tls.get_ref().1)?, tls, plain).await
+        let peer = peer_of(tls.get_ref().1)?;
+        let _seat = self.judge.seat(&peer.pass.name)?;
+        self.carry(&peer, from, tls, plain).await
     }
 
     async fn carry_in(
         &self,
         mut tls: tokio_rustls::server::TlsStream<TcpStream>,
+        from: SocketAddr,
     ) -> Result<(), Trouble> {
         let state = tls.get_ref().1;
         if state.alpn_protocol() != Some(CARRY) {
             return Ok(in_time(tls.shutdown()).await?);
         }
-        let (peer, _place) = (peer_of(state)?, self.place()?);
-        self.carry(&peer, tls, self.connect().await?).await
+        let peer = peer_of(state)?;
+        let _room = (self.judge.seat(&peer.pass.name)?, self.place()?);
+        let plain = Plain::new(self.connect().await?);
+        self.carry(&peer, from, tls, plain).await
     }
 
     async fn carry(
         &self,
         peer: &Claim,
+        from: SocketAddr,
         mut tls: impl AsyncRead + AsyncWrite + Unpin,
-        mut plain: TcpStream,
+        mut plain: Plain,
     ) -> Result<(), Trouble> {
         self.meters.carried.with_label_values::<&str>(&[]).inc();
-        tracing::debug!(peer = %peer.pass.name, "carrying a connection");
-        let outcome = tokio::select! {
+        // The program behind `plain` sees only `via`, so this line alone ties its log to a peer.
+        let (key, via) = (peer.key.keyid(), plain.0.local_addr()?);
+        tracing::info!(peer = %peer.pass.name, key, %from, %via, "carrying a connection");
+        tokio::select! {
             biased;
-            refusal = self.judge.dismissal(peer) => Err(refusal.into()),
-            copied = copy_bidirectional_with_sizes(&mut tls, &mut plain, BUFFER, BUFFER) => copied.map(drop).map_err(Trouble::from),
+            refusal = self.judge.dismissal(peer) => return Err(refusal.into()),
+            copied = copy_bidirectional_with_sizes(&mut tls, &mut plain.0, BUFFER, BUFFER) => copied?,
         };
-        if outcome.is_err() {
-            // With a reset, the program cannot take a stream that was cut for a whole one.
-            let _ = sockopt::set_socket_linger(&plain, Some(Duration::ZERO));
-        }
-        outcome
+        Ok(plain.close()?)
     }
 
     fn place(&self) -> Result<OwnedSemaphorePermit, Trouble> {
@@ -225,6 +229,23 @@ impl Tunnel {
         let to = &self.config.to;
         let stream = in_time(TcpStream::connect((to.host.as_str(), to.port))).await;
         stream.inspect(tune).map_err(Trouble::Unreachable)
+    }
+}
+
+/// A connection to a program on this side. Unless it is closed, it ends with a reset, even if this process is killed. So
+/// the program cannot take a stream that was cut for a whole one. Between the tunnels, TLS tells the two apart.
+struct Plain(TcpStream);
+
+impl Plain {
+    fn new(stream: TcpStream) -> Self {
+        // It fails only for a connection that is closed already.
+        let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
+        Self(stream)
+    }
+
+    /// After a clean end in both directions. The system still delivers what is on its way.
+    fn close(self) -> io::Result<()> {
+        Ok(sockopt::set_socket_linger(&self.0, None)?)
     }
 }
 

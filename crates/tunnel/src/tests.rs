@@ -8,6 +8,7 @@ use tokio_rustls::TlsConnector;
 use wire::api::PermitDate;
 use wire::keys::{Algorithm, SigningKey};
 
+use crate::config::{Denied, Peers};
 use crate::judge::{Claim, Judge, Refusal};
 use crate::own::{Own, self_signed};
 use crate::pass::{Name, Pass, today};
@@ -34,7 +35,12 @@ fn pass_of(master: &MasterSecret, name: &str, key: &SigningKey, day: u32) -> Pas
 
 fn judge_of(master: &MasterSecret) -> Arc<Judge> {
     let allowed = ["broker", "*.plant"].map(|name| name.to_owned().try_into().unwrap());
-    Arc::new(Judge::new(master.server_share(), allowed.into()))
+    let peers = Peers {
+        allow: allowed.into(),
+        deny: Vec::new(),
+        most_connections: 2,
+    };
+    Arc::new(Judge::new(master.server_share(), peers))
 }
 
 #[test]
@@ -96,6 +102,44 @@ fn a_pass_is_for_one_name_key_day_and_master_key() {
         "neither a known pass nor a stranger's costs a pairing"
     );
     assert_eq!(verdict(&good, &new_key(), day), Some("not-genuine"));
+    // A known pass vouches for no other, not even for a shorter one.
+    for last_day in [day, day - 1].map(|day| PermitDate::from_day_number(day).unwrap()) {
+        let damaged = Pass {
+            point: only_the_permit,
+            last_day,
+            ..good.clone()
+        };
+        assert_eq!(verdict(&damaged, &key, day - 1), Some("not-genuine"));
+    }
+}
+
+#[test]
+fn deny_takes_names_and_keyids_and_nothing_that_only_looks_like_a_key() {
+    let (key, other) = (new_key(), new_key());
+    let (key, other) = (key.verifying_key(), other.verifying_key());
+    let denied = |text: &str| Denied::try_from(text.to_owned());
+    let covers =
+        |text: &str, name: &str, key| denied(text).unwrap().covers(&name.parse().unwrap(), key);
+    let by_key = format!("key:{}", key.keyid());
+    assert!(covers(&by_key, "a", key) && !covers(&by_key, "a", other));
+    assert!(covers("*.old", "a.old", key) && !covers("a", "b", key));
+    let in_hex = key.to_hex();
+    for text in [&in_hex, &format!("key:{in_hex}"), &by_key[..25], "Key", ""] {
+        assert!(denied(text).unwrap_err().contains("keyid of 22"), "{text}");
+    }
+}
+
+#[test]
+fn each_peer_has_its_own_seats_and_gets_them_back() {
+    let judge = judge_of(&MasterSecret::random().unwrap());
+    let [a, b] = ["a.plant", "b.plant"].map(|name| name.parse::<Name>().unwrap());
+    for _ in 0..2 {
+        let [first, _second, _others] = [&a, &a, &b].map(|name| judge.seat(name).unwrap());
+        assert_eq!(judge.seat(&a).err(), Some(Refusal::PeerFull(a.clone())));
+        drop(first);
+        let _again = judge.seat(&a).unwrap();
+        assert!(judge.seat(&a).is_err());
+    }
 }
 
 #[test]

@@ -468,7 +468,8 @@ impl KeyForm {
 #[error("the signature does not match the key and message")]
 pub struct SignatureMismatch;
 
-const KEYID_LEN: usize = 22;
+/// The characters of a `keyid`.
+pub const KEYID_LEN: usize = 22;
 
 /// `SubjectPublicKeyInfo` of Ed25519 up to the 32 key bytes (RFC 8410 section 4).
 const ED25519_SPKI_PREFIX: [u8; 12] = [
