@@ -4,7 +4,7 @@ use base::Hex;
 use mpin::MasterSecret;
 
 use super::site::{app, site};
-use super::world::{RIGHT, SIGN_IN, World, code_in, master_of, refused, says};
+use super::world::{Phone, RIGHT, SIGN_IN, World, code_in, master_of, refused, says};
 use crate::access::{Flow, Open};
 use crate::api::Purpose;
 use crate::help_desk::Change;
@@ -12,7 +12,7 @@ use crate::ids::UserId;
 use crate::invitations::{Verified, Who};
 use crate::records::{Device, Use, User};
 use crate::users::Person;
-use crate::{DAY, Ending, HOUR, Listing, MINUTE, Refusal, State};
+use crate::{DAY, Ending, HOUR, Listing, MINUTE, Refusal, Secret, State};
 
 /// Changes the row and ends nothing, as a verifier of an earlier release may.
 fn rewrite(world: &World, id: UserId, change: impl FnOnce(&mut User)) {
@@ -20,6 +20,17 @@ fn rewrite(world: &World, id: UserId, change: impl FnOnce(&mut User)) {
     let mut user = login.store.user(id).unwrap();
     change(&mut user);
     login.as_user(id, |_| login.store.save_user(&user)).unwrap();
+}
+
+fn invitation_by_the_shop(world: &World) -> Secret {
+    let order = Verified {
+        who: Who::Name("ann"),
+        label: None,
+        redirect: None,
+        expires: None,
+    };
+    let invited = world.login().invite_verified(app("shop", world), &order);
+    code_in(&invited.unwrap().url)
 }
 
 #[test]
@@ -199,23 +210,7 @@ fn what_an_application_may_no_longer_have_does_not_come_back_with_its_right() {
     let phone = world.person("kim", &[]);
     let tokens = world.tokens(&world.sign_in(&phone), "shop", "openid");
     let password = world.password(&phone, "shop").unwrap();
-    let invite = |world: &World| {
-        let (who, label, redirect, expires) = (Who::Name("ann"), None, None, None);
-        let order = Verified {
-            who,
-            label,
-            redirect,
-            expires,
-        };
-        code_in(
-            &world
-                .login()
-                .invite_verified(app("shop", world), &order)
-                .unwrap()
-                .url,
-        )
-    };
-    let code = invite(&world);
+    let code = invitation_by_the_shop(&world);
     for is_on in [false, true] {
         world.change_app("shop", |shop| {
             (shop.may_enrol, shop.radius, shop.refresh_tokens) = (is_on, is_on, is_on);
@@ -229,7 +224,7 @@ fn what_an_application_may_no_longer_have_does_not_come_back_with_its_right() {
         Refusal::UnknownCode,
     );
 
-    let code = invite(&world);
+    let code = invitation_by_the_shop(&world);
     for secret in [Some(Hex([1; 32])), None] {
         world.change_app("shop", |shop| shop.secret_sha256 = secret);
     }
@@ -239,4 +234,111 @@ fn what_an_application_may_no_longer_have_does_not_come_back_with_its_right() {
     world.wait(HOUR);
     says(world.login().renew("shop", &tokens, ""), "invalid_grant");
     assert_eq!(world.events("token-reused"), 0);
+}
+
+#[test]
+fn an_answer_for_one_flow_buys_nothing_of_another() {
+    let world = site();
+    let (phone, login) = (world.person("kim", &[]), world.login());
+    let password_by = |flow| {
+        login.as_user(phone.name.user(), |locked| {
+            let admitted = locked.admit(phone.name.id(), app("shop", &world), flow)?;
+            admitted.password()
+        })
+    };
+    password_by(Flow::Password).unwrap();
+    says(password_by(Flow::Code), "asked the gate about one thing");
+}
+
+#[test]
+fn an_approval_ends_with_its_users_place_in_the_groups_and_does_not_come_back() {
+    let mut world = site();
+    world.change_app("shop", |shop| shop.groups = vec!["staff".to_owned()]);
+    let phone = world.person("kim", &["staff"]);
+    let [ended, kept] = ["shop", "wiki"].map(|id| world.approve_a_screen(&phone, id).unwrap());
+    for groups in [&[][..], &["staff"]] {
+        world.put_into(phone.name.user(), groups);
+    }
+    refused(ended.code(&world.login()), Refusal::SignedOut);
+    kept.code(&world.login()).unwrap();
+}
+
+#[test]
+fn a_start_ends_the_tokens_of_those_whom_an_application_no_longer_admits() {
+    let mut world = site();
+    let [inside, outside] = [("kim", "staff"), ("ann", "guests")].map(|(name, group)| {
+        world.tokens(
+            &world.sign_in(&world.person(name, &[group])),
+            "shop",
+            "openid",
+        )
+    });
+    world.settings.apps[0].groups = vec!["staff".to_owned()];
+    world.login().follow_groups().unwrap();
+    world.settings.apps[0].groups.clear();
+    world.login().renew("shop", &inside, "").unwrap();
+    says(world.login().renew("shop", &outside, ""), "invalid_grant");
+}
+
+#[test]
+fn a_change_that_takes_no_right_away_ends_nothing() {
+    let mut world = site();
+    let token = world.console_token(&world.sign_in(&world.person("hedy", &["desk"])));
+    let phone = world.person("kim", &[]);
+    let (kim, order) = (phone.name.user(), Change::Invite { by_mail: false });
+    let invited = world.login().change_for(world.badge(&token), kim, &order);
+    let tokens = world.tokens(&world.sign_in(&phone), "shop", "openid");
+    let password = world.password(&phone, "shop").unwrap();
+    world.change_app("shop", |shop| shop.may_enrol = true);
+    let of_the_shop = invitation_by_the_shop(&world);
+
+    world.put_into(kim, &["staff"]);
+    world.change_app("shop", |shop| shop.phone = false);
+    let login = world.login();
+    login
+        .invited(&code_in(&invited.unwrap().unwrap().url))
+        .unwrap();
+    login.invited(&of_the_shop).unwrap();
+    login.renew("shop", &tokens, "").unwrap();
+    login
+        .redeem_password(app("shop", &world), "kim", &password)
+        .unwrap();
+}
+
+#[test]
+fn a_further_device_does_not_get_the_label_of_the_one_that_added_it() {
+    let world = site();
+    let made = world.type_pin(&world.person("kim", &[]), RIGHT, Purpose::AddDevice);
+    let code = made.unwrap().accepted.code.unwrap();
+    assert_eq!(world.login().invited(&code).unwrap().label, None);
+}
+
+#[test]
+fn each_thing_that_the_mint_makes_lasts_its_time_and_no_longer() {
+    let lives: [(_, _, fn(&World, &Phone)); 4] = [
+        ("invitation", 5 * MINUTE, |world, phone| {
+            world.password(phone, "shop").unwrap();
+        }),
+        ("invitation", 30 * DAY, |world, phone| {
+            let invite = |life| world.login().invite(phone.name.user(), life, false);
+            says(invite(30 * DAY + 1), "within the next 30 days");
+            invite(30 * DAY).unwrap();
+        }),
+        ("code", 12 * MINUTE, |world, phone| {
+            world.approve_a_screen(phone, "shop").unwrap();
+        }),
+        ("visit", 90 * DAY, |world, phone| {
+            world.tokens(&world.sign_in(phone), "shop", "openid");
+        }),
+    ];
+    for (table, life, make) in lives {
+        let world = site();
+        make(&world, &world.person("kim", &[]));
+        let left = [life - 1, 1].map(|seconds| {
+            world.wait(seconds);
+            world.login().sweep().unwrap();
+            world.count(table)
+        });
+        assert_eq!(left, [1, 0], "{table} {life}");
+    }
 }
