@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::common::faulty_hsm::compile;
 use crate::common::login_site::{DATABASE, ETC, LoginSite};
 use crate::common::phone::Phone;
-use crate::common::process::{children_of, wait_for};
+use crate::common::process::{Ran, children_of, wait_for};
 
 pub const PHONES: usize = 32;
 /// No fewer than the D-TAs allow, so that none is fetched.
@@ -53,18 +53,22 @@ impl Scene {
         site.run("user backup --out sample.db").ok();
         site.verifier = None;
         fill(&site, devices - PHONES, events);
-        match against {
-            Some(program) => {
-                program.clone_into(&mut site.program);
+        if let Some(program) = against {
+            program.clone_into(&mut site.program);
+        }
+        site.empty_postgres();
+        let restore = site.command(&site.program, "user restore many.db").output();
+        match Ran::from(restore.unwrap()) {
+            // The first release of the login has neither this command nor the proof of `x`.
+            Ran { code: 2, .. } if against.is_some() => {
                 let file = format!("{ETC}/verifier.toml");
                 site.write(&file, &site.read(&file).replace("require_proof = true", ""));
                 fs::remove_dir_all(site.path(DATABASE).with_file_name("")).unwrap();
                 fs::create_dir(site.path(DATABASE).with_file_name("")).unwrap();
                 fs::rename(site.path("many.db"), site.path(DATABASE)).unwrap();
             }
-            None => {
-                site.empty_postgres();
-                site.run("user restore many.db").ok();
+            restored => {
+                restored.ok();
                 fs::remove_file(site.path("many.db")).unwrap();
             }
         }
