@@ -8,6 +8,7 @@ use std::error::Error;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
+use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -37,7 +38,10 @@ pub(crate) fn run(arguments: &[String]) -> Result {
     let (server, tries) = (server(place, share)?, Path::new(tries));
     fs::create_dir_all(tries)?;
     let [address] = address else {
-        let listener = UnixListener::bind(socket)?;
+        if fs::metadata(socket).is_ok_and(|earlier| earlier.file_type().is_socket()) {
+            fs::remove_file(socket)?;
+        }
+        let listener = UnixListener::bind(socket).map_err(|why| format!("{socket}: {why}"))?;
         println!("listening on {socket}");
         loop {
             let mut other = Lines::with_the_other(listener.accept()?.0)?;
