@@ -174,8 +174,23 @@ fn of_the_suite<T>(issued: Issued<T>) -> Result<Issued<T>> {
     }
 }
 
+fn damaged(name: &Name) -> base::Error {
+    failed(format!("the file of {name} is damaged; add it again"))
+}
+
 fn pass_file(out: &Path, name: &Name) -> PathBuf {
     out.join(format!("{name}.pass"))
+}
+
+fn passes_in(out: &Path) -> impl Iterator<Item = Name> {
+    let files = std::fs::read_dir(out).into_iter().flatten().flatten();
+    files.filter_map(|file| {
+        file.file_name()
+            .to_str()?
+            .strip_suffix(".pass")?
+            .parse()
+            .ok()
+    })
 }
 
 /// With `public`, a pass that no tunnel would take does not replace the old one.
@@ -187,10 +202,7 @@ fn write_pass(
     last_day: PermitDate,
     public: Option<&ServerShare>,
 ) -> Result {
-    let damaged = failed(format!("the file of {name} is damaged; add it again"));
-    let Ok(share) = ClientShare::from_compressed(&current.share.0) else {
-        return Err(damaged);
-    };
+    let share = ClientShare::from_compressed(&current.share.0).map_err(|_| damaged(&name))?;
     let pass = Pass {
         name,
         last_day,
@@ -202,7 +214,7 @@ fn write_pass(
     }
     let identity = Identity::from_bytes(*permit.identity.as_bytes());
     if public.is_some_and(|public| !pass.is_genuine(&identity, public)) {
-        return Err(damaged);
+        return Err(damaged(&pass.name));
     }
     Ok(files::replace(path, text.as_bytes(), Privacy::Public)?)
 }
@@ -250,8 +262,13 @@ impl MachineCommand {
         let fetched = wait_naming(client, client.server_share(key.which(), Source::All))?;
         let public = of_the_suite(fetched.map_err(failure::client)?)?.share;
         let text = format!("{}\n", hex::encode(*public.to_compressed()));
-        // Whoever only wants to read the key may have no such folder, or no right to write there.
-        let _ = files::replace(&self.dir.join(PUBLIC), text.as_bytes(), Privacy::Public);
+        let kept = files::make_directories(&self.dir).and_then(|()| {
+            files::replace(&self.dir.join(PUBLIC), text.as_bytes(), Privacy::Public)
+        });
+        // Whoever only wants to read the key may have no right to write there.
+        if let Err(error) = kept {
+            console::print_complaint("note: ", &base::error::causes(&error));
+        }
         Ok(public)
     }
 
@@ -307,11 +324,15 @@ impl MachineCommand {
             Ok::<_, base::Error>(())
         };
         wait_naming(client, fetching)??;
-        if is_unchecked {
-            console::print_complaint(
-                "note: ",
-                "the passes were not checked; run `dta machine public` once with this --dir",
-            );
+        let unchecked = "the passes were not checked; run `dta machine public` with this --dir";
+        match self.dir.join(PUBLIC) {
+            _ if !is_unchecked => {}
+            file if file.exists() => troubles.push(format!(
+                "{} is damaged or of another master key, so {unchecked}",
+                file.display()
+            )),
+            // An earlier release kept no such file.
+            _ => console::print_complaint("note: ", unchecked),
         }
         let mut revoked = Vec::from_iter(waiting.values().flatten().map(|(name, _)| name.as_str()));
         revoked.sort_unstable();
@@ -346,6 +367,11 @@ impl MachineCommand {
                 }
                 Err(error) => troubles.push(base::error::causes(&error)),
             }
+        }
+        // Its file may have been renamed or lost. Whoever has removed it on purpose has nothing to mend.
+        for name in passes_in(out).filter(|name| !self.path(name).exists()) {
+            let note = format!("{name} has a pass but no file, so it is not renewed");
+            console::print_complaint("note: ", &note);
         }
         // Without a heading nobody can tell a copy from the original, so each gets a pass.
         for twins in waiting.values().filter(|files| files.len() > 1) {
@@ -445,9 +471,12 @@ impl MachineCommand {
     /// `None` if the machine is revoked.
     fn read_current(&self, name: &Name) -> Result<Option<(IdentityHex, Current)>> {
         let mut machine = self.read(name)?.unwrap_or_default();
-        let lacking = || failed(format!("the file of {name} has no identity; add it again"));
-        let with_identity = |current| Ok((machine.identities.pop().ok_or_else(lacking)?, current));
-        machine.current.map(with_identity).transpose()
+        let is_revoked = machine.revoked == machine.identities.len();
+        match (machine.identities.pop(), machine.current) {
+            (Some(identity), Some(current)) => Ok(Some((identity, current))),
+            (Some(_), None) if is_revoked => Ok(None),
+            _ => Err(damaged(name)),
+        }
     }
 
     fn read(&self, name: &Name) -> Result<Option<Machine>> {
@@ -461,7 +490,11 @@ impl MachineCommand {
             let problem = format!("{} is the file of {other}", path.display());
             return Err(failed(problem).remedy_is("remove a copy, or give the file its name back"));
         }
-        Ok(Some(service::config::load(&path)?))
+        let remedy = "restore it from your backup, or remove it and add the machine again; meanwhile `deny` stops a lost machine";
+        let machine = service::config::load(&path);
+        Ok(Some(machine.map_err(|error| {
+            base::Error::from(error).remedy_is(remedy)
+        })?))
     }
 
     fn write(&self, name: &Name, machine: &Machine) -> Result {

@@ -430,6 +430,15 @@ fn one_peer_is_named_limited_and_denied_by_name_or_key_and_the_others_go_on() {
     }
     broker.wait_for_refusal("denied");
 
+    // A reload takes effect while the web server still holds the request of the one before.
+    let web = TcpListener::bind("127.0.0.1:0").unwrap();
+    let source = format!("pass = 'http://{}/'", web.local_addr().unwrap());
+    fleet.reload("broker", &broker, &source);
+    let _unanswered = web.accept().unwrap();
+    fleet.reload("broker", &broker, "deny = ['a.plant']");
+    assert!(!answers(&mut lost.dial()));
+    fleet.reload("broker", &broker, "deny = []");
+
     let mut held = [lost.dial(), lost.dial(), lost.dial()];
     assert!(held.iter_mut().all(answers));
     fleet.reload("broker", &broker, "max_connections_per_peer = 3");
@@ -496,7 +505,7 @@ fn only_a_clean_end_of_a_stream_is_passed_on_as_one() {
 
 #[test]
 fn renew_names_each_file_that_gives_no_good_pass_and_renews_the_others() {
-    let (_dta, fleet) = Fleet::with(&["a", "b", "c", "d"]);
+    let (_dta, fleet) = Fleet::with(&["a", "b", "c", "d", "cut", "moved"]);
     let [a, b, c] = ["a", "b", "c"].map(|name| fleet.read(&format!("machines/{name}.machine")));
     let line = |text: &str, key: &str| {
         text.lines()
@@ -506,6 +515,9 @@ fn renew_names_each_file_that_gives_no_good_pass_and_renews_the_others() {
     };
     // As an earlier release wrote it.
     let earlier = b.replace(&line(&b, "# machine"), "");
+    let mut cut = fleet.read("machines/cut.machine");
+    cut.truncate(cut.find("[current]").unwrap());
+    fs::remove_file(fleet.0.path("machines/moved.machine")).unwrap();
     let damaged = c.replace(&line(&c, "share"), &line(&a, "share"));
     for (name, text) in [
         ("a.old", &a),
@@ -514,6 +526,7 @@ fn renew_names_each_file_that_gives_no_good_pass_and_renews_the_others() {
         ("b", &earlier),
         ("b.old", &earlier),
         ("c", &damaged),
+        ("cut", &cut),
     ] {
         fleet.write(&format!("machines/{name}.machine"), text);
     }
@@ -524,6 +537,7 @@ fn renew_names_each_file_that_gives_no_good_pass_and_renews_the_others() {
         "a (copy).machine gets no pass",
         "b and b.old are copies",
         "the file of c is damaged",
+        "the file of cut is damaged",
     ] {
         assert!(said.contains(part) && !said.contains("._a"), "{said}");
     }
@@ -538,6 +552,14 @@ fn renew_names_each_file_that_gives_no_good_pass_and_renews_the_others() {
         ["a.old", "c"]
             .iter()
             .all(|name| !fleet.0.path(&format!("fresh/{name}.pass")).exists())
+    );
+
+    let before = ["c", "cut"].map(|name| fleet.read(&format!("passes/{name}.pass")));
+    let said = fleet.run("machine renew").failed(1);
+    assert!(said.contains("moved has a pass but no file"), "{said}");
+    assert_eq!(
+        ["c", "cut"].map(|name| fleet.read(&format!("passes/{name}.pass"))),
+        before
     );
 }
 

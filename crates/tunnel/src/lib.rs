@@ -22,7 +22,7 @@ use service::link::Health;
 use service::listen::Inherited;
 use service::monitor::{self, Monitored, Scrape};
 use service::process::{self, Shutdown};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
 pub use self::config::Config;
@@ -109,10 +109,12 @@ pub async fn serve(file: &Path, hangup: &Notify) -> Result {
     }
     tracing::info!(%listen, name = %tunnel.own().pass.name, "listening");
     process::notify_ready();
+    let (reloaded, current) = watch::channel(tunnel.config.clone());
     tokio::join!(
         tunnel.accept(listeners),
         tunnel.watch_the_day(),
-        tunnel.keep_fresh(file, hangup)
+        tunnel.heed_hangups(file, hangup, reloaded),
+        tunnel.keep_fresh(current)
     );
     Ok(())
 }
@@ -147,14 +149,22 @@ impl Tunnel {
         }
     }
 
-    async fn keep_fresh(&self, file: &Path, hangup: &Notify) {
-        let (mut config, mut refreshed) = (self.config.clone(), Instant::now());
+    /// Apart from `keep_fresh`, so that a web server that hangs cannot hold up `deny`.
+    async fn heed_hangups(&self, file: &Path, hangup: &Notify, current: watch::Sender<Config>) {
         loop {
-            match timeout(RETRY, hangup.notified()).await {
-                Ok(()) => self.reload(file, &mut config),
-                Err(_) if self.has_a_pass() && refreshed.elapsed() < REFRESH => continue,
-                Err(_) => {}
+            hangup.notified().await;
+            current.send_modify(|config| self.reload(file, config));
+        }
+    }
+
+    async fn keep_fresh(&self, mut current: watch::Receiver<Config>) {
+        let mut refreshed = Instant::now();
+        loop {
+            let is_reloaded = timeout(RETRY, current.changed()).await.is_ok();
+            if !is_reloaded && self.has_a_pass() && refreshed.elapsed() < REFRESH {
+                continue;
             }
+            let config = current.borrow_and_update().clone();
             refreshed = Instant::now();
             let fetched = Own::fetch(&config, &config.pass, &self.judge).await;
             self.is_stale.store(fetched.is_err(), Ordering::Relaxed);
