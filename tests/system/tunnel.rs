@@ -117,7 +117,7 @@ impl Fleet {
     pub fn connect(&self, clock: Option<&Clock>) -> [End; 2] {
         let broker = self.start("broker", ("listen", serve(echo)), "'*.plant'", clock);
         let sensor = self.start("a.plant", ("to", broker.port), "'broker'", clock);
-        assert!(answers(&mut sensor.dial()), "{}", broker.process.log());
+        assert!(sensor.serves(), "{}", broker.process.log());
         [broker, sensor]
     }
 }
@@ -131,6 +131,11 @@ pub struct End {
 impl End {
     fn dial(&self) -> TcpStream {
         TcpStream::connect(("127.0.0.1", self.port)).unwrap()
+    }
+
+    /// A refusal is a reset, which can arrive before `connect` has returned.
+    fn serves(&self) -> bool {
+        TcpStream::connect(("127.0.0.1", self.port)).is_ok_and(|mut stream| answers(&mut stream))
     }
 
     fn get(&self, path: &str) -> String {
@@ -191,7 +196,7 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
     let [lost, stranger] = ["b.plant", "stranger"]
         .map(|name| fleet.start(name, ("to", broker.port), "'broker'", None));
     let [mut kept, mut of_the_lost] = [&sensor, &lost].map(End::dial);
-    assert!(answers(&mut kept) && answers(&mut of_the_lost) && !answers(&mut stranger.dial()));
+    assert!(answers(&mut kept) && answers(&mut of_the_lost) && !stranger.serves());
     assert!(broker.has_checked(3), "its own pass, and each peer's once");
     broker.wait_for_refusal("not-allowed");
     stranger.wait_for_refusal("by-peer");
@@ -237,7 +242,7 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
     });
 
     clock.set(5 * DAY);
-    assert!(of_the_lost.read(&mut [0]).is_err() && !answers(&mut lost.dial()));
+    assert!(of_the_lost.read(&mut [0]).is_err() && !lost.serves());
     broker.wait_for_refusal("expired");
     assert!(answers(&mut kept) && broker.get("/health").starts_with("HTTP/1.1 200"));
 
@@ -346,13 +351,13 @@ fn a_damaged_pass_or_an_absent_web_server_leaves_a_tunnel_its_last_good_pass() {
     wait_for("the complaint", || is_stale(&sensor));
     // A restarted peer has no memory of the good pass.
     let _broker = fleet.restart("broker", broker);
-    assert!(answers(&mut sensor.dial()));
+    assert!(sensor.serves());
 
     let away = format!("pass = 'http://127.0.0.1:{}/a.plant.pass'", free_port());
     for keys in ["", &away] {
         fleet.change("a.plant", keys);
         sensor = fleet.restart("a.plant", sensor);
-        assert!(answers(&mut sensor.dial()) && is_stale(&sensor));
+        assert!(sensor.serves() && is_stale(&sensor));
     }
     assert!(
         sensor
@@ -398,7 +403,7 @@ fn a_reload_takes_a_new_key_even_if_its_pass_is_shorter() {
     wait_for("the new key", || {
         sensor.process.log().contains("has a new pass")
     });
-    assert!(answers(&mut sensor.dial()));
+    assert!(sensor.serves());
     assert!(
         broker
             .process
@@ -424,8 +429,8 @@ fn one_peer_is_named_limited_and_denied_by_name_or_key_and_the_others_go_on() {
         let mut open = lost.dial();
         assert!(answers(&mut open));
         fleet.reload("broker", &broker, &format!("deny = ['{denied}']"));
-        assert!(open.read(&mut [0]).is_err() && !answers(&mut lost.dial()));
-        assert!(answers(&mut kept) && answers(&mut other.dial()));
+        assert!(open.read(&mut [0]).is_err() && !lost.serves());
+        assert!(answers(&mut kept) && other.serves());
         fleet.reload("broker", &broker, "deny = []");
     }
     broker.wait_for_refusal("denied");
@@ -436,17 +441,17 @@ fn one_peer_is_named_limited_and_denied_by_name_or_key_and_the_others_go_on() {
     fleet.reload("broker", &broker, &source);
     let _unanswered = web.accept().unwrap();
     fleet.reload("broker", &broker, "deny = ['a.plant']");
-    assert!(!answers(&mut lost.dial()));
+    assert!(!lost.serves());
     fleet.reload("broker", &broker, "deny = []");
 
     let mut held = [lost.dial(), lost.dial(), lost.dial()];
     assert!(held.iter_mut().all(answers));
     fleet.reload("broker", &broker, "max_connections_per_peer = 3");
-    assert!(!answers(&mut lost.dial()) && answers(&mut kept));
+    assert!(!lost.serves() && answers(&mut kept));
     broker.wait_for_refusal("peer-full");
-    wait_for("a place for the other", || answers(&mut other.dial()));
+    wait_for("a place for the other", || other.serves());
     drop(held);
-    wait_for("a free place", || answers(&mut lost.dial()));
+    wait_for("a free place", || lost.serves());
 }
 
 #[test]
@@ -454,7 +459,7 @@ fn a_tunnel_does_not_take_its_own_identity_for_a_peer() {
     let (_dta, fleet) = Fleet::with(&["a.plant"]);
     let server = fleet.start("a.plant", ("listen", serve(echo)), "'*.plant'", None);
     let client = fleet.start("a.plant", ("to", server.port), "'*.plant'", None);
-    assert!(!answers(&mut client.dial()));
+    assert!(!client.serves());
     client.wait_for_refusal("itself");
 }
 
@@ -500,7 +505,9 @@ fn only_a_clean_end_of_a_stream_is_passed_on_as_one() {
     }
     // No answer must not look like an empty one.
     ends[0].process.kill();
-    assert_eq!(download(ends[1].dial()), None);
+    let stream = TcpStream::connect(("127.0.0.1", ends[1].port));
+    assert_eq!(stream.ok().and_then(download), None);
+    ends[1].wait_for_refusal("unreachable");
 }
 
 #[test]

@@ -182,10 +182,11 @@ impl Tunnel {
         if new.identity == old.identity && new.pass.last_day <= old.pass.last_day {
             return;
         }
+        let pass = new.pass.clone();
         self.judge.set_identity(new.identity);
-        self.last_pass.keep(&new.pass);
-        tracing::info!(name = %new.pass.name, last_day = %new.pass.last_day, "has a new pass");
         *lock(&self.own) = Arc::new(new);
+        self.last_pass.keep(&pass);
+        tracing::info!(name = %pass.name, last_day = %pass.last_day, "has a new pass");
     }
 
     fn reload(&self, file: &Path, config: &mut Config) {
