@@ -315,7 +315,8 @@ fn a_further_device_does_not_get_the_label_of_the_one_that_added_it() {
 
 #[test]
 fn each_thing_that_the_mint_makes_lasts_its_time_and_no_longer() {
-    let lives: [(_, _, fn(&World, &Phone)); 4] = [
+    type Make = fn(&World, &Phone);
+    let lives: [(_, _, Make); 4] = [
         ("invitation", 5 * MINUTE, |world, phone| {
             world.password(phone, "shop").unwrap();
         }),
