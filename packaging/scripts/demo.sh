@@ -414,7 +414,7 @@ why "Once every member has a backup with its part, the old secrets are wiped."
 for name in one two three; do
   run dta backup --out "$DEMO/$name/split.backup" --socket "$DEMO/$name/operator.sock"
 done
-run "${SPLIT[@]}" --finish
+run "${SPLIT[@]}" --finish </dev/null
 run dta request key --config "$DEMO/shop/customer.toml"
 
 chapter "11. D-TA one is gone, and no user notices"

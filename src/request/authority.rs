@@ -1,14 +1,18 @@
 //! `dta request key`: checks each D-TA against its entry in `customer.toml`.
 
+use std::collections::BTreeMap;
+
 use base::error::causes;
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
 use ceremony::terminal::print_json;
-use client::{Client, Config, Source};
-use futures_util::future::join_all;
+use client::config::KeyPin;
+use client::{Client, ClientError, Config, DtaError, Offer, Wait};
 use serde::Serialize;
 use serde_json::json;
-use wire::api::{CustomerInfo, CustomerStatus, KeyVersion, MasterKeyInfo, Role, Suite};
+use wire::api::{
+    AuthorityIdHex, CustomerStatus, KeyVersion, MasterKeyInfo, Operation, Role, Suite,
+};
 
 use super::{Target, failure, wait};
 
@@ -25,56 +29,50 @@ pub(crate) struct KeyArgs {
 /// Reports on every D-TA, then fails with the first problem found, if any.
 pub(super) fn run(args: &KeyArgs) -> Result {
     let config = Config::load(&args.target.config).map_err(failure::config)?;
-    let called: Vec<_> = config
-        .dtas
-        .iter()
-        .map(|dta| (dta.name.clone(), dta.customer.clone()))
-        .collect();
+    let called = Vec::from_iter(
+        config
+            .dtas
+            .iter()
+            .map(|dta| (dta.name.clone(), dta.customer.clone(), dta.authority)),
+    );
     let client = &Client::new(config).map_err(failure::client)?;
-    if let Some(only) = &args.target.dta {
-        client.pinned(only).map_err(failure::client)?;
-    }
-    let asked = called
-        .iter()
-        .filter(|(dta, _)| args.target.dta.as_ref().is_none_or(|only| only == dta));
-    let outcomes = wait(join_all(
-        asked.clone().map(|(dta, _)| Report::ask(client, dta)),
-    ))?;
+    let mut survey =
+        wait(client.survey(args.target.source(), &[], Wait::ForEach))?.map_err(failure::client)?;
+    let needs = survey.usual_needs();
+    let (spare, mut absent) = (
+        survey.spare(&needs),
+        BTreeMap::from_iter(std::mem::take(&mut survey.absent)),
+    );
     let (mut reports, mut findings, mut text) = (Vec::new(), Vec::new(), String::new());
-    for ((dta, customer), outcome) in asked.zip(outcomes) {
-        let finding = outcome.and_then(|report| {
+    for (dta, customer, authority) in &called {
+        let mut finding = absent.remove(dta).map(failure::client);
+        if let Some(offer) = survey.offers.iter().find(|offer| offer.dta == *dta) {
+            let report = Report::of(
+                offer,
+                *authority,
+                client.pinned(dta).map_err(failure::client)?,
+            );
+            let hindrance = client.group().and_then(|_| survey.hindrance(offer, &needs));
+            finding = report.finding(customer.as_deref(), client.group().is_some(), hindrance);
             text += &report.describe();
-            reports
-                .push_mut(report)
-                .check(customer.as_deref(), client.group().is_some())
-        });
-        if let Err(error) = finding {
+            reports.push(report);
+        }
+        if let Some(error) = finding {
             text += &format!("{dta}: FAILS: {}\n", causes(&error));
             findings.push((dta, error));
         }
     }
-    let spare = client
-        .group()
-        .filter(|_| args.target.dta.is_none())
-        .map(|group| {
-            let spare = group.spare(
-                reports
-                    .iter()
-                    .filter(|report| report.serves())
-                    .map(|report| report.dta.as_str()),
-            );
-            let (threshold, parties) = (group.threshold(), group.parties());
-            text += &match spare {
-                0.. => format!(
-                    "group: any {threshold} of {parties} parties; {spare} more may be away\n"
-                ),
-                _ => format!(
-                    "group: any {threshold} of {parties} parties; DOWN until {} more serve\n",
-                    -spare
-                ),
-            };
-            spare
-        });
+    if let Some((group, spare)) = client.group().zip(spare) {
+        let room = match spare {
+            0.. => format!("{spare} more may be away"),
+            _ => format!("DOWN until {} more serve", -spare),
+        };
+        text += &format!(
+            "group: any {} of {} parties; {room}\n",
+            group.threshold(),
+            group.parties()
+        );
+    }
     if args.json {
         let failed: Vec<_> = findings
             .iter()
@@ -103,6 +101,8 @@ struct Report {
     status: CustomerStatus,
     keyid: String,
     roles: Vec<Role>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    operations: Option<Vec<Operation>>,
     permit_days: u32,
     keys: Vec<KeyReport>,
     /// Seconds that this machine's clock is ahead of the D-TA's.
@@ -115,6 +115,8 @@ struct KeyReport {
     suite: Suite,
     commitment: String,
     pin: Pin,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    part: bool,
 }
 
 /// How a key compares with its pin in `customer.toml`.
@@ -127,75 +129,76 @@ enum Pin {
 }
 
 impl Report {
-    async fn ask(client: &Client, dta: &str) -> Result<Report> {
-        let (dta, info) = client
-            .authorities(Source::One(dta))
-            .await
-            .map_err(failure::client)?
-            .remove(0);
-        let customer: CustomerInfo = info.customer.ok_or_else(|| {
-            let error = format!("D-TA {dta} returned no information about this customer");
-            Error::new(Exit::Refused, error)
-        })?;
-        let pinned = client.pinned(&dta).map_err(failure::client)?;
-        let keys = customer
-            .keys
-            .into_iter()
-            .map(|key| {
-                let pin = pinned.get(&key.key);
-                KeyReport {
-                    pin: pin.map_or(Pin::Missing, |pin| compare(pin, &key)),
-                    key: key.key,
-                    suite: key.suite,
-                    commitment: key.commitment.to_string(),
-                }
-            })
-            .collect();
-        Ok(Report {
-            dta,
-            name: info.name,
-            authority: info.authority.to_string(),
-            customer: customer.id,
+    fn of(offer: &Offer, authority: AuthorityIdHex, pinned: &BTreeMap<KeyVersion, KeyPin>) -> Self {
+        let customer = &offer.customer;
+        let key = |key: &MasterKeyInfo| KeyReport {
+            key: key.key,
+            suite: key.suite,
+            commitment: key.commitment.to_string(),
+            pin: match pinned.get(&key.key) {
+                Some(pin) if pin.is_of(key) => Pin::Same,
+                Some(_) => Pin::Differs,
+                None => Pin::Missing,
+            },
+            part: offer.parts.iter().any(|part| part.key == key.key),
+        };
+        Report {
+            dta: offer.dta.clone(),
+            name: offer.name.clone(),
+            authority: authority.to_string(),
+            customer: customer.id.clone(),
             status: customer.status,
-            keyid: customer.keyid,
-            roles: customer.roles,
+            keyid: customer.keyid.clone(),
+            roles: customer.roles.clone(),
+            operations: offer.operations.clone(),
             permit_days: customer.limits.permit_days,
+            keys: customer.keys.iter().map(key).collect(),
             clock_difference: unix_seconds()
                 .cast_signed()
-                .saturating_sub_unsigned(info.time),
-            keys,
-        })
+                .saturating_sub_unsigned(offer.time),
+        }
     }
 
-    /// Whether it would issue under a pinned key.
-    fn serves(&self) -> bool {
-        self.status == CustomerStatus::Active && self.keys.iter().any(|key| key.pin == Pin::Same)
-    }
-
-    fn check(&self, configured: Option<&str>, is_member: bool) -> Result {
+    /// What is wrong, if anything. `hindrance` is why a member does not serve.
+    fn finding(
+        &self,
+        configured: Option<&str>,
+        is_member: bool,
+        hindrance: Option<String>,
+    ) -> Option<Error> {
         let Self { dta, customer, .. } = self;
+        let pinned = || self.keys.iter().filter(|key| key.pin == Pin::Same);
         let (error, remedy) = if self.keys.iter().any(|key| key.pin == Pin::Differs) {
             (
                 format!("D-TA {dta} holds a key that differs from the pinned one"),
                 "confirm the commitment with the operators over a separate channel".to_owned(),
             )
-        } else if is_member && self.keys.iter().all(|key| key.pin != Pin::Same) {
-            (
-                format!("D-TA {dta} does not serve its pinned part"),
-                "if this is the newest customer.toml, renew the parts with `dta request split`"
-                    .to_owned(),
-            )
-        } else if let Some(other) = configured.filter(|name| name != customer) {
+        } else if let Some(part) = pinned().find(|key| key.part && !is_member) {
+            let source = Box::new(DtaError::stray_part(part.key));
+            return Some(failure::client(ClientError::Dta {
+                dta: dta.clone(),
+                source,
+            }));
+        } else if let Some(hindrance) = hindrance {
+            let remedy = match pinned().next() {
+                None => {
+                    "if this is the newest customer.toml, renew the parts with `dta request split`"
+                }
+                Some(_) => {
+                    "ask the operators to give you the same status, roles and policy at every member"
+                }
+            };
+            (hindrance, remedy.to_owned())
+        } else {
+            let other = configured.filter(|name| name != customer)?;
             (
                 format!(
                     "D-TA {dta} knows you as {customer}, not {other}: it would refuse your tickets and key orders"
                 ),
                 format!("write customer = \"{customer}\" into its [[dta]] table"),
             )
-        } else {
-            return Ok(());
         };
-        Err(Error::new(Exit::Refused, error).remedy_is(remedy))
+        Some(Error::new(Exit::Refused, error).remedy_is(remedy))
     }
 
     fn describe(&self) -> String {
@@ -229,10 +232,4 @@ impl Report {
         }
         text
     }
-}
-
-fn compare(pin: &client::config::KeyPin, key: &MasterKeyInfo) -> Pin {
-    let same =
-        pin.suite == key.suite && pin.commitment.to_compressed() == *key.commitment.as_bytes();
-    if same { Pin::Same } else { Pin::Differs }
 }

@@ -9,8 +9,7 @@ use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::{Hex, Result};
 use ceremony::terminal::{console, print_json};
-use client::{Client, Config, DayRange, Issued, Permit, Source};
-use futures_util::future::join_all;
+use client::{Client, Config, DayRange, Issued, Permit, Source, Wait};
 use mpin::pass::{CUSTOMER_SUFFIX, SUITE};
 use mpin::{ClientShare, Commitment, Identity, ServerShare};
 use serde::{Deserialize, Serialize};
@@ -23,6 +22,8 @@ use super::{KeyChoice, failure, revoke, wait, wait_naming};
 use crate::customer_keys::read_public_key;
 use crate::device::files::read_server_share;
 
+/// With a shorter permit window, every pass would end at midnight.
+const FEWEST_DAYS: u32 = 2;
 const EXTENSION: &str = "machine";
 /// The file in the folder that keeps the output of `dta machine public`.
 const PUBLIC: &str = "public";
@@ -109,17 +110,17 @@ pub(crate) fn run(args: &MachineCommand) -> Result {
     let client = Config::load(&args.config)
         .map_err(failure::config)
         .and_then(|config| Client::new(config).map_err(failure::client))?;
-    let terms = || wait(terms(&client))?;
+    let terms = |needs| wait(terms(&client, needs))?;
     match &args.command {
         Command::Public(key) => {
-            terms()?;
+            terms(Role::ServerShare)?;
             let public = hex::encode(*args.fetch_public(&client, key)?.to_compressed());
             args.tell(&json!({ "public": public }), &public)
         }
         Command::Add { name, file, key } => {
-            terms().and_then(|_| args.add(&client, name, file, key))
+            terms(Role::Enrol).and_then(|_| args.add(&client, name, file, key))
         }
-        Command::Renew { out, key } => args.renew(&client, &terms()?, out, key),
+        Command::Renew { out, key } => args.renew(&client, &terms(Role::Permit)?, out, key),
         Command::Revoke { name } => args.revoke(&client, name),
     }
 }
@@ -130,37 +131,37 @@ struct Terms {
     may_fetch_public: bool,
 }
 
-/// Fails if any D-TA has this customer for people.
-async fn terms(client: &Client) -> Result<Terms> {
-    let answers = join_all(
-        client
-            .names()
-            .map(|dta| client.authorities(Source::One(dta))),
-    )
-    .await;
-    let (mut customers, mut absence) = (Vec::new(), None);
-    for answer in answers {
-        match answer.map(|mut infos| infos.remove(0)) {
-            Ok((dta, info)) => {
-                let customer = info.customer.filter(|customer| customer.id.ends_with(CUSTOMER_SUFFIX)).ok_or_else(|| {
-                    refused(format!("at D-TA {dta}, this customer's id does not end in {CUSTOMER_SUFFIX}"))
-                        .remedy_is("machines need a customer of their own: their server share is public, and one of people would give away PINs")
-                })?;
-                customers.push(customer);
-            }
-            Err(error) => absence = Some(error),
+/// Names the members of a group that do not serve this need. Fails if a D-TA has this customer for people.
+async fn terms(client: &Client, need: Role) -> Result<Terms> {
+    let survey = client
+        .survey(Source::All, &[need], Wait::Briefly)
+        .await
+        .map_err(failure::client)?;
+    if let Some(offer) = survey
+        .offers
+        .iter()
+        .find(|offer| !offer.customer.id.ends_with(CUSTOMER_SUFFIX))
+    {
+        return Err(refused(format!("at D-TA {}, this customer's id does not end in {CUSTOMER_SUFFIX}", offer.dta))
+            .remedy_is("machines need a customer of their own: their server share is public, and one of people would give away PINs"));
+    }
+    if client.group().is_some() {
+        for (_, why) in survey.odd_ones(&[need]) {
+            console::print_complaint("note: ", &why);
         }
     }
-    let days = customers.iter().map(|one| one.limits.permit_days);
-    match absence {
-        Some(error) if customers.is_empty() || client.group().is_none() => {
-            Err(failure::client(error))
-        }
-        _ => Ok(Terms {
-            permit_days: days.fold(MAX_DAYS.into(), u32::min),
-            may_fetch_public: (customers.iter()).all(|one| one.roles.contains(&Role::ServerShare)),
+    let survey = survey.answered().map_err(failure::client)?;
+    let serves_public = |offer| survey.hindrance(offer, &[Role::ServerShare]).is_none();
+    Ok(Terms {
+        // If too few give permits, the request gets their refusal.
+        permit_days: survey.limits().map_or(FEWEST_DAYS, |limits| {
+            limits.permit_days.min(MAX_DAYS.into())
         }),
-    }
+        may_fetch_public: match survey.spare(&[Role::ServerShare]) {
+            Some(spare) => spare >= 0,
+            None => survey.offers.iter().all(serves_public),
+        },
+    })
 }
 
 fn of_the_suite<T>(issued: Issued<T>) -> Result<Issued<T>> {
@@ -275,7 +276,7 @@ impl MachineCommand {
     fn renew(&self, client: &Client, terms: &Terms, out: &Path, key: &KeyChoice) -> Result {
         let days = terms.permit_days;
         let last_day = PermitDate::from_day_number(today() + days.saturating_sub(1))
-            .filter(|_| days > 1)
+            .filter(|_| days >= FEWEST_DAYS)
             .ok_or_else(|| {
                 refused(
                     "the D-TAs give permits only for today, so every pass would end at midnight",
@@ -416,7 +417,7 @@ impl MachineCommand {
         (machine.current, machine.revoked) = (None, machine.identities.len());
         self.write(name, &machine)?;
         let from = wait(async {
-            terms(client).await?;
+            terms(client, Role::Revoke).await?;
             let mut latest = None;
             for identity in &machine.identities {
                 let answers = client

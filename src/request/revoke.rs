@@ -48,7 +48,7 @@ pub(crate) struct RevocationsArgs {
     /// Give each D-TA the revocations that any other lists. A group needs this regularly.
     #[arg(long, conflicts_with = "dta")]
     sync: bool,
-    /// Sync even if the lists have more than 25,000 identities together.
+    /// Pass on every list, even if they have more than 25,000 identities together.
     #[arg(long, requires = "sync")]
     force: bool,
     /// Print one JSON object.
@@ -158,7 +158,12 @@ pub(super) async fn sync(
     tell(&answers)?;
     let (done, error) = split(answers);
     if done.iter().any(|(_, synced)| synced.withheld > 0) {
-        return Err(conflict(format!("the lists have more than {MOST_SYNCED} revocations together, so nothing was synced"))
+        let left_out = done
+            .iter()
+            .filter(|(_, synced)| synced.is_left_out)
+            .map(|(dta, _)| dta.as_str());
+        let left_out = Vec::from_iter(left_out).join(" and ");
+        return Err(conflict(format!("the lists have more than {MOST_SYNCED} revocations together, so that of {left_out} was not passed on"))
             .remedy_is("one D-TA may be lying: compare the lists with `dta request revocations`; if they are right, pass --force"));
     }
     error.map_or(Ok(done), |error| Err(failure::client(error)))
@@ -169,14 +174,14 @@ fn tell_synced(answers: &[Answered<Synced>], json: bool) -> Result {
         .iter()
         .filter_map(|(dta, answer)| Some((dta, answer.as_ref().ok()?)));
     if json {
-        let done = done.map(|(dta, one)| json!({ "dta": dta, "added": one.added, "withheld": one.withheld, "unnamed": one.unnamed }));
+        let done = done.map(|(dta, one)| json!({ "dta": dta, "added": one.added, "withheld": one.withheld, "left_out": one.is_left_out, "unnamed": one.unnamed }));
         let failed = error_objects(&failures(answers));
         return print_json(&json!({ "dtas": Vec::from_iter(done), "failed": failed }));
     }
     for (dta, synced) in done {
         match synced.withheld {
             0 => println!("{dta}: {} added", synced.added),
-            withheld => println!("{dta}: lacks {withheld}"),
+            withheld => println!("{dta}: {} added, lacks {withheld}", synced.added),
         }
         if synced.unnamed > 0 {
             println!("  {}", without_names(synced.unnamed));

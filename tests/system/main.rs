@@ -53,6 +53,7 @@ mod moments;
 mod monitoring;
 mod negative;
 mod never_asks;
+mod odd_member;
 mod openapi;
 mod packages;
 mod pages;

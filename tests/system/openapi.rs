@@ -178,7 +178,18 @@ fn the_documented_messages_of_a_split_are_those_that_the_code_reads_and_writes()
         example(reference.rsplit('/').next().unwrap())
     };
     let rounds = schemas["SplitRequest"]["oneOf"].as_array().unwrap();
-    assert_eq!(rounds.len(), 5);
+    let (recall, rounds) = rounds.split_last().unwrap();
+    assert_eq!((rounds.len(), &recall["required"]), (5, &json!(["recall"])));
+    let parse = |body: &str| split::Recall::parse(body.as_bytes()).map_err(|error| error.field);
+    assert_eq!(
+        json!(parse(r#"{"recall":"k2"}"#).unwrap()),
+        json!({ "recall": "k2" })
+    );
+    assert_eq!(parse(r#"{"recall":2}"#), Err("recall".to_owned()));
+    assert_eq!(
+        parse(r#"{"recall":"k2","order":{}}"#),
+        Err("order".to_owned())
+    );
     for round in rounds {
         let mut body = json!({ "order": example("SplitOrder") });
         let members = round["properties"].as_object().unwrap();
@@ -199,6 +210,7 @@ fn the_documented_messages_of_a_split_are_those_that_the_code_reads_and_writes()
         json!({ "ready": example("SplitReady") }),
         json!({ "kept": example("SplitKept") }),
         json!({ "finished": example("SplitKept")["split"] }),
+        json!({ "recalled": { "ready": example("SplitReady"), "order": example("SplitOrder"), "wipes": [{ "key": "k1", "last_asked": 7 }] } }),
     ]) {
         let read: split::Answer = serde_json::from_value(answer.clone()).unwrap();
         assert_eq!(json!(read), answer);

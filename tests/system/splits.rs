@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::common::customer::{Customer, new_identity};
 use crate::common::process::{self, Ran, wait_for};
+use crate::common::pty::{Place, Pty};
 use crate::common::typed::says;
 use crate::common::{Dta, write_private};
 use crate::reshare_faults::{Dice, long};
@@ -261,7 +262,11 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     for part in [
         &words,
         "any 2 of these 3 parties",
-        "3 west, customer acme",
+        "the old group: all 2 parties are needed 1 east 2 north the new group",
+        &format!(
+            "3 west, customer acme {} A FURTHER PARTY",
+            west.authority_id()
+        ),
         "Joined and signed",
     ] {
         says(&shown, part);
@@ -507,6 +512,234 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
         is_refused_without(&east, identity);
     }
     permit(&customer, &new_identity()).ok();
+}
+
+#[test]
+fn a_list_that_is_too_long_or_never_comes_holds_up_no_sync_and_a_stalled_reply_no_permits() {
+    let ([east, north, west], customer) = group_of_three();
+    let revoke_at = |dta: &str| {
+        customer
+            .request(&["revoke", "--identity", &new_identity(), "--dta", dta])
+            .ok()
+    };
+    let has = |dta: &str, count: usize| {
+        let list = customer.request(&["revocations", "--dta", dta]).ok();
+        list.starts_with(&format!("{dta}: {count} revoked"))
+    };
+    let signal = |dta: &Dta, signal| dta.proxy.as_ref().unwrap().signal(signal);
+    // No call times out, so one that waited for a frozen member would never end.
+    let mut config = client::Config::load(&customer.path("customer.toml")).unwrap();
+    (config.timeout, config.retry.deadline) =
+        (Duration::from_secs(3600), Duration::from_secs(3600));
+    let (client, runtime) = (
+        client::Client::new(config).unwrap(),
+        tokio::runtime::Runtime::new().unwrap(),
+    );
+    let sync = |most| {
+        let synced = runtime
+            .block_on(client.sync_revocations(most))
+            .unwrap()
+            .into_iter();
+        Vec::from_iter(
+            synced
+                .map(|(_, one)| one.unwrap())
+                .map(|one| (one.added, one.withheld, one.is_left_out)),
+        )
+    };
+
+    for dta in ["east", "west", "west", "west"] {
+        revoke_at(dta);
+    }
+    assert_eq!(sync(2), [(0, 3, false), (1, 3, false), (1, 0, true)]);
+
+    revoke_at("north");
+    signal(&west, Signal::STOP);
+    std::thread::scope(|scope| {
+        let syncing = scope.spawn(|| sync(100));
+        wait_for("the sync of the others", || has("east", 2));
+        signal(&west, Signal::CONT);
+        assert_eq!(
+            syncing.join().unwrap(),
+            [(4, 0, false), (3, 0, false), (1, 0, false)]
+        );
+    });
+
+    // The command gives up on a member after a third of the timeout, and makes no further attempt.
+    revoke_at("east");
+    signal(&west, Signal::STOP);
+    let ran = customer.sh(
+        "sed '1i attempts = 1000\\ndeadline_seconds = 3600' customer.toml >patient.toml
+        dta request revocations --sync --config patient.toml",
+    );
+    says(
+        &ran.stdout,
+        "east: 0 added\nnorth: 1 added\nwest: NOT SYNCED: D-TA west: did not answer within 5 seconds",
+    );
+    ran.failed(1);
+
+    // West is frozen, so the reply comes from east and north. Then north stalls in the middle of it.
+    let people = Vec::from_iter((0..768).map(|_| new_identity().parse().unwrap()));
+    let days = client::DayRange {
+        from: day(0).parse().unwrap(),
+        days: 2,
+    };
+    let mut chunks = runtime
+        .block_on(client.permit_chunks(&people, days, None, client::Source::All))
+        .unwrap();
+    let mut next = || {
+        runtime
+            .block_on(chunks.next())
+            .unwrap()
+            .map(|chunk| chunk.share.permits.len())
+    };
+    let first = next().unwrap();
+    signal(&north, Signal::STOP);
+    signal(&west, Signal::CONT);
+    assert_eq!(
+        first + std::iter::from_fn(next).sum::<usize>(),
+        2 * people.len()
+    );
+    assert!(has(&east.name, 6));
+}
+
+#[test]
+fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
+    let mut dtas = ["east", "north", "west"].map(solo);
+    let customer = Customer::of(&dtas.each_ref(), "acme");
+    dtas[2].sh("dta backup --out early.backup").ok();
+    let directory = customer.path(".");
+    let at_a_terminal = |flags: &str| {
+        let place = Place {
+            directory: &directory,
+            environment: &[],
+            term: "dumb",
+        };
+        Pty::start(
+            place,
+            &Vec::from_iter(format!("request split --no-wait {flags}").split_whitespace()),
+        )
+    };
+
+    // A script is warned, and a person is asked.
+    let ran = customer.try_split(&["--new"]);
+    says(
+        flat(ran.failed(6)),
+        "warning: without --threshold, the new group needs 3 of its 3 parties, so 0 may be away",
+    );
+    let mut terminal = at_a_terminal("--new --restart");
+    terminal
+        .answer("Threshold, 2 to 3: ", "1")
+        .expect("not a number in this range");
+    terminal
+        .answer("Threshold, 2 to 3: ", "2")
+        .expect("any 2 of these 3 parties");
+    assert_eq!(terminal.end().code, 6);
+    let (all, words) = (dtas.each_ref(), customer.order_split(&["--new"]));
+    says(
+        flat(customer.join(all[0], &all, &words, &[]).stderr),
+        "the old group: all 3 parties are needed 1 east 2 north 3 west the new group: any 2 of these 3 parties A LOWER THRESHOLD: 2 instead of 3",
+    );
+    customer.all_join(&all, &words);
+    customer.try_split(&[]).ok();
+
+    // The members remember the order and the last request across a restart.
+    customer.sh("rm customer.toml.split; dta request server-share --config customer.toml.old --dta east").ok();
+    for dta in &mut dtas {
+        dta.sh("dta backup --out split.backup").ok();
+    }
+    restart(&mut dtas[0]);
+    let mut terminal = at_a_terminal("--finish");
+    terminal
+        .expect("east: the old key k1 was last asked for at 2")
+        .expect("north: the old key k1 was not asked for");
+    terminal
+        .answer("Wipe the old keys?", "n")
+        .expect("nothing was wiped");
+    assert_eq!((terminal.end().code, served(&dtas[0]).len()), (6, 2));
+    write_private(&customer.path("customer.toml.split"), "{");
+    let mut terminal = at_a_terminal("--finish");
+    terminal
+        .answer("Wipe the old keys?", "y")
+        .expect("The split is finished");
+    assert_eq!(terminal.end().code, 0);
+    assert!(dtas.iter().all(|dta| served(dta) == ["k2"]));
+
+    parts_are_never_added(&customer);
+
+    // West loses its part k2. Servers may still pin it, so that name stays unused, also once the log is not read again.
+    let west = &mut dtas[2];
+    west.authority.as_mut().unwrap().terminate();
+    west.sh("mv state lost; dta ceremony restore --backup early.backup --state-dir state --hsm-config $HSM --audit lost/audit --accept-older").ok();
+    west.start_authority();
+    west.unlock(&[1]);
+    assert_eq!(west.sh("cat state/key-names.json").ok(), r#"{"acme":"k2"}"#);
+    let all = dtas.each_ref();
+    let words = customer.order_split(&["--restart"]);
+    let shown = flat(customer.join(all[0], &all, &words, &[]).stderr);
+    says(
+        &shown,
+        "the old group: 2 of its 3 parties are needed 1 east 2 north 3 west",
+    );
+    assert!(
+        !shown.contains("LOWER") && !shown.contains("FURTHER") && !shown.contains("NEW"),
+        "{shown}"
+    );
+    customer.all_join(&all, &words);
+    customer.try_split(&[]).ok();
+    assert_eq!(served(all[2]), ["k1", "k3"]);
+    let old = customer.sh("dta request server-share --config customer.toml.old --dta west");
+    says(flat(old.failed(4)), "there is no master key k2");
+    customer.finish_split(&all);
+
+    // A rotation keeps the threshold, and a holder elsewhere sees today's group.
+    all[2].sh("dta customer retire acme k1 --yes k1").ok();
+    for dta in all {
+        dta.sh("dta customer rotate acme").ok();
+    }
+    customer.pin_again(&all, "");
+    let words = customer.order_split(&["--new"]);
+    assert_eq!(customer.journal()["order"]["threshold"], 2);
+    customer.join(all[0], &all, &words, &[]).ok();
+    let shown = all[0].sh("dta customer join acme --request --out request.txt
+        dta answer request.txt --purpose split $KEY1 --out answer.txt 2>&1");
+    let shown = flat(shown.ok());
+    says(&shown, "the old group: 2 of its 3 parties are needed");
+    assert!(!shown.contains("LOWER"), "{shown}");
+}
+
+/// With a file that has lost its `[group]` and its numbers.
+fn parts_are_never_added(customer: &Customer) {
+    customer
+        .sh("sed '/^number = /d; /^.group/,$d' customer.toml >lost.toml")
+        .ok();
+    let (identity, said) = (
+        new_identity(),
+        "it is a member of a group, but customer.toml has no [group]",
+    );
+    for call in [
+        "key",
+        "server-share",
+        "client-share --identity $I",
+        "time-permit --identity $I",
+    ] {
+        let ran = customer.sh(&format!(
+            "I={identity}; dta request {call} --config lost.toml"
+        ));
+        says(flat(ran.failed(4)), said);
+    }
+    customer
+        .sh("dta request server-share --config lost.toml --dta east")
+        .ok();
+    let client =
+        client::Client::new(client::Config::load(&customer.path("lost.toml")).unwrap()).unwrap();
+    let (identity, recipient) = (
+        identity.parse().unwrap(),
+        wire::sealed::RecipientKey::derive(&[7; 32]).public(),
+    );
+    let sealed = tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(client.sealed_client_shares(&identity, recipient));
+    says(base::error::causes(&sealed.unwrap_err()), said);
 }
 
 #[test]

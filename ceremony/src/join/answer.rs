@@ -71,7 +71,11 @@ impl Signer<'_> {
                 .remedy_is("use the holder key whose public key is in the manifest")
             })?;
         let mut lines = answering::describe(&recognised, Some(slot));
-        lines.extend(group::describe(&request.order, &request.members));
+        lines.extend(group::describe(
+            &request.order,
+            &request.members,
+            request.before.as_ref(),
+        ));
         lines.extend(group::read_out(&request.order));
         for note in answering::notes(&recognised) {
             lines.extend(console::wrapped("note: ", &note));
@@ -94,6 +98,7 @@ impl Signer<'_> {
             "words": words::of_hash(&split.0),
             "order": request.order,
             "members": request.members,
+            "before": request.before,
         });
         let session = request.session.session.session;
         Ok((

@@ -153,8 +153,12 @@ impl JoinArgs {
     fn join(&self, report: &SplitReport) -> Result<SplitReport> {
         let parties = self.parties.iter().map(|list| group::read_party(list));
         let parties = parties.collect::<Result<Vec<_>>>()?;
-        let joined = report.joined.as_ref().map(|joined| &joined.order);
-        let order = report.offered.as_ref().or(joined).ok_or_else(|| {
+        let joined = report
+            .joined
+            .as_ref()
+            .map(|joined| (&joined.order, &joined.before));
+        let offered = report.offered.as_ref().map(|order| (order, &report.before));
+        let (order, before) = offered.or(joined).ok_or_else(|| {
             refused(format!("customer {} has sent no order for a split", self.name))
                 .remedy_is("the customer begins with `dta request split`; after a restart here, it must ask again")
         })?;
@@ -164,7 +168,7 @@ impl JoinArgs {
                  join, and tell the other operators",
             )
         })?;
-        tell_lines(&group::describe(order, &names))?;
+        tell_lines(&group::describe(order, &names, before.as_deref()))?;
         // The words are not on the screen yet, so they can only come from the customer.
         match &self.words {
             Some(typed) => compare(typed, order)?,
@@ -193,6 +197,7 @@ impl JoinArgs {
         let Some(JoinedSplit {
             order,
             members,
+            before,
             consent: Some(consent),
             ..
         }) = report.joined.clone()
@@ -210,6 +215,7 @@ impl JoinArgs {
             manifest_chain(&self.socket)?,
             order,
             members,
+            before.map(|order| *order),
         )?)
     }
 
@@ -221,7 +227,7 @@ impl JoinArgs {
             let group = self
                 .parties
                 .is_empty()
-                .then(|| group::describe(&joined.order, &joined.members));
+                .then(|| group::describe(&joined.order, &joined.members, joined.before.as_deref()));
             for line in group
                 .into_iter()
                 .flatten()

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Dialler, Final, programsAgent } from './dial.js';
-import { Refused, Unavailable } from './errors.js';
+import { ConfigError, Refused, Unavailable } from './errors.js';
 import { send, signedPost, verify } from './http.js';
 import { ed25519Key, keyid, sha256 } from './keys.js';
 import { mpin } from './mpin.js';
@@ -39,7 +39,14 @@ export class Dta {
     const { base, reply } = await this.post(path, { ...body, key: key.version, recipient }, signal);
     const [sealed] = reply.chunks ?? [reply];
     const info = Buffer.concat([Buffer.from('dta reply v1'), Buffer.from(this.pins.authority, 'hex'), sha256(base)]);
-    return json(mpin('open', seed, info, sealed.enc, sealed.ciphertext));
+    const issued = json(mpin('open', seed, info, sealed.enc, sealed.ciphertext));
+    if (issued.part && !this.config.group) {
+      throw new ConfigError(
+        `D-TA ${this.pins.name}: it is a member of a group, but customer.toml has no [group]; ` +
+          'use the file as `dta request split` wrote it',
+      );
+    }
+    return issued;
   }
 
   /** @param {string} what @param {MasterKey} key @param {string} proof @param {string[]} statements */

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use mpin::group::Combine;
@@ -16,6 +17,7 @@ use crate::dta::{By, Dta, Manner, SealedShare, Verified};
 use crate::error::{ClientError, DtaError};
 use crate::group::Group;
 use crate::race::{Errand, GRACE, Race, complaint};
+use crate::revoke::Answered;
 use crate::tickets::{TicketOrder, Tickets};
 use crate::together::{Together, Which};
 
@@ -164,7 +166,7 @@ impl Client {
             dta.client_share(&by, &identity, version).await
         };
         let (shares, keys) =
-            self.collect(question.group, question.enough(Errand::Issue, call).await?)?;
+            self.collect(&question, question.enough(Errand::Issue, call).await?)?;
         let share = keys.combine(shares)?;
         Ok(keys.issued(share))
     }
@@ -208,9 +210,13 @@ impl Client {
         };
         let Some(group) = group else {
             let each = asked.iter().map(|one| async move {
-                call(one.clone())
+                let share = call(one.clone())
                     .await
-                    .map_err(|source| failed(&one.dta, source))
+                    .map_err(|source| failed(&one.dta, source))?;
+                match one.dta.pins_a_part(&one.by).await {
+                    Some(key) => Err(failed(&one.dta, DtaError::stray_part(key))),
+                    None => Ok(share),
+                }
             });
             return try_join_all(each).await;
         };
@@ -240,7 +246,7 @@ impl Client {
         let question = self.signed(source, which.into())?;
         let call = |Asked { dta, by, version }| async move { dta.server_share(&by, version).await };
         let (shares, keys) =
-            self.collect(question.group, question.enough(Errand::Issue, call).await?)?;
+            self.collect(&question, question.enough(Errand::Issue, call).await?)?;
         let share = keys.combine(shares)?;
         Ok(keys.issued(share))
     }
@@ -303,7 +309,13 @@ impl Client {
         &self,
         source: Source<'_>,
     ) -> Result<Vec<(String, AuthorityInfo)>, ClientError> {
-        self.signed(source, Which::Only)?.authorities().await
+        let question = self.signed(source, Which::Only)?;
+        let call = |Asked { dta, by, .. }| async move { Ok(dta.introduction(&by).await?.info) };
+        let infos = question.enough(Errand::Other, call).await?;
+        Ok(infos
+            .into_iter()
+            .map(|(dta, info)| (dta.name().to_owned(), info))
+            .collect())
     }
 
     /// Sends one round of a split to a D-TA, for `dta request split`. Returns the body of the verified reply.
@@ -381,6 +393,7 @@ impl Client {
         }
         let question = Question {
             group,
+            is_for_the_whole: source == Source::All,
             asked,
             reserves: Vec::new(),
         };
@@ -410,12 +423,16 @@ impl Client {
     /// Splits the D-TAs' answers into the issued values and their keys, and checks that those may be combined.
     pub(crate) fn collect<T>(
         &self,
-        group: Option<&Group>,
+        question: &Question<'_>,
         answers: Vec<(&Dta, Verified<T>)>,
     ) -> Result<(Vec<T>, Keys), ClientError> {
-        let keys = match group {
-            Some(group) => Keys::of_group(group, &self.dtas, &answers),
-            None => Keys::of_each(&answers)?,
+        let part = answers
+            .iter()
+            .find(|(_, one)| one.is_part && question.is_for_the_whole);
+        let keys = match (question.group, part) {
+            (Some(group), _) => Keys::of_group(group, &self.dtas, &answers),
+            (None, Some((dta, part))) => return Err(failed(dta, DtaError::stray_part(part.key))),
+            (None, None) => Keys::of_each(&answers)?,
         };
         let named = || keys.keys.iter().map(|key| (key.dta.as_str(), key.key));
         if answers.len() > 1 && !self.together.allows(named()) {
@@ -462,6 +479,8 @@ pub(crate) struct Asked {
 /// The D-TAs to ask. Without a group, all of them must answer.
 pub(crate) struct Question<'a> {
     pub(crate) group: Option<&'a Group>,
+    /// Whether the caller wants the customer's whole key at work, and not one D-TA's.
+    is_for_the_whole: bool,
     pub(crate) asked: Vec<Asked>,
     /// The members to ask only if the others fail or take long.
     pub(crate) reserves: Vec<String>,
@@ -469,7 +488,11 @@ pub(crate) struct Question<'a> {
 
 impl Question<'_> {
     fn has_t_parties(&self) -> bool {
-        let names = self.asked.iter().map(|one| one.dta.name());
+        self.are_t_parties(self.asked.iter().map(|one| one.dta.name()))
+    }
+
+    /// Never without a group.
+    pub(crate) fn are_t_parties<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> bool {
         self.group.is_some_and(|group| group.spare(names) >= 0)
     }
 
@@ -498,12 +521,23 @@ impl Question<'_> {
         answers.collect()
     }
 
-    pub(crate) async fn authorities(&self) -> Result<Vec<(String, AuthorityInfo)>, ClientError> {
-        let infos = self.enough(Errand::Other, |Asked { dta, by, .. }| async move {
-            dta.authority(&by).await
-        });
-        let named = |(dta, info): (&Dta, _)| (dta.name().to_owned(), info);
-        Ok(infos.await?.into_iter().map(named).collect())
+    /// Waits for every D-TA's answer.
+    pub(crate) async fn each<T, Call>(&self, call: impl Fn(Asked) -> Call) -> Vec<Answered<T>>
+    where
+        Call: Future<Output = Result<T, DtaError>>,
+    {
+        let results = join_all(self.asked.iter().cloned().map(call)).await;
+        self.asked
+            .iter()
+            .map(|one| &*one.dta)
+            .zip(results)
+            .map(answered)
+            .collect()
+    }
+
+    /// How long the other members get once t parties have answered, where their answers still matter.
+    pub(crate) fn patience(&self) -> Duration {
+        self.asked[0].dta.timeout() / 3
     }
 }
 
@@ -593,6 +627,13 @@ impl Keys {
             keys: self.keys,
         }
     }
+}
+
+pub(crate) fn answered<T>((dta, result): (&Dta, Result<T, DtaError>)) -> Answered<T> {
+    (
+        dta.name().to_owned(),
+        result.map_err(|source| failed(dta, source)),
+    )
 }
 
 pub(crate) fn failed(dta: &Dta, source: DtaError) -> ClientError {

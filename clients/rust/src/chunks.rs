@@ -1,14 +1,22 @@
 //! Permits for lists of any length, from one or several D-TAs, chunk by chunk.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::sleep;
 use wire::api::{
-    IdentityHex, KeyVersion, MAX_CHUNK_PERMITS, MAX_IDENTITIES, PermitDate, TimePermitRequest,
+    IdentityHex, KeyVersion, MAX_CHUNK_PERMITS, MAX_IDENTITIES, PermitDate, Role, TimePermitRequest,
 };
 
 use crate::call::{Asked, Client, DayRange, Issued, Keys, Permit, Question, failed};
 use crate::dta::{PermitStream, SharedPoints, Verified, VerifiedChunk};
 use crate::error::{ClientError, DtaError};
 use crate::race::{self, Errand};
+use crate::survey::Wait;
+
+/// How far a member's reply may fall behind another's. Asking anew counts against the others' rate limits once more.
+const LONGEST_LAG: Duration = Duration::from_secs(2);
 
 /// The permits for a run of consecutive identities in the list.
 #[derive(Debug)]
@@ -35,7 +43,7 @@ pub struct Revoked {
 /// A running fetch of permits. Dropping it cancels the work, at the D-TAs too.
 ///
 /// If a reply is cut short, the fetch resumes at the missing chunk, as long as each attempt delivers at least one
-/// chunk. In a group, the t parties whose first chunks come first are read in step. If one of them fails, the fetch
+/// chunk. In a group, the t parties whose first chunks come first are read in step. If one fails or lags, the fetch
 /// resumes with the others, as far as they can.
 pub struct PermitChunks<'a> {
     client: &'a Client,
@@ -66,10 +74,14 @@ impl<'a> PermitChunks<'a> {
         let each = usize::from(days.days.max(1));
         let mut most = MAX_CHUNK_PERMITS;
         if identities.len() > 1 {
-            let infos = question.authorities().await?;
-            let limits = infos.iter().filter_map(|(_, info)| info.customer.as_ref());
-            let limits = limits.map(|customer| customer.limits.permits_at_once as usize);
-            most = limits.min().unwrap_or(most);
+            let survey = question
+                .survey(&[Role::Permit], Wait::No)
+                .await
+                .answered()?;
+            // If too few give permits, the request gets their refusal.
+            most = survey
+                .limits()
+                .map_or(most, |limits| limits.permits_at_once as usize);
         }
         let at_once = (most / each).clamp(1, MAX_IDENTITIES);
         let batches: Vec<_> = identities.chunks(at_once).collect();
@@ -177,8 +189,7 @@ impl<'a> PermitChunks<'a> {
         &mut self,
         mut replies: Replies,
     ) -> Result<(Replies, Vec<Verified<VerifiedChunk>>), ClientError> {
-        let (streams, is_group) = (replies.streams.iter_mut(), self.question.group.is_some());
-        let results = join_all(streams.map(|stream| next_chunk(stream, is_group))).await;
+        let results = self.next_of_each(&mut replies.streams).await;
         let (is_cut, mut chunks) = (results.iter().any(is_cut), Vec::new());
         for (stream, result) in replies.streams.iter().zip(results) {
             match (result, self.question.group) {
@@ -198,6 +209,44 @@ impl<'a> PermitChunks<'a> {
         self.ask(replies.request).await
     }
 
+    /// Once one member has sent its chunk, another gets only so long if the group can do without it.
+    async fn next_of_each(
+        &self,
+        streams: &mut [PermitStream],
+    ) -> Vec<Result<Verified<VerifiedChunk>, DtaError>> {
+        let (question, one_has_sent) = (&self.question, &watch::Sender::new(false));
+        let can_do_without = |name: &str| {
+            let well = question
+                .asked
+                .iter()
+                .map(|one| &one.dta)
+                .filter(|dta| dta.standing.borrow().is_well());
+            let others = well.map(|dta| dta.name()).filter(|other| {
+                *other != name && !question.reserves.iter().any(|one| one == other)
+            });
+            question.are_t_parties(others)
+        };
+        let each = streams.iter_mut().map(|stream| {
+            let is_spare = can_do_without(stream.dta.name());
+            async move {
+                let lagging = async {
+                    let _ = one_has_sent.subscribe().wait_for(|has| *has).await;
+                    sleep(LONGEST_LAG).await;
+                };
+                let chunk = tokio::select! {
+                    biased;
+                    chunk = next_chunk(stream, question.group.is_some()) => chunk,
+                    () = lagging, if is_spare => Err(DtaError::Timeout(LONGEST_LAG)),
+                };
+                if chunk.is_ok() {
+                    one_has_sent.send_replace(true);
+                }
+                chunk
+            }
+        });
+        join_all(each).await
+    }
+
     fn combined(
         &mut self,
         Replies { request, streams }: &Replies,
@@ -206,7 +255,7 @@ impl<'a> PermitChunks<'a> {
         let dtas = || streams.iter().map(|stream| &*stream.dta);
         let (of_dtas, keys) = self
             .client
-            .collect(self.question.group, dtas().zip(chunks).collect())?;
+            .collect(&self.question, dtas().zip(chunks).collect())?;
         let versions = keys.versions();
         // The request named no key, and a D-TA rotated its key between chunks. All permits must use the same keys.
         if *self.keys.get_or_insert_with(|| versions.clone()) != versions {

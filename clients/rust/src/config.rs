@@ -37,7 +37,7 @@ use base::text::{self, Text};
 use file::{File, check_names};
 use mpin::Commitment;
 use rustix::fs::{Access, access};
-use wire::api::{AuthorityIdHex, KeyVersion, Suite};
+use wire::api::{AuthorityIdHex, KeyVersion, MasterKeyInfo, Suite};
 use wire::import::import_signing_key;
 use wire::keys::{SigningKey, VerifyingKey};
 
@@ -93,6 +93,13 @@ pub struct KeyPin {
     pub suite: Suite,
     /// Already validated as a point.
     pub commitment: Commitment,
+}
+
+impl KeyPin {
+    /// Whether a D-TA describes this very key.
+    pub fn is_of(&self, key: &MasterKeyInfo) -> bool {
+        self.suite == key.suite && self.commitment.to_compressed() == *key.commitment.as_bytes()
+    }
 }
 
 impl Config {

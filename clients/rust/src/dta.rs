@@ -15,10 +15,10 @@ use mpin::{
     ClientShare, Commitment, Identity, IdentityPoint, KeyContext, KnowledgeProof, ProofVersion,
     ServerShare, ShareProof, Statement,
 };
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, OnceCell, watch};
 use wire::api::{
-    AUTHORITY_PATH, AuthorityIdHex, AuthorityInfo, CLIENT_SHARES_PATH, ClientShareReply,
-    ClientShareRequest, CommitmentHex, IdentityHex, KeyVersion, MasterKeyInfo, ProofHex,
+    AUTHORITY_PATH, AuthorityIdHex, CLIENT_SHARES_PATH, ClientShareReply, ClientShareRequest,
+    CommitmentHex, IdentityHex, Introduction, KeyVersion, MasterKeyInfo, PartInfo, ProofHex,
     RecipientHex, SERVER_SHARES_PATH, SPLITS_PATH, ServerShareReply, ServerShareRequest, Suite,
     share_proof_context,
 };
@@ -47,6 +47,7 @@ pub(crate) struct Dta {
     log: Arc<SeenLog>,
     seen_key: SeenResponseKey,
     response_key: Mutex<Option<VerifyingKey>>,
+    parts: OnceCell<Vec<PartInfo>>,
     /// Kept only for a member of a group.
     pub(crate) standing: watch::Sender<Standing>,
 }
@@ -80,6 +81,8 @@ pub(crate) struct Verified<T> {
     pub(crate) value: T,
     pub(crate) key: KeyVersion,
     pub(crate) pin: KeyPin,
+    /// Whether the D-TA says that this key is a part.
+    pub(crate) is_part: bool,
 }
 
 impl Dta {
@@ -93,6 +96,7 @@ impl Dta {
             timeout: manner.timeout,
             retry: manner.retry,
             response_key: Mutex::new(None),
+            parts: OnceCell::new(),
             standing: watch::Sender::default(),
         })
     }
@@ -143,6 +147,11 @@ impl Dta {
         self.timeout
     }
 
+    /// How long all attempts of one call may take.
+    pub(crate) fn deadline(&self) -> Duration {
+        self.retry.deadline
+    }
+
     /// Sends one round of a split, which may be repeated. Returns the body of the verified reply.
     pub(crate) async fn split_round(&self, by: &By, body: Vec<u8>) -> Result<Vec<u8>, DtaError> {
         Ok(self
@@ -187,6 +196,7 @@ impl Dta {
             value: share,
             key: reply.key,
             pin,
+            is_part: reply.part,
         })
     }
 
@@ -247,19 +257,30 @@ impl Dta {
             value: share,
             key: reply.key,
             pin,
+            is_part: reply.part,
         })
     }
 
     /// Fetches the D-TA's information about itself and the caller. Verifies the proof of knowledge of every commitment.
-    pub(crate) async fn authority(&self, by: &By) -> Result<AuthorityInfo, DtaError> {
+    pub(crate) async fn introduction(&self, by: &By) -> Result<Introduction, DtaError> {
         let answer = self.call(by, Ask::get(AUTHORITY_PATH)).await?;
-        let info = AuthorityInfo::parse(&answer.body)?;
-        if let Some(customer) = &info.customer {
+        let introduction = Introduction::parse(&answer.body)?;
+        if let Some(customer) = &introduction.info.customer {
             for key in &customer.keys {
                 self.check_knowledge(&customer.id, key)?;
             }
         }
-        Ok(info)
+        Ok(introduction)
+    }
+
+    /// Whether the last pinned key is a part. For replies that only a device can open, so the D-TA is asked once.
+    pub(crate) async fn pins_a_part(&self, by: &By) -> Option<KeyVersion> {
+        let ask = || async { self.introduction(by).await.map(|said| said.parts) };
+        let (parts, (key, _)) = (
+            self.parts.get_or_try_init(ask).await.ok()?,
+            self.pins.keys.last_key_value()?,
+        );
+        parts.iter().any(|part| part.key == *key).then_some(*key)
     }
 
     /// Looks up the pin for the key that a reply names. The reply's own commitment is only compared with the pin, never

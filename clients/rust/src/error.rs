@@ -167,7 +167,7 @@ pub enum DtaError {
     #[error("the HTTP exchange failed")]
     Http(#[source] hyper::Error),
     /// The call timed out.
-    #[error("did not answer within {} seconds", .0.as_secs())]
+    #[error("{}", late(*.0))]
     Timeout(Duration),
     /// The reply exceeds the size limit.
     #[error("the reply is longer than {most} bytes")]
@@ -209,8 +209,8 @@ pub enum DtaError {
     /// A signed refusal or failure.
     #[error("{0}")]
     Refused(Problem),
-    /// A signed reply that does not have the documented form.
-    #[error("its reply does not have the documented form")]
+    /// A signed reply that does not have the documented form, or that has `part` though there is no group.
+    #[error("{}", misshapen(.0))]
     Form(#[from] FieldError),
     /// A signed reply that is sealed to another key, or for another request.
     #[error("its reply cannot be opened")]
@@ -306,13 +306,28 @@ impl From<LogError> for DtaError {
     }
 }
 
+/// The member of a reply by which a part says that it is one.
+const PART: &str = "part";
+
 impl DtaError {
+    /// The key is a part, and its shares were about to be added. Programs match on every variant, so this has none of
+    /// its own.
+    pub fn stray_part(key: KeyVersion) -> Self {
+        DtaError::Form(FieldError {
+            field: PART.to_owned(),
+            reason: format!("master key {key} is one party's part of a group's key"),
+        })
+    }
+
     /// What the user can do about this error.
     pub fn remedy(&self) -> Option<String> {
         let fixed = match self {
             DtaError::Log(error) => return Some(error.remedy()),
             DtaError::ResponseKey(error) => return Some(error.remedy()),
             DtaError::Refused(problem) => problem.remedy(),
+            DtaError::Form(error) if error.field == PART => Some(
+                "use customer.toml as `dta request split` wrote it, with [group] and each `number`",
+            ),
             DtaError::Unverified {
                 claim: Some(claim), ..
             } => claim.remedy(),
@@ -343,6 +358,20 @@ impl DtaError {
             _ => None,
         };
         fixed.map(str::to_owned)
+    }
+}
+
+fn late(waited: Duration) -> String {
+    match waited.as_secs() {
+        0 => "has not answered yet".to_owned(),
+        seconds => format!("did not answer within {seconds} seconds"),
+    }
+}
+
+fn misshapen(error: &FieldError) -> &'static str {
+    match error.field.as_str() {
+        PART => "it is a member of a group, but customer.toml has no [group]",
+        _ => "its reply does not have the documented form",
     }
 }
 

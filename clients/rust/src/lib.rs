@@ -6,6 +6,7 @@
 //! | [`mpin_id`] | a salted `mpin_id`; a D-TA sees only its hash |
 //! | [`Client`] | asks one or all D-TAs for shares and permits |
 //! | [`Group`] | D-TAs of which any t parties serve |
+//! | [`Survey`] | which members serve, and the limits of their group |
 //!
 //! The client trusts nothing from the network without checking it. The TLS certificate only determines who can read the
 //! request.
@@ -48,6 +49,7 @@ mod race;
 mod retry;
 mod revoke;
 mod seen;
+mod survey;
 mod sync;
 mod tickets;
 mod tls;
@@ -64,7 +66,8 @@ pub use group::Group;
 pub use retry::Retry;
 pub use revoke::{Answered, Revocations};
 pub use seen::{LogError, ResponseKeyError};
+pub use survey::{Offer, Survey, Wait};
 pub use sync::{MOST_SYNCED, Synced};
 pub use tickets::{TicketOrder, Tickets};
 pub use together::{Together, Which};
-pub use wire::api::{IdentityHex, KeyVersion, PermitDate, Suite};
+pub use wire::api::{IdentityHex, KeyVersion, PermitDate, Role, Suite};

@@ -14,10 +14,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::ProblemType;
 
-use crate::call::{Asked, Question, failed};
+use crate::call::{Asked, Question, answered, failed};
 use crate::dta::Dta;
 use crate::error::{ClientError, DtaError};
 use crate::group::Group;
+use crate::revoke::Answered;
 
 /// How long a healthy member may lag behind the others.
 pub(crate) const GRACE: Duration = Duration::from_millis(300);
@@ -46,6 +47,10 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
+    pub(crate) fn is_well(&self) -> bool {
+        self.failure().is_none() && self.late.len() < MOST_LATE
+    }
+
     /// A member in trouble gets one call at a time, which finds out when it is back.
     fn is_behind(&self) -> bool {
         self.late.len() >= self.failure().map_or(MOST_LATE, |_| 1)
@@ -283,10 +288,11 @@ where
     }
 
     /// Every member's outcome, in the order of the file. One that has not answered has timed out.
-    pub(crate) fn outcomes(
-        self,
-        waited: Duration,
-    ) -> impl Iterator<Item = (&'a Dta, Result<T, DtaError>)> {
+    pub(crate) fn answered(self, waited: Duration) -> Vec<Answered<T>> {
+        self.outcomes(waited).map(answered).collect()
+    }
+
+    fn outcomes(self, waited: Duration) -> impl Iterator<Item = (&'a Dta, Result<T, DtaError>)> {
         self.members
             .iter()
             .zip(self.lanes)

@@ -4,17 +4,19 @@
 //! it. In a group it takes k - t + 1 parties: see [`Group::in_force`](crate::Group::in_force). Each D-TA is asked
 //! separately, so one that is down does not stop the others.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use tokio::time::Instant;
+use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 use wire::api::{
     FieldError, IdentityHex, LiftRequest, MAX_REVOCATIONS, PermitDate, RevocationInfo,
     RevocationList, RevokeRequest,
 };
 
-use crate::call::{Asked, Client, Question, Source, failed};
-use crate::dta::Dta;
+use crate::call::{Asked, Client, Question, Source, answered};
 use crate::error::{ClientError, DtaError};
 use crate::race::{Errand, Race};
 use crate::together::Which;
@@ -68,7 +70,7 @@ impl Client {
             && race.advance().await
         {}
         race.linger(FOR_THE_REST).await;
-        Ok(race.outcomes(begun.elapsed()).map(answered).collect())
+        Ok(race.answered(begun.elapsed()))
     }
 
     /// Lifts a revocation, so that this identity gets permits again. In a group, every member must lift it, or the
@@ -88,7 +90,8 @@ impl Client {
         Ok(self.signed(source, Which::Only)?.each(call).await)
     }
 
-    /// Lists the revoked identities at each D-TA.
+    /// Lists the revoked identities at each D-TA. Once t parties of a group have answered, a member that takes more than
+    /// a third of `timeout_seconds` for a page counts as timed out.
     ///
     /// # Errors
     /// As [`Client::revoke`].
@@ -96,32 +99,48 @@ impl Client {
         &self,
         source: Source<'_>,
     ) -> Result<Vec<Answered<Revocations>>, ClientError> {
-        let call = |Asked { dta, by, .. }| async move { dta.revocations(&by).await };
-        Ok(self.signed(source, Which::Only)?.each(call).await)
+        let question = self.signed(source, Which::Only)?;
+        let lists: BTreeMap<_, _> = question.lists().collect().await;
+        let dtas = question.asked.iter().map(|one| &*one.dta);
+        Ok(dtas.zip(lists.into_values()).map(answered).collect())
     }
 }
 
 impl Question<'_> {
-    /// Waits for every D-TA's answer.
-    async fn each<T, Call>(&self, call: impl Fn(Asked) -> Call) -> Vec<Answered<T>>
-    where
-        Call: Future<Output = Result<T, DtaError>>,
-    {
-        let results = join_all(self.asked.iter().cloned().map(call)).await;
-        self.asked
+    /// Asks each D-TA for its list, and yields the answers as they come. Once t parties of a group have given theirs, a
+    /// member gets [`Question::patience`] for each further page, and the deadline of one call for all of them.
+    pub(crate) fn lists(&self) -> impl Stream<Item = (usize, Result<Revocations, DtaError>)> {
+        let listed = Arc::new(watch::Sender::new(Vec::<&str>::new()));
+        let each = self
+            .asked
             .iter()
-            .map(|one| &*one.dta)
-            .zip(results)
-            .map(answered)
-            .collect()
+            .enumerate()
+            .map(|(at, Asked { dta, by, .. })| {
+                let listed = Arc::clone(&listed);
+                async move {
+                    let after_the_others = |time| {
+                        let mut listed = listed.subscribe();
+                        async move {
+                            let _ = listed
+                                .wait_for(|names| self.are_t_parties(names.iter().copied()))
+                                .await;
+                            sleep(time).await;
+                            DtaError::Timeout(time)
+                        }
+                    };
+                    let list = tokio::select! {
+                        biased;
+                        list = dta.revocations(by, || after_the_others(self.patience())) => list,
+                        late = after_the_others(dta.deadline()) => Err(late),
+                    };
+                    if list.is_ok() {
+                        listed.send_modify(|names| names.push(dta.name()));
+                    }
+                    (at, list)
+                }
+            });
+        FuturesUnordered::from_iter(each)
     }
-}
-
-fn answered<T>((dta, result): (&Dta, Result<T, DtaError>)) -> Answered<T> {
-    (
-        dta.name().to_owned(),
-        result.map_err(|source| failed(dta, source)),
-    )
 }
 
 /// Twice the pages that the 50,000 revocations of one customer fill.

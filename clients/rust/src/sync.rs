@@ -1,15 +1,19 @@
 //! Gives each D-TA the revocations that any other lists. It only adds.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use base::time::unix_seconds;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use tokio::time::timeout;
 use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevokeRequest};
 
-use crate::call::{Asked, Client, Source, failed};
+use crate::call::{Asked, Client, Source, answered};
 use crate::error::{ClientError, DtaError};
+use crate::race::GRACE;
 use crate::revoke::{Answered, Revocations};
 use crate::together::Which;
 
@@ -23,15 +27,19 @@ pub const MOST_SYNCED: usize = 25_000;
 pub struct Synced {
     /// How many revocations it got, or now enforces from an earlier day.
     pub added: usize,
-    /// How many it lacks because the lists together are beyond the limit.
+    /// How many it lacks because they are only in lists that were left out.
     pub withheld: usize,
+    /// Whether its own list was not passed on, because that would have gone beyond the limit.
+    pub is_left_out: bool,
     /// How many it still enforces without knowing their identities. No other D-TA can get those.
     pub unnamed: u64,
 }
 
 impl Client {
-    /// Gives each D-TA that answers what any other lists, from the earliest listed day. Sends nothing if all lists
-    /// together have more than `most` identities: see [`MOST_SYNCED`].
+    /// Gives each D-TA that answers what any other lists, from the earliest listed day. It passes on at most `most`
+    /// identities, and leaves out the longest lists if there are more: see [`MOST_SYNCED`].
+    ///
+    /// In a group, the first t parties are synced at once, and the others when their lists have come.
     ///
     /// # Errors
     /// [`ClientError::NoKey`]. A failure at one D-TA is in that D-TA's answer.
@@ -39,76 +47,128 @@ impl Client {
         &self,
         most: usize,
     ) -> Result<Vec<Answered<Synced>>, ClientError> {
-        let (question, lists) = (
-            self.signed(Source::All, Which::Only)?,
-            self.revocations(Source::All).await?,
-        );
-        let mut all = BTreeMap::new();
-        for info in lists
-            .iter()
-            .flat_map(|(_, list)| list)
-            .flat_map(|list| &list.named)
+        let question = self.signed(Source::All, Which::Only)?;
+        let member = |(at, list): (usize, Result<Revocations, DtaError>)| Member {
+            at,
+            asked: &question.asked[at],
+            list,
+            synced: Synced::default(),
+        };
+        let (mut coming, mut members) = (pin!(question.lists().map(member)), Vec::new());
+        while !question.are_t_parties(members.iter().filter_map(Member::name_if_listed))
+            && let Some(member) = coming.next().await
         {
+            members.push(member);
+        }
+        while let Ok(Some(member)) = timeout(GRACE, coming.next()).await {
+            members.push(member);
+        }
+        let ((), late) = tokio::join!(level(&mut members, most), coming.collect::<Vec<_>>());
+        let has_news = late.iter().any(|member| member.list.is_ok());
+        members.extend(late);
+        if has_news {
+            level(&mut members, most).await;
+        }
+        members.sort_by_key(|member| member.at);
+        let outcome = |Member {
+                           asked,
+                           list,
+                           synced,
+                           ..
+                       }| {
+            answered((
+                &asked.dta,
+                list.map(|list| Synced {
+                    unnamed: list.unnamed,
+                    ..synced
+                }),
+            ))
+        };
+        Ok(members.into_iter().map(outcome).collect())
+    }
+}
+
+/// One D-TA during a sync.
+struct Member<'a> {
+    /// Its place in `customer.toml`.
+    at: usize,
+    asked: &'a Asked,
+    /// Its newest list, or why it takes no further part.
+    list: Result<Revocations, DtaError>,
+    synced: Synced,
+}
+
+type Days = BTreeMap<IdentityHex, PermitDate>;
+
+/// Gives each member what the lists have, as far as they fit within `most` identities.
+async fn level(members: &mut [Member<'_>], most: usize) {
+    members.sort_by_key(|member| {
+        (
+            member.list.as_ref().map_or(0, |list| list.named.len()),
+            member.at,
+        )
+    });
+    let (mut passed_on, mut held_back) = (Days::new(), Days::new());
+    for Member { list, synced, .. } in members.iter_mut() {
+        let Ok(list) = list else { continue };
+        let new = list
+            .named
+            .iter()
+            .filter(|info| !passed_on.contains_key(&info.identity));
+        synced.is_left_out = passed_on.len() + new.count() > most;
+        let all = if synced.is_left_out {
+            &mut held_back
+        } else {
+            &mut passed_on
+        };
+        for info in &list.named {
             let day = all.entry(info.identity).or_insert(info.effective_from);
             *day = info.effective_from.min(*day);
         }
-        let all = &all;
-        let each = question
-            .asked
-            .iter()
-            .zip(lists)
-            .map(|(asked, (name, list))| async move {
-                let synced = match list {
-                    Ok(list) => catch_up(asked, &list, all, most)
-                        .await
-                        .map_err(|source| failed(&asked.dta, source)),
-                    Err(error) => Err(error),
-                };
-                (name, synced)
-            });
-        Ok(join_all(each).await)
+    }
+    join_all(
+        members
+            .iter_mut()
+            .map(|member| member.catch_up(&passed_on, &held_back)),
+    )
+    .await;
+}
+
+impl Member<'_> {
+    fn name_if_listed(&self) -> Option<&str> {
+        self.list.is_ok().then(|| self.asked.dta.name())
+    }
+
+    async fn catch_up(&mut self, passed_on: &Days, held_back: &Days) {
+        let Ok(list) = &self.list else { return };
+        let today = PermitDate::from_unix_seconds(unix_seconds());
+        let (before, due) = (days(list), lacking(list, passed_on, today));
+        if !due.is_empty() {
+            self.list = send(self.asked, &due).await;
+        }
+        let Ok(list) = &self.list else { return };
+        // Only the list tells what changed. A day cannot move before a permit that this D-TA has issued, and an unnamed
+        // revocation may have got its name.
+        let now = days(list);
+        let has_changed =
+            |one: &&RevokeRequest| before.get(&one.identity) != now.get(&one.identity);
+        self.synced.added += due.iter().filter(has_changed).count();
+        self.synced.withheld = lacking(list, held_back, today).len();
     }
 }
 
-async fn catch_up(
+/// Sends these revocations, and returns the list after them.
+async fn send(
     Asked { dta, by, .. }: &Asked,
-    list: &Revocations,
-    all: &BTreeMap<IdentityHex, PermitDate>,
-    most: usize,
-) -> Result<Synced, DtaError> {
-    let (lacking, unnamed) = (
-        lacking(list, all, PermitDate::from_unix_seconds(unix_seconds())),
-        list.unnamed,
-    );
-    if all.len() > most {
-        return Ok(Synced {
-            added: 0,
-            withheld: lacking.len(),
-            unnamed,
-        });
-    }
-    if lacking.is_empty() {
-        return Ok(Synced {
-            unnamed,
-            ..Synced::default()
-        });
-    }
-    for request in &lacking {
+    due: &[RevokeRequest],
+) -> Result<Revocations, DtaError> {
+    for request in due {
         patiently(|| dta.revoke(by, request)).await?;
     }
-    // Only the list tells what changed. A day cannot move before a permit that this D-TA has issued, and an unnamed
-    // revocation may have got its name.
-    let after = patiently(|| dta.revocations(by)).await?;
-    let (before, now) = (days(list), days(&after));
-    let has_changed = |one: &&RevokeRequest| before.get(&one.identity) != now.get(&one.identity);
-    Ok(Synced {
-        added: lacking.iter().filter(has_changed).count(),
-        withheld: 0,
-        unnamed: after.unnamed,
-    })
+    patiently(|| dta.revocations(by, std::future::pending)).await
 }
 
-fn days(list: &Revocations) -> BTreeMap<IdentityHex, PermitDate> {
+fn days(list: &Revocations) -> Days {
     list.named
         .iter()
         .map(|info| (info.identity, info.effective_from))
@@ -116,11 +176,7 @@ fn days(list: &Revocations) -> BTreeMap<IdentityHex, PermitDate> {
 }
 
 /// What a list does not have, or only from a later day that is still to come.
-fn lacking(
-    list: &Revocations,
-    all: &BTreeMap<IdentityHex, PermitDate>,
-    today: Option<PermitDate>,
-) -> Vec<RevokeRequest> {
+fn lacking(list: &Revocations, all: &Days, today: Option<PermitDate>) -> Vec<RevokeRequest> {
     let own = days(list);
     let lacks = |(identity, from): &(&IdentityHex, &PermitDate)| {
         own.get(identity)

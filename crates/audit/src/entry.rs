@@ -84,6 +84,11 @@ impl<'a> Entry<'a> {
         quoted(self.envelope.get(Field::Customer))
     }
 
+    /// The master key that a customer's entry is about. Much quicker than [`Entry::event`].
+    pub fn key(&self) -> Option<&'a str> {
+        quoted(self.envelope.get(Field::Key))
+    }
+
     /// The permits of a `time-permits` entry. Much quicker than [`Entry::event`].
     pub fn permits(&self) -> Option<LoggedPermits<'a>> {
         Some(LoggedPermits {
@@ -363,6 +368,7 @@ pub(crate) enum Field {
     Identities,
     From,
     Days,
+    Key,
 }
 
 impl Field {
@@ -385,13 +391,14 @@ impl Field {
             "identities" => Self::Identities,
             "from" => Self::From,
             "days" => Self::Days,
+            "key" => Self::Key,
             _ => return None,
         })
     }
 }
 
 /// Start and end of each [`Field`]'s value. A missing field ends at 0.
-type Spans = [(u32, u32); 16];
+type Spans = [(u32, u32); 17];
 
 /// An entry's text, and where these fields are in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,7 +29,7 @@ use crate::problems::{audit_unavailable, hindered};
 use crate::registry::backlog::Backlog;
 use crate::registry::proxy_acks::ProxyAcks;
 use crate::registry::restored_revocations::RevocationBook;
-use crate::splits::BackupBook;
+use crate::splits::{BackupBook, OrderBook};
 use crate::start::{Digests, Unlogged};
 use crate::status::StatusSource;
 use crate::unlock::drill::Drills;
@@ -48,6 +48,7 @@ pub(crate) struct Shared {
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) plans: PlanBook,
     pub(crate) backups: BackupBook,
+    pub(crate) orders: OrderBook,
     pub(crate) status: Arc<StatusSource>,
     pub(crate) snapshots: watch::Sender<Arc<Snapshot>>,
     pub(crate) acks: Arc<ProxyAcks>,

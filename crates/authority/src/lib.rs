@@ -191,6 +191,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         revocations,
         last_backup,
         backups,
+        orders,
     } = found;
     let chain = state.chain().clone();
     let authority_id = chain.authority_id().to_string();
@@ -241,6 +242,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
             ledger: Arc::clone(&ledger),
             plans,
             backups,
+            orders,
             status: Arc::clone(&status),
             snapshots: sender,
             acks: Arc::clone(&acks),

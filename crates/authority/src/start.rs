@@ -27,8 +27,9 @@ use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::OtherHsms;
 use crate::hsm::token::{Token, TokenError};
 use crate::issue::ledger::Ledger;
+use crate::registry::key_names::KeyNames;
 use crate::registry::restored_revocations::RevocationBook;
-use crate::splits::BackupBook;
+use crate::splits::{BackupBook, OrderBook};
 use crate::unlock::drill_book::DrillBook;
 
 /// The state that passed the startup checks.
@@ -55,6 +56,7 @@ pub(crate) struct Found {
     /// Unix seconds.
     pub(crate) last_backup: Option<u64>,
     pub(crate) backups: BackupBook,
+    pub(crate) orders: OrderBook,
 }
 
 /// The generations of committed registry changes that no signed entry records.
@@ -80,7 +82,7 @@ const NOTED: [&str; 8] = [
 
 /// Opens and compares everything, and logs the start.
 pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartError> {
-    let state = StateDir::open(&config.state_dir)?;
+    let mut state = StateDir::open(&config.state_dir)?;
     let node = ThisNode::of(state.chain());
     let token = Token::impatient(&config.hsm_socket, &node);
     let compared = is_compared(token.compare(state.chain()).map(drop))?;
@@ -99,9 +101,11 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     let directory = config.state_dir.join(AUDIT_DIR);
     let (mut is_restored, mut patience) = (false, Patience::default());
     let (mut last_backup, backups) = (None, BackupBook::default());
+    let (mut orders, mut names) = (OrderBook::default(), KeyNames::load(&config.state_dir)?);
     let (log, recovered) = Log::open_with(&directory, &key, options, |entry, weight| {
         patience.ask(entry);
         ledger.read(entry, weight, now);
+        orders.read(entry);
         is_restored |= entry.event == "restored";
         if !weight.is_signed() {
             if entry.event == "seal-key-destroyed"
@@ -151,7 +155,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     // Revocations still need recovering until the first unlock after a restore, however long ago the restore was.
     let was_unlocked = recovered.registry.session.is_some();
     let revocations = match is_restored || !was_unlocked {
-        true => read_revocations(&log, was_unlocked)?,
+        true => read_what_was_lost(&log, was_unlocked, &mut names)?,
         false => RevocationBook::default(),
     };
     let agreed = compare_registry(&state, &recovered).and_then(|unlogged| {
@@ -164,6 +168,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         log.append_blocking(Event::StartRefused { reason })?;
     }
     let unlogged = agreed?;
+    state.pass_over(names.keep()?);
     let generation = state.generation()?;
     log.append_start(|unsigned| Event::Start {
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -187,15 +192,21 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         revocations,
         last_backup,
         backups,
+        orders,
     })
 }
 
-/// Reads the whole log, because a revocation that is newer than the backup may still be very old.
-fn read_revocations(log: &Log, was_unlocked: bool) -> Result<RevocationBook, StartError> {
+/// Reads the whole log, because a revocation or a key that is newer than the backup may still be very old.
+fn read_what_was_lost(
+    log: &Log,
+    was_unlocked: bool,
+    names: &mut KeyNames,
+) -> Result<RevocationBook, StartError> {
     let (mut book, mut patience) = (RevocationBook::default(), Patience::default());
     log.read_back(|entry, weight| {
         patience.ask(entry);
         book.read(entry, weight);
+        names.read(entry);
     })?;
     // Archived shards matter only until the first unlock has recovered their revocations.
     match book.lacks().filter(|_| !was_unlocked) {
@@ -354,6 +365,8 @@ pub(crate) enum StartError {
          revoked after the backup would be served again"
     )]
     RevocationsMissing { since: u64 },
+    #[error("cannot use the list of the master keys that a restore has lost")]
+    KeyNames(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("cannot read {}", path.display())]
     Read {
         path: PathBuf,
@@ -390,6 +403,12 @@ impl From<StartError> for Error {
             StartError::RevocationsMissing { .. } => (
                 Exit::Conflict,
                 Some("put the missing shards back into `audit/shards`"),
+            ),
+            StartError::KeyNames(_) => (
+                Exit::Failed,
+                Some(
+                    "check the disk; if `key-names.json` in the state directory is damaged, remove it",
+                ),
             ),
             StartError::Read { .. } => (Exit::Failed, None),
         };

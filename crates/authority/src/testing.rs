@@ -192,6 +192,7 @@ impl World {
             ledger: Arc::clone(&ledger),
             plans: PlanBook::default(),
             backups: Default::default(),
+            orders: Default::default(),
             status: Arc::clone(&status),
             snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
             acks: Arc::default(),

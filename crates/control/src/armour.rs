@@ -42,13 +42,15 @@ pub enum Armoured {
     /// An authority's request to its holders to deal a customer's key to a group.
     SplitRequest,
     SplitAnswer,
+    /// Follows a split request: the order that made today's group.
+    OldGroup,
     /// `NAME.holder.pub`
     Holder,
     Approval,
 }
 
 impl Armoured {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Request,
         Self::Answer,
         Self::ChangeRequest,
@@ -57,6 +59,7 @@ impl Armoured {
         Self::HsmAnswer,
         Self::SplitRequest,
         Self::SplitAnswer,
+        Self::OldGroup,
         Self::Holder,
         Self::Approval,
     ];
@@ -71,6 +74,7 @@ impl Armoured {
             Self::HsmAnswer => "HSM ANSWER",
             Self::SplitRequest => "SPLIT REQUEST",
             Self::SplitAnswer => "SPLIT ANSWER",
+            Self::OldGroup => "OLD GROUP",
             Self::Holder => "HOLDER",
             Self::Approval => "APPROVAL",
         }
@@ -87,6 +91,7 @@ impl Armoured {
             Self::HsmAnswer => "an HSM change answer",
             Self::SplitRequest => "a split request",
             Self::SplitAnswer => "a split answer",
+            Self::OldGroup => "the second half of a split request",
             Self::Holder => "a holder's public file",
             Self::Approval => "an approval",
         }

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! request  {"chain":[SIGNED MANIFEST,...],"members":[NAME,...],"order":ORDER,"session":SIGNED SESSION,"v":1}
+//! old      ORDER, in a block of its own, which the tools of earlier releases skip
 //! answer   {"session":"32 hex","signature":{"index":1,"name":"alice","signature":"128 hex"},"v":1}
 //! ```
 
@@ -36,6 +37,8 @@ pub struct ConsentRequest {
     pub order: Order,
     /// The operator's name for each of the order's members.
     pub members: Vec<String>,
+    /// The order that made today's group. It is the operator's word, like the names.
+    pub before: Option<Order>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -93,14 +96,17 @@ impl ConsentRequest {
         chain: ManifestChain,
         order: Order,
         members: Vec<String>,
+        before: Option<Order>,
     ) -> Result<Self, ConsentFault> {
         order.check()?;
+        before.iter().try_for_each(Order::check)?;
         check_names(&order, &members)?;
         let request = Self {
             session,
             chain,
             order,
             members,
+            before,
         };
         match request.order.dealer(request.authority()) {
             Some(_) => Ok(request),
@@ -128,14 +134,22 @@ impl ConsentRequest {
             order: self.order.clone(),
             members: self.members.clone(),
         };
-        Armoured::SplitRequest.write(&json::canonical(&fields))
+        let before = self
+            .before
+            .iter()
+            .map(|order| Armoured::OldGroup.write(&json::canonical(order)));
+        Armoured::SplitRequest.write(&json::canonical(&fields)) + &String::from_iter(before)
     }
 
     /// Extracts a request from a text, and verifies its manifest chain.
     pub fn from_armour(text: &[u8]) -> Result<Self, ConsentFault> {
         let fields: RequestFields = serde_json::from_slice(&Armoured::SplitRequest.read(text)?)?;
         let chain = ManifestChain::verify(fields.chain)?;
-        Self::new(fields.session, chain, fields.order, fields.members)
+        let before = match Armoured::OldGroup.read(text) {
+            Err(ArmourError::OtherKind { .. }) => None,
+            block => Some(serde_json::from_slice(&block?)?),
+        };
+        Self::new(fields.session, chain, fields.order, fields.members, before)
     }
 }
 

@@ -10,6 +10,8 @@
 //! | all readies | [`Kept`] | a backup has the part |
 //! | all kepts | which keys it has wiped | |
 //!
+//! A tool that has lost the messages gets the order and the readies back with a [`Recall`].
+//!
 //! [`Pending::answer`] is a member's whole side. It has no I/O and no clock: the authority tells it the facts, and
 //! carries out the [`Step`]. The checks that need no secret are methods of the order, so the tool makes them too.
 
@@ -26,7 +28,8 @@ mod tests;
 
 pub use member::{Held, Pending, Step, ThisMember};
 pub use messages::{
-    Answer, Awaited, Dealing, Kept, Message, Opening, Ready, Request, Says, SealedValue, Signed,
+    Answer, Awaited, Dealing, Kept, Message, OldKey, Opening, Ready, Recall, Recalled, Request,
+    Says, SealedValue, Signed,
 };
 pub use order::{Dealer, LIFE_SECONDS, Member, NodeKey, Order, Vouched, check_names};
 pub use part::Part;

@@ -295,6 +295,34 @@ impl Joined {
 }
 
 impl ThisMember<'_> {
+    /// The part with this version, this member's ready for it, and the keys that its finish would wipe.
+    pub fn recall(&self, key: KeyVersion) -> Result<(Part, Ready, Vec<KeyVersion>), Refusal> {
+        let found = self.parts().find(|(held, _)| held.version == key);
+        let (held, part) =
+            found.ok_or_else(|| self.refuse("part", format!("it serves no part {key}")))?;
+        Ok((*part, self.ready(held, part)?, self.superseded_by(part)))
+    }
+
+    fn ready(&self, held: &Held<'_>, part: &Part) -> Result<Ready, Refusal> {
+        let context = proof_context(part.split, part.transcript, self.authority);
+        let proof = held
+            .secret
+            .prove_knowledge(&context)
+            .map_err(no_randomness)?;
+        Ok(Ready {
+            transcript: part.transcript,
+            key: held.version,
+            commitment: held.commitment,
+            proof: Hex(proof.to_bytes()),
+        })
+    }
+
+    fn superseded_by(&self, part: &Part) -> Vec<KeyVersion> {
+        part.supersedes(&Vec::from_iter(
+            self.keys.iter().map(|held| (held.version, held.part)),
+        ))
+    }
+
     fn refuse(&self, check: &'static str, reason: impl ToString) -> Refusal {
         Refusal::of(check, self.authority, reason)
     }
@@ -382,18 +410,7 @@ impl ThisMember<'_> {
                 if order.check_dealings(&request.openings, &request.dealings)? != transcript {
                     return Err(self.refuse("transcript", "its part is from other dealings"));
                 }
-                let context = proof_context(part.split, transcript, self.authority);
-                let proof = held
-                    .secret
-                    .prove_knowledge(&context)
-                    .map_err(no_randomness)?;
-                let (key, commitment) = (held.version, held.commitment);
-                Says::Ready(Ready {
-                    transcript,
-                    key,
-                    commitment,
-                    proof: Hex(proof.to_bytes()),
-                })
+                Says::Ready(self.ready(held, part)?)
             }
             Round::Keep => {
                 order.check_readies(transcript, &request.readies)?;
@@ -407,12 +424,7 @@ impl ThisMember<'_> {
             }
             Round::Finish => {
                 order.check_kepts(transcript, &request.kepts, self.now)?;
-                let served: Vec<_> = self
-                    .keys
-                    .iter()
-                    .map(|held| (held.version, held.part))
-                    .collect();
-                let wipe = part.supersedes(&served);
+                let wipe = self.superseded_by(part);
                 if part.finished_at.is_none() || !wipe.is_empty() {
                     return Ok(Step::Finish {
                         part: held.version,

@@ -215,6 +215,44 @@ fn has_same_shape(given: &Value, written: &Value) -> bool {
     }
 }
 
+/// The body of a request that is no round: it asks a member about a part that it serves. It changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recall {
+    /// The part's version at this member.
+    pub recall: KeyVersion,
+}
+
+impl Recall {
+    /// Parses a body strictly. `None` if it has no member `recall`.
+    pub fn parse(body: &[u8]) -> Result<Option<Self>, FieldError> {
+        let mut fields = wire::api::Fields::parse(body)?;
+        let Some(recall) = fields.optional("recall")? else {
+            return Ok(None);
+        };
+        fields.finish().map(|()| Some(Self { recall }))
+    }
+}
+
+/// All that a tool needs of one member to finish a split.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recalled {
+    pub ready: Signed<Ready>,
+    /// Absent if an earlier release made the part, and the recent log does not have its order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<Order>,
+    /// What the finish would wipe there.
+    pub wipes: Vec<OldKey>,
+}
+
+/// A key from before a split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldKey {
+    pub key: KeyVersion,
+    /// When it last issued anything, in Unix seconds. A member remembers that for at least 32 days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_asked: Option<u64>,
+}
+
 /// What a member waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -269,4 +307,5 @@ pub enum Answer {
     Kept(Signed<Kept>),
     /// The keys before this split are wiped.
     Finished(Hash),
+    Recalled(Box<Recalled>),
 }

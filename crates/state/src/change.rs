@@ -87,8 +87,9 @@ impl StateDir {
         new: NewCustomer,
     ) -> Result<Change<NewMasterKey>, ChangeError> {
         let domain = self.domain().cloned();
+        let named = self.named.get(&new.id).copied();
         self.change(key, |registry, puts| {
-            puts.new_customer(registry, key, domain.as_ref(), new)
+            puts.new_customer(registry, key, domain.as_ref(), new, named)
         })
     }
 
@@ -102,9 +103,11 @@ impl StateDir {
         new: impl IntoIterator<Item = NewCustomer>,
     ) -> Result<Change<()>, ChangeError> {
         let domain = self.domain().cloned();
+        let named = self.named.clone();
         self.change(key, |registry, puts| {
             new.into_iter().try_for_each(|new| {
-                puts.new_customer(registry, key, domain.as_ref(), new)
+                let named = named.get(&new.id).copied();
+                puts.new_customer(registry, key, domain.as_ref(), new, named)
                     .map(drop)
             })
         })
@@ -267,6 +270,7 @@ impl Puts {
         key: &SealingKey,
         domain: Option<&DomainSet>,
         new: NewCustomer,
+        named: Option<KeyVersion>,
     ) -> Result<NewMasterKey, ChangeError> {
         let NewCustomer {
             id,
@@ -288,7 +292,7 @@ impl Puts {
         }
         let new = NewVersion {
             customer: &id,
-            version: KeyVersion::FIRST,
+            version: version_after(named, &id)?,
             suite,
             part: None,
         };
@@ -316,6 +320,15 @@ impl Puts {
         self.put(Table::SigningKey, id, key);
         Ok(())
     }
+}
+
+/// The version for a new key, if `last` is the highest that this customer has had.
+pub(crate) fn version_after(
+    last: Option<KeyVersion>,
+    id: &CustomerId,
+) -> Result<KeyVersion, ChangeError> {
+    let next = last.map_or(Some(KeyVersion::FIRST), KeyVersion::next);
+    next.ok_or_else(|| ChangeError::NoMoreVersions { id: id.clone() })
 }
 
 pub(crate) fn known<'a>(
@@ -427,6 +440,7 @@ pub(crate) fn master_key(
         created: now,
         retired_at: None,
         part,
+        order: None,
         sealed: Some(sealed),
         escrow,
     };

@@ -239,6 +239,9 @@ pub struct MasterKey {
     /// Set if the key is this D-TA's part of a group's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
+    /// The order of the split that made this part, while it is served. Earlier releases kept none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<Box<split::Order>>,
     /// The secret. Wiped when the key is retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed: Option<SealedSecret>,

@@ -3,6 +3,7 @@
 //! A [`StateDir`] holds an `flock` on `state.lock`, beside `state.db`, for its whole lifetime. Genesis is built as
 //! `state.db.new`, then synced and renamed, so there is either a complete D-TA or none.
 
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 
@@ -21,6 +22,7 @@ use crate::files::{
 use crate::in_place::Watched;
 use crate::khsm::Wrap;
 use crate::mac::{self, Macs, Rows};
+use crate::names::{CustomerId, KeyVersion};
 use crate::origin::{SessionId, check_session};
 use crate::registry::Registry;
 use crate::seal::{SealContext, SealError, SealedKey, SealedSecret, SealingKey};
@@ -49,6 +51,8 @@ pub struct StateDir {
     pub(crate) has_old_pages: bool,
     /// The unlock session in which changes are made.
     pub(crate) session: Option<SessionId>,
+    /// Each customer's highest version that the audit log has named. After a restore, the registry may lack it.
+    pub(crate) named: BTreeMap<CustomerId, KeyVersion>,
     pub(crate) database_file: Watched,
     pub(crate) log_file: Watched,
     // Released last.
@@ -251,6 +255,7 @@ impl StateDir {
             database_file: Watched::new(path.join(DATABASE)),
             log_file: Watched::new(path.join(format!("{DATABASE}-wal"))),
             session: None,
+            named: BTreeMap::new(),
             _lock: lock,
         })
     }

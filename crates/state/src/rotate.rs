@@ -4,11 +4,13 @@
 //! old. All are served. Retiring a key takes it out of service and wipes its sealed secret and escrow. Its row and
 //! commitment stay, so that no version is reused. Each operation is one atomic transaction.
 
+use std::collections::BTreeMap;
+
 use mpin::{MasterSecret, Suite};
 use quorum::Timestamp;
-use split::Part;
+use split::{Order, Part};
 
-use crate::change::{Change, NewMasterKey, NewVersion, Puts, known, master_key};
+use crate::change::{Change, NewMasterKey, NewVersion, Puts, known, master_key, version_after};
 use crate::customer::{Customer, KeyState, MasterKey};
 use crate::dir::StateDir;
 use crate::error::ChangeError;
@@ -17,6 +19,12 @@ use crate::registry::Registry;
 use crate::seal::SealingKey;
 
 impl StateDir {
+    /// Gives no new key of these customers a version up to the one here. The registry of a restored backup lacks the
+    /// later keys, but customers may still pin them.
+    pub fn pass_over(&mut self, named: BTreeMap<CustomerId, KeyVersion>) {
+        self.named = named;
+    }
+
     /// Creates the customer's next master key, with a fresh, independent secret. Without `suite`, it uses the live
     /// key's suite. With `suite`, it also adds that suite to the customer's policy.
     ///
@@ -29,7 +37,7 @@ impl StateDir {
         suite: Option<Suite>,
         now: Timestamp,
     ) -> Result<Change<NewMasterKey>, ChangeError> {
-        self.add_master_key(key, id, suite, None, now)
+        self.add_master_key(key, id, suite, None, None, now)
     }
 
     /// Stores what a split gave this D-TA as the customer's next master key.
@@ -42,9 +50,10 @@ impl StateDir {
         id: &CustomerId,
         suite: Suite,
         part: (Part, MasterSecret),
+        order: Option<&Order>,
         now: Timestamp,
     ) -> Result<Change<NewMasterKey>, ChangeError> {
-        self.add_master_key(key, id, Some(suite), Some(part), now)
+        self.add_master_key(key, id, Some(suite), Some(part), order, now)
     }
 
     fn add_master_key(
@@ -53,18 +62,14 @@ impl StateDir {
         id: &CustomerId,
         suite: Option<Suite>,
         part: Option<(Part, MasterSecret)>,
+        order: Option<&Order>,
         now: Timestamp,
     ) -> Result<Change<NewMasterKey>, ChangeError> {
-        let domain = self.domain().cloned();
+        let (domain, named) = (self.domain().cloned(), self.named.get(id).copied());
         self.change(key, |registry, puts| {
             let customer = known(registry, id)?;
-            let version = match registry.master_keys_of(id).last() {
-                None => KeyVersion::FIRST,
-                Some(latest) => latest
-                    .version
-                    .next()
-                    .ok_or_else(|| ChangeError::NoMoreVersions { id: id.clone() })?,
-            };
+            let last = registry.master_keys_of(id).last().map(|last| last.version);
+            let version = version_after(last.max(named), id)?;
             let suite = suite
                 .or(registry.served_keys_of(id).last().map(|live| live.suite))
                 .unwrap_or(customer.policy.suites.first().copied().unwrap_or(Suite::Ro));
@@ -87,7 +92,8 @@ impl StateDir {
                 suite,
                 part,
             };
-            let made = master_key(key, domain.as_ref(), new, now)?;
+            let mut made = master_key(key, domain.as_ref(), new, now)?;
+            made.key.order = order.cloned().map(Box::new);
             puts.master_key(&made.key);
             Ok(made)
         })
@@ -214,6 +220,7 @@ impl Puts {
     fn retire(&mut self, found: &MasterKey, now: Timestamp) -> MasterKey {
         let retired = MasterKey {
             retired_at: Some(now),
+            order: None,
             sealed: None,
             escrow: None,
             ..in_state(found, KeyState::Retired)

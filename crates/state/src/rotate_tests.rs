@@ -195,7 +195,7 @@ fn the_last_key_an_unknown_one_and_a_retired_one_are_not_retired() {
 fn add_part(state: &mut StateDir, key: &SealingKey, replaces: Option<u32>) -> Change<NewMasterKey> {
     let part = (part(replaces), MasterSecret::random().unwrap());
     state
-        .add_part(key, &bank(), Suite::Ro, part, now())
+        .add_part(key, &bank(), Suite::Ro, part, None, now())
         .unwrap()
 }
 
@@ -211,7 +211,7 @@ fn a_part_is_the_next_master_key_with_the_secret_that_it_was_given() {
     let bytes = secret.to_be_bytes();
     let given = (part(Some(1)), secret);
     state
-        .add_part(key, &bank(), Suite::Ro, given, now())
+        .add_part(key, &bank(), Suite::Ro, given, None, now())
         .unwrap();
     let registry = state.unlock(key).unwrap();
     assert_eq!(states(&registry), ["k1 old", "k2 live"]);

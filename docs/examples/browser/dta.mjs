@@ -57,6 +57,7 @@ export async function redeem(dta, device, identity) {
   if (opened.key !== dta.key || opened.commitment !== dta.commitment) {
     throw new Unbelievable('the share is not from the pinned master key');
   }
+  if (opened.part) throw new Unbelievable('the share is from a member of a group, and must not be added');
   return opened;
 }
 

@@ -6,8 +6,9 @@ use std::path::Path;
 use base::error::{Context, failed, refused, usage};
 use base::time::unix_seconds;
 use base::{Hex, Result};
+use ceremony::terminal::{Needed, console};
 use client::config::{DtaPins, KeyPin};
-use client::{Client, Config, Source};
+use client::{Client, Config, Group, Offer, Source, Survey, Wait};
 use mpin::Commitment;
 use quorum::Version1;
 use split::{Dealer, LIFE_SECONDS, Member, NodeKey, Order};
@@ -16,9 +17,16 @@ use wire::api::{AuthorityIdHex, CommitmentHex, CustomerInfo, KeyVersion};
 
 use super::journal::{Files, Journal, read_toml};
 use super::rounds::named;
-use super::{SplitArgs, Wish};
+use super::{SplitArgs, Wish, is_watched};
 use crate::device::files::read_server_share;
 use crate::request::failure;
+
+const LOWEST_THRESHOLD: u8 = 2;
+
+const THRESHOLD: Needed = Needed {
+    what: "the number of parties that are needed",
+    instead: "pass it with --threshold",
+};
 
 /// The new group, as far as it follows from files and flags.
 pub(super) struct Draft {
@@ -26,7 +34,8 @@ pub(super) struct Draft {
     old: Config,
     /// The key that is split.
     whole: KeyPin,
-    threshold: u8,
+    /// `None` if it is a first split without `--threshold`.
+    threshold: Option<u8>,
     /// The configuration of the new group's members, without keys, numbers or group.
     members: String,
     /// Each member's name and new number, in the order of `members`.
@@ -102,10 +111,7 @@ impl Draft {
             sections.push(section);
         }
         document.insert("dta", sections.into());
-        let as_now = group.map_or(u8::try_from(old.dtas.len()).unwrap_or(u8::MAX), |group| {
-            group.threshold()
-        });
-        let threshold = wish.threshold.unwrap_or(as_now);
+        let threshold = wish.threshold.or(group.map(Group::threshold));
         Ok(Self {
             before,
             old,
@@ -125,7 +131,7 @@ impl Draft {
                 .old
                 .together
                 .group()
-                .is_some_and(|group| group.threshold() == self.threshold)
+                .is_some_and(|group| Some(group.threshold()) == self.threshold)
     }
 
     /// Whether the split that is under way is this one.
@@ -136,7 +142,8 @@ impl Draft {
         let deals = |name| {
             members().any(|(own, member)| own == name && order.dealer(member.authority).is_some())
         };
-        self.threshold == order.threshold
+        self.threshold
+            .is_none_or(|threshold| threshold == order.threshold)
             && self
                 .numbers
                 .iter()
@@ -153,9 +160,13 @@ impl Draft {
         last: Option<u64>,
     ) -> Result<Journal> {
         let numbers: Vec<_> = self.numbers.iter().map(|(_, number)| *number).collect();
-        mpin::group::check_numbers(self.threshold, &numbers).map_err(|error| {
-            usage(error).remedy_is("choose another --threshold, or other members")
-        })?;
+        let check = |threshold| {
+            let checked = mpin::group::check_numbers(threshold, &numbers);
+            checked.map_err(|error| {
+                usage(error).remedy_is("choose another --threshold, or other members")
+            })
+        };
+        check(self.threshold.unwrap_or(LOWEST_THRESHOLD))?;
         let config = files.parse(&self.members)?;
         let pins: Vec<_> = config
             .dtas
@@ -164,21 +175,22 @@ impl Draft {
             .collect();
         let client = Client::new(config).map_err(failure::client)?;
         // This also verifies that each member knows its keys.
-        let infos = client
-            .authorities(Source::All)
-            .await
-            .map_err(failure::client);
-        let infos = infos.context(
+        let survey = client.survey(Source::All, &[], Wait::No).await;
+        let survey = survey.and_then(Survey::answered).map_err(failure::client);
+        let survey = survey.context(
             "a split needs all its members; leave out one that is gone for good with --remove",
         )?;
-        let mut customers = BTreeMap::new();
-        for (name, info) in infos {
-            let customer = info
-                .customer
-                .ok_or_else(|| refused(format!("D-TA {name} does not know this customer")))?;
-            customers.insert(name, customer);
-        }
+        let customers = survey
+            .offers
+            .iter()
+            .map(|offer| (offer.dta.clone(), offer.customer.clone()));
+        let customers = BTreeMap::from_iter(customers);
         self.check_permit_windows(&pins, &customers)?;
+        let threshold = match self.threshold {
+            Some(threshold) => threshold,
+            None => self.choose_threshold(&survey.offers)?,
+        };
+        check(threshold)?;
         let members =
             self.numbers
                 .iter()
@@ -198,7 +210,7 @@ impl Draft {
             created,
             expires: created + LIFE_SECONDS,
             suite: self.whole.suite,
-            threshold: self.threshold,
+            threshold,
             commitment: hex(self.whole.commitment),
             members: members.collect(),
             dealers: self.dealers(&args.wish.dealer, &customers)?,
@@ -220,6 +232,74 @@ impl Draft {
             is_finished: false,
             last: None,
         })
+    }
+
+    /// The threshold of a first split without `--threshold`. A person is asked, and a script gets it as it is now.
+    fn choose_threshold(&self, offers: &[Offer]) -> Result<u8> {
+        let parties = self
+            .numbers
+            .iter()
+            .map(|(_, number)| *number)
+            .max()
+            .unwrap_or(0);
+        let all = u8::try_from(self.old.dtas.len()).unwrap_or(u8::MAX);
+        let as_now = self
+            .threshold_before_rotation(offers)
+            .map_or(all, |before| before.clamp(LOWEST_THRESHOLD, parties));
+        if parties <= LOWEST_THRESHOLD {
+            return Ok(as_now);
+        }
+        if !is_watched() {
+            let note = format!(
+                "without --threshold, the new group needs {as_now} of its {parties} parties, so {} may be away; for another \
+                 number, run this again with --threshold and --restart",
+                parties.saturating_sub(as_now)
+            );
+            console::print_complaint("warning: ", &note);
+            return Ok(as_now);
+        }
+        let what = format!(
+            "The threshold is how many of the {parties} parties are needed. That many can impersonate your users, and the \
+             rest may be away. Today it is {as_now}."
+        );
+        console::print_complaint("", &what);
+        loop {
+            match console::ask(
+                &format!("Threshold, {LOWEST_THRESHOLD} to {parties}: "),
+                THRESHOLD,
+            )?
+            .parse()
+            {
+                Ok(threshold) if (LOWEST_THRESHOLD..=parties).contains(&threshold) => {
+                    return Ok(threshold);
+                }
+                _ => console::complain(&"that is not a number in this range", None),
+            }
+        }
+    }
+
+    /// If each D-TA has made its pinned key after a part, the threshold of that part's group. No D-TA can lower it alone.
+    fn threshold_before_rotation(&self, offers: &[Offer]) -> Option<u8> {
+        let of_one = |dta: &DtaPins| {
+            let (pinned, offer) = (
+                dta.keys.keys().next()?,
+                offers.iter().find(|offer| offer.dta == dta.name)?,
+            );
+            Some(
+                offer
+                    .parts
+                    .iter()
+                    .rfind(|part| part.key < *pinned)?
+                    .threshold,
+            )
+        };
+        self.old
+            .dtas
+            .iter()
+            .map(of_one)
+            .collect::<Option<Vec<_>>>()?
+            .into_iter()
+            .max()
     }
 
     /// A new member counts from its own window how long the old group's permits may last.

@@ -1,23 +1,27 @@
 //! `dta request split`: spreads the customer's key over a group of D-TAs, of which any t parties serve.
 //!
 //! `draft` turns the flags into an order, `rounds` carries the messages between the members, and `journal` keeps them
-//! on disk. Each round is saved before the next begins, so the command can be killed and run again.
+//! on disk. Each round is saved before the next begins, so the command can be killed and run again. `finish` has
+//! the old keys wiped.
 
 mod draft;
+mod finish;
 mod journal;
 mod rounds;
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use base::Result;
 use base::error::conflict;
-use ceremony::terminal::{print_json, screens};
+use ceremony::terminal::{console, print_json, screens};
 use ceremony::words;
 use serde_json::json;
 
 use self::draft::Draft;
+use self::finish::Finish;
 use self::journal::{Files, Journal};
-use self::rounds::Carrier;
+use self::rounds::{Carrier, Members};
 use super::wait;
 
 /// Spread your key over a group of D-TAs, so that any t parties serve. Devices and the server share stay valid.
@@ -48,7 +52,8 @@ pub(crate) struct SplitArgs {
     /// Begin a new split, even if the last one is under way or not finished.
     #[arg(long)]
     restart: bool,
-    /// Have every member wipe its keys from before the last split. The old configuration then stops working.
+    /// Have every member wipe its keys from before the last split. The old configuration then stops working. At a
+    /// terminal, it asks first if one of them was used in the last 24 hours.
     #[arg(long, conflicts_with_all = ["Wish", "new", "server_share", "restart"])]
     finish: bool,
     /// Sync the revocations even if there are more than 25,000.
@@ -65,7 +70,8 @@ pub(crate) struct SplitArgs {
 /// How the group is to change.
 #[derive(Debug, Default, PartialEq, clap::Args)]
 struct Wish {
-    /// How many parties are needed, at least 2. That many can impersonate your users [default: as now].
+    /// How many parties are needed, at least 2. That many can impersonate your users [default: as now; a first
+    /// split asks at a terminal].
     #[arg(long, value_name = "NUMBER")]
     threshold: Option<u8>,
     /// Add a party: the `[[dta]]` section from its operator; may be repeated.
@@ -104,9 +110,13 @@ async fn split(args: &SplitArgs, files: &Files) -> Result {
         for line in journal.describe() {
             args.say(&line);
         }
-        Carrier::new(args, &journal, files.parse(&journal.members)?)?
-            .make_parts(&mut journal, files)
-            .await?;
+        Carrier::new(
+            args,
+            journal.order.clone(),
+            Members::of(files.parse(&journal.members)?)?,
+        )?
+        .make_parts(&mut journal, files)
+        .await?;
     }
     files.switch(&mut journal)?;
     if args.json {
@@ -172,20 +182,21 @@ async fn begin(args: &SplitArgs, files: &Files, before: Option<Journal>) -> Resu
 }
 
 async fn finish(args: &SplitArgs, files: &Files) -> Result {
-    let none = || {
-        conflict("no split has given all members their parts")
-            .remedy_is("run `dta request split` first, in the directory that has its .split file")
-    };
-    let mut newest = files.journal()?.ok_or_else(none)?;
-    let journal = newest.written().ok_or_else(none)?;
     let config = files.parse(&files.read()?)?;
-    journal.check_pinned_in(&config)?;
-    Carrier::new(args, journal, config)?.finish(journal).await?;
-    journal.is_finished = true;
-    let hash = journal.order.hash();
-    files.save(&newest)?;
+    // The members can stand in for a journal that is lost or damaged.
+    let mut newest = files.journal().unwrap_or_default();
+    let finish = Finish::of(newest.as_mut().and_then(Journal::written), config).await?;
+    let (hash, old_keys) = (finish.order.hash(), finish.carry_out(args).await?);
+    if let Some(journal) = &mut newest
+        && let Some(written) = journal
+            .written()
+            .filter(|written| written.order.hash() == hash)
+    {
+        written.is_finished = true;
+        files.save(journal)?;
+    }
     if args.json {
-        return print_json(&json!({ "split": hash, "state": "finished" }));
+        return print_json(&json!({ "split": hash, "state": "finished", "wiped": old_keys }));
     }
     screens::print_wrapped(
         "",
@@ -197,11 +208,16 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
     Ok(())
 }
 
+/// Whether a person would see a question and can answer it. A script that was started at a terminal often has only its input.
+fn is_watched() -> bool {
+    console::can_ask() && std::io::stderr().is_terminal()
+}
+
 impl SplitArgs {
     /// Prints a line for the person who waits.
     fn say(&self, line: &str) {
         match self.json {
-            true => ceremony::terminal::console::note(&format!("{line}\n")),
+            true => console::note(&format!("{line}\n")),
             false => println!("{line}"),
         }
     }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use base::error::{Context, causes, conflict, refused};
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Hash, Hex, Result};
 use ceremony::terminal::print_json;
 use ceremony::words;
 use client::{Client, ClientError, Config, Source};
 use futures_util::future::join_all;
 use serde_json::json;
-use split::{Answer, Awaited, Dealing, Opening, Order, Refusal, Request, Signed};
+use split::{Answer, Awaited, Dealing, Opening, Order, Ready, Refusal, Request, Signed};
 use wire::api::AuthorityIdHex;
 
 use super::SplitArgs;
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 const BEGIN_ANEW: &str = "the old group still serves. Either side may be at fault: ask both operators, then begin \
     anew with `dta request split --restart` and the same options";
 
-const RENEW: &str = "run `dta request key` to see who serves its part; if a member has lost it, renew the parts \
+pub(super) const RENEW: &str = "run `dta request key` to see who serves its part; if a member has lost it, renew the parts \
     with `dta request split --restart`";
 
 /// The outcome of asking once, or whom the split waits for, and why.
@@ -39,35 +39,47 @@ macro_rules! only {
     };
 }
 
+/// The D-TAs of a configuration.
+pub(super) struct Members {
+    pub(super) client: Client,
+    names: Vec<(AuthorityIdHex, String)>,
+}
+
+impl Members {
+    pub(super) fn of(config: Config) -> Result<Self> {
+        Ok(Self {
+            names: config
+                .dtas
+                .iter()
+                .map(|dta| (dta.authority, dta.name.clone()))
+                .collect(),
+            client: Client::new(config).map_err(failure::client)?,
+        })
+    }
+}
+
 /// The customer's end of a split.
 pub(super) struct Carrier<'a> {
     args: &'a SplitArgs,
-    client: Client,
+    pub(super) client: Client,
     order: Order,
     names: Vec<String>,
 }
 
 impl<'a> Carrier<'a> {
-    /// `config` has the members, under any names.
-    pub(super) fn new(args: &'a SplitArgs, journal: &Journal, config: Config) -> Result<Self> {
+    /// `members` has those of the order, under any names.
+    pub(super) fn new(args: &'a SplitArgs, order: Order, members: Members) -> Result<Self> {
         let name_of = |member: &split::Member| {
-            let dta = config
-                .dtas
-                .iter()
-                .find(|dta| dta.authority == member.authority);
-            dta.map(|dta| dta.name.clone())
+            let found = members.names.iter().find(|(id, _)| *id == member.authority);
+            found
+                .map(|(_, name)| name.clone())
                 .ok_or_else(|| conflict(format!("D-TA {} is not configured", member.authority)))
         };
         Ok(Self {
             args,
-            order: journal.order.clone(),
-            names: journal
-                .order
-                .members
-                .iter()
-                .map(name_of)
-                .collect::<Result<_>>()?,
-            client: Client::new(config).map_err(failure::client)?,
+            names: order.members.iter().map(name_of).collect::<Result<_>>()?,
+            order,
+            client: members.client,
         })
     }
 
@@ -85,7 +97,11 @@ impl<'a> Carrier<'a> {
         // Otherwise a new member, together with one that missed a revocation, would give a permit.
         self.until(async || self.sync().await).await?;
         journal.readies = self.round(&request, only!(Ready)).await?;
-        self.transcript(journal)?;
+        let transcript = self.checked(
+            self.order
+                .check_dealings(&journal.openings, &journal.dealings),
+        )?;
+        self.checked(self.order.check_readies(transcript, &journal.readies))?;
         files.save(journal)
     }
 
@@ -110,16 +126,16 @@ impl<'a> Carrier<'a> {
         Ok(dealings.map(|dealings| (request.openings, dealings)))
     }
 
+    /// Waits until every member has its part in a backup, and all have the same revocations.
+    pub(super) async fn prepare_finish(&self, readies: &[Signed<Ready>]) -> Result {
+        self.round(&self.showing(readies)?.0, only!(Kept)).await?;
+        self.until(async || self.sync().await).await
+    }
+
     /// The last two rounds.
-    pub(super) async fn finish(&self, journal: &Journal) -> Result {
-        let (order, transcript) = (&self.order, self.transcript(journal)?);
-        let request = Request {
-            readies: journal.readies.clone(),
-            ..Request::of(order.clone())
-        };
-        self.round(&request, only!(Kept)).await?;
-        self.until(async || self.sync().await).await?;
-        // The sync may have taken longer than the members' word counts.
+    pub(super) async fn finish(&self, readies: &[Signed<Ready>]) -> Result {
+        let (order, (request, transcript)) = (&self.order, self.showing(readies)?);
+        // The sync or a question may have taken longer than the members' word counts.
         let kepts = self.round(&request, only!(Kept)).await?;
         self.checked(order.check_kepts(transcript, &kepts, unix_seconds()))?;
         self.round(
@@ -130,7 +146,7 @@ impl<'a> Carrier<'a> {
             only!(Finished),
         )
         .await?;
-        for (name, ready) in self.names.iter().zip(&journal.readies) {
+        for (name, ready) in self.names.iter().zip(readies) {
             let infos = self
                 .client
                 .authorities(Source::One(name))
@@ -147,14 +163,20 @@ impl<'a> Carrier<'a> {
         Ok(())
     }
 
-    /// Checks all messages up to the readies.
-    fn transcript(&self, journal: &Journal) -> Result<base::Hash> {
-        let transcript = self.checked(
-            self.order
-                .check_dealings(&journal.openings, &journal.dealings),
-        )?;
-        self.checked(self.order.check_readies(transcript, &journal.readies))?;
-        Ok(transcript)
+    /// The request that shows these readies to the members, and the transcript that they agree on.
+    fn showing(&self, readies: &[Signed<Ready>]) -> Result<(Request, Hash)> {
+        let transcript = readies
+            .first()
+            .map_or(Hex([0; 32]), |ready| ready.says.transcript);
+        self.checked(self.order.check_readies(transcript, readies))?;
+        let readies = readies.to_vec();
+        Ok((
+            Request {
+                readies,
+                ..Request::of(self.order.clone())
+            },
+            transcript,
+        ))
     }
 
     async fn sync(&self) -> Attempt<()> {

@@ -2,12 +2,18 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use split::{Answer, Request};
+use split::{Answer, Recall, Request};
 
 fuzz_target!(|bytes: &[u8]| {
     if let Ok(answer) = serde_json::from_slice::<Answer>(bytes) {
         let again = serde_json::from_slice::<Answer>(&base::json::canonical(&answer));
         assert_eq!(again.expect("what was written can be read"), answer);
+    }
+    if let Ok(Some(recall)) = Recall::parse(bytes) {
+        assert_eq!(
+            Recall::parse(&base::json::canonical(&recall)),
+            Ok(Some(recall))
+        );
     }
     let request = match Request::parse(bytes) {
         Ok(request) => request,

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 use wire::api::{
-    AuthorityIdHex, AuthorityInfo, ClientShareReply, PermitChunk, ServerShareReply,
+    AuthorityIdHex, ClientShareReply, Introduction, PermitChunk, ServerShareReply,
     TimePermitReply, chunks_document,
 };
 use wire::chunk_line::Line;
@@ -60,8 +60,8 @@ fuzz_target!(|bytes: &[u8]| {
         }
         Err(error) => dta_fuzz::say(&error),
     }
-    match AuthorityInfo::parse(bytes) {
-        Ok(info) => assert_eq!(AuthorityInfo::parse(&info.to_json()), Ok(info)),
+    match Introduction::parse(bytes) {
+        Ok(info) => assert_eq!(Introduction::parse(&info.to_json()), Ok(info)),
         Err(error) => dta_fuzz::say(&error),
     }
 });

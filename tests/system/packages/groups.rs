@@ -182,6 +182,27 @@ impl Group {
         }
     }
 
+    fn parts_are_never_added(&self) {
+        for ran in self.both_with("sed '/^number = /d; /^.group/,$d'", &self.everything) {
+            assert_eq!(ran.stdout, "");
+            says(
+                ran.failed(1),
+                "ConfigError: D-TA east: it is a member of a group, but customer.toml has no [group]",
+            );
+        }
+    }
+
+    fn a_stricter_policy_at_one_member_costs_no_call(&self) {
+        let set = |policy: &str| {
+            let script =
+                format!("echo '{policy}' >policy; dta customer policy set acme --file policy");
+            self.dtas[0].sh(&script).ok();
+        };
+        set("permit_window_days = 1\noperations = [\"time-permit\"]");
+        self.do_without(&self.dtas[0], "cat");
+        set(POLICY);
+    }
+
     fn the_example_site_refuses_it(&self) {
         let script =
             "timeout 120 node $ROOT/docs/examples/browser/server.mjs customer.toml alice 0";
@@ -232,6 +253,8 @@ fn both_packages_need_only_two_members_of_a_group_and_name_the_third() {
     group.a_wrong_share_is_left_out();
     group.a_revocation_needs_two_parties();
     group.a_bad_file_is_refused_as_dta_request_refuses_it();
+    group.parts_are_never_added();
+    group.a_stricter_policy_at_one_member_costs_no_call();
     group.the_example_site_refuses_it();
     group.any_member_may_be_locked();
     let _evil = group.a_forged_reply_is_left_out();

@@ -11,7 +11,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from ._config import Config, MasterKey, Pins
-from ._errors import DtaError, Refused, Unavailable
+from ._errors import ConfigError, DtaError, Refused, Unavailable
 from ._http import Reply, Request, send, signed_post, verify
 from ._keys import keyid
 from ._mpin import mpin
@@ -32,7 +32,13 @@ class Dta:
         request, reply = self.post(path, {**body, "key": key.version, "recipient": mpin("recipient", seed).hex()})
         [sealed] = reply.get("chunks", [reply])
         info = b"dta reply v1" + bytes.fromhex(self._pins.authority) + sha256(request.signature_base.encode()).digest()
-        return json.loads(mpin("open", seed, info, sealed["enc"], sealed["ciphertext"]))
+        issued = json.loads(mpin("open", seed, info, sealed["enc"], sealed["ciphertext"]))
+        if issued.get("part") and not self._config.group:
+            raise ConfigError(
+                f"D-TA {self.name}: it is a member of a group, but customer.toml has no [group]; "
+                "use the file as `dta request split` wrote it"
+            )
+        return issued
 
     def check_proof(self, what: str, key: MasterKey, proof: str, statements: list[str]) -> None:
         context = f"dta share proof v1\n{self._pins.authority}\n{key.version}\n{key.suite}\n"

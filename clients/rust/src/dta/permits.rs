@@ -249,6 +249,7 @@ impl PermitStream {
             },
             key: chunk.key,
             pin,
+            is_part: chunk.part,
         })
     }
 }

@@ -36,15 +36,23 @@ impl Dta {
         Ok(RevocationInfo::parse(&self.call(by, ask).await?.body)?)
     }
 
-    /// Fetches all revocations, page by page.
-    pub(crate) async fn revocations(&self, by: &By) -> Result<Revocations, DtaError> {
+    /// Fetches all revocations, page by page. Gives up if `too_late` ends before its page has come.
+    pub(crate) async fn revocations<Late: Future<Output = DtaError>>(
+        &self,
+        by: &By,
+        too_late: impl Fn() -> Late,
+    ) -> Result<Revocations, DtaError> {
         let (mut all, mut query) = (Revocations::default(), RevocationQuery::default());
         for number in 1.. {
             let ask = Ask {
                 query: query.to_text(),
                 ..Ask::get(REVOCATIONS_PATH)
             };
-            let page = RevocationList::parse(&self.call(by, ask).await?.body)?;
+            let page = tokio::select! {
+                biased;
+                answer = self.call(by, ask) => RevocationList::parse(&answer?.body)?,
+                late = too_late() => return Err(late),
+            };
             query.after = next_page(number, query.after, &page)?;
             all.named.extend(page.revocations);
             all.unnamed = page.unnamed;

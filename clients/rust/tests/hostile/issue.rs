@@ -116,6 +116,7 @@ impl State {
             share: self.share(&*share.to_compressed()),
             key: self.version(),
             commitment: self.named_commitment(),
+            part: false,
             proof: self.proof(master, &statement),
             blind: Blind::from_bytes([3; 32]),
         };
@@ -132,6 +133,7 @@ impl State {
             share: self.share(&*share.to_compressed()),
             key: self.version(),
             commitment: self.named_commitment(),
+            part: false,
             blind: Blind::from_bytes([3; 32]),
         };
         Ok(reply.to_json().to_vec())
@@ -200,6 +202,7 @@ impl State {
             revoked: revoked.clone(),
             key: self.version(),
             commitment: self.named_commitment(),
+            part: false,
             proof: match statements.is_empty() {
                 true => None,
                 false => forged.or_else(|| self.proof(master, &statements)),
@@ -214,7 +217,7 @@ impl State {
             id: "acme".into(),
             status: CustomerStatus::Active,
             keyid: who.keyid.clone(),
-            roles: vec![Role::Enrol],
+            roles: vec![Role::Enrol, Role::Permit],
             keys: vec![MasterKeyInfo {
                 key: KeyVersion::FIRST,
                 suite: self.suite.as_str().parse().unwrap(),

@@ -32,7 +32,7 @@ use super::replay::{Burn, Once, ReplayCache};
 use super::window;
 use super::wishes::{proof_version, wants_lines};
 use crate::registry::revoke::Order;
-use crate::splits::SplitCall;
+use crate::splits::{SplitCall, Wanted};
 use crate::unlock::keyring::{Caller, Keyring, Master, identity};
 
 /// The authority's own names. They are never taken from a request.
@@ -393,12 +393,15 @@ impl<'a> Case<'a> {
         for role in [Role::Enrol, Role::ServerShare, Role::Revoke] {
             self.require_role(&[role])?;
         }
-        let request = split::Request::parse(self.arrived.body)?;
+        let wanted = match split::Recall::parse(self.arrived.body)? {
+            Some(split::Recall { recall }) => Wanted::Recall(recall),
+            None => Wanted::Round(Box::new(split::Request::parse(self.arrived.body)?)),
+        };
         self.charge(Meter::Introductions, 1)?;
         Ok(Decision::Split(Box::new(SplitCall {
             customer: self.caller.customer.id.clone(),
             signed: self.signed_request(),
-            request,
+            wanted,
         })))
     }
 

@@ -33,7 +33,7 @@ use service::refusals::RefusalCounter;
 use service::routes::{Call, Claim};
 use state::CustomerId;
 use tracing::{Instrument, Span};
-use wire::api::{AuthorityInfo, CustomerInfo, NodeKeyInfo, RevocationInfo};
+use wire::api::{AuthorityInfo, CustomerInfo, Introduction, NodeKeyInfo, RevocationInfo};
 use wire::keys::VerifyingKey;
 use wire::signature::{SKEW_SECONDS, claimed_keyid};
 use wire::ticket::claimed_ticket_keyid;
@@ -338,10 +338,11 @@ impl Issuer {
     ) -> Result<Reply, Problem> {
         let request = late_refusal::of_change(&call.signed);
         let deadline = Instant::now() + CHANGE_PATIENCE;
-        let change =
-            move |controller: &Controller| Ok((controller.take_round(&call, deadline)?, call));
-        let answer = |controller: &Controller, (says, call): (split::Says, Box<SplitCall>)| {
-            Ok(base::json::canonical(&controller.sign_round(&call, says)?))
+        let change = move |controller: &Controller| controller.take_split_call(&call, deadline);
+        let answer = |controller: &Controller, unsigned| {
+            Ok(base::json::canonical(
+                &controller.sign_split_answer(unsigned)?,
+            ))
         };
         self.at_controller(arrived, request, (place, deadline), change, answer)
             .await
@@ -505,9 +506,9 @@ impl Issuer {
                 }
                 Decision::Issue(issued) => Draft::share(issued),
                 Decision::Answer(body) => Draft::answer(body),
-                Decision::Greet => Draft::introduction(self.describe(arrived, keyring, None)),
+                Decision::Greet => Draft::introduction(&self.describe(arrived, keyring, None)),
                 Decision::Introduce(caller) => {
-                    Draft::introduction(self.describe(arrived, keyring, Some(*caller)))
+                    Draft::introduction(&self.describe(arrived, keyring, Some(*caller)))
                 }
                 Decision::Change(order) => {
                     let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;
@@ -545,15 +546,22 @@ impl Issuer {
         arrived: &Arrived<'_>,
         keyring: &Keyring,
         customer: Option<CustomerInfo>,
-    ) -> AuthorityInfo {
-        AuthorityInfo {
+    ) -> Introduction {
+        let caller = customer
+            .as_ref()
+            .and_then(|customer| keyring.caller(&customer.keyid));
+        let mut introduction = Introduction::of(AuthorityInfo {
             name: self.setup.identification.name.clone(),
             authority: self.setup.names.authority_id,
             node_key: node_key_info(&self.setup.identification.node),
             response_key: Some(keyring.response.certificate.clone()),
             time: arrived.now,
             customer,
+        });
+        if let Some(caller) = caller {
+            caller.complete(&mut introduction);
         }
+        introduction
     }
 }
 

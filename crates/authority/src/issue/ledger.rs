@@ -1,5 +1,5 @@
-//! Recent issuance according to the audit log: the last day for which each device may hold a permit, and each
-//! customer's daily counts.
+//! Recent issuance according to the audit log: the last day for which each device may hold a permit, each
+//! customer's daily counts, and when each master key last issued.
 //!
 //! The log is the durable store, since every permit is logged before it is sent. At startup the authority reads the log
 //! as far back as counts are kept, closed shards included. After that, it notes each permit here before queueing the
@@ -56,6 +56,8 @@ struct Book {
     /// The last day for which an unsigned entry records a permit, by customer and device. A crash leaves only a few.
     rumours: BTreeMap<String, HashMap<Mark, u32>>,
     counts: BTreeMap<String, BTreeMap<u32, Counts>>,
+    /// Unix seconds, by customer and master key.
+    last_issued: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
 /// The devices of one customer.
@@ -77,6 +79,7 @@ impl Default for Book {
             cleared: 0,
             rumours: BTreeMap::new(),
             counts: BTreeMap::new(),
+            last_issued: BTreeMap::new(),
         }
     }
 }
@@ -173,7 +176,8 @@ impl Ledger {
             _ => return,
         }
         if let Some(customer) = entry.customer() {
-            lock(&self.0).count(customer, more, day(written));
+            let key = entry.key().filter(|_| more.refused == 0);
+            lock(&self.0).count(customer, key, more, written);
         }
     }
 
@@ -212,8 +216,19 @@ impl Ledger {
     /// Counts what was issued or refused; `at` is in Unix seconds.
     pub(crate) fn count(&self, event: &Event, at: u64) {
         if let Some((customer, more)) = Counts::of(event) {
-            lock(&self.0).count(customer, more, day(at));
+            let key = match event {
+                Event::ClientShare { request, .. }
+                | Event::ServerShare { request }
+                | Event::TimePermits { request, .. } => Some(request.key.as_str()),
+                _ => None,
+            };
+            lock(&self.0).count(customer, key, more, at);
         }
+    }
+
+    /// When this master key last issued anything, in Unix seconds.
+    pub(crate) fn last_issued(&self, customer: &str, key: &str) -> Option<u64> {
+        lock(&self.0).last_issued.get(customer)?.get(key).copied()
     }
 
     /// A customer's daily counts, latest first.
@@ -262,9 +277,13 @@ impl Book {
         }
     }
 
-    fn count(&mut self, customer: &str, more: Counts, day: u32) {
+    /// `key` is the master key that issued, if one did.
+    fn count(&mut self, customer: &str, key: Option<&str>, more: Counts, at: u64) {
+        if let Some(key) = key {
+            *of_customer(of_customer(&mut self.last_issued, customer), key) = at;
+        }
         let days = of_customer(&mut self.counts, customer);
-        let counts = days.entry(day).or_default();
+        let counts = days.entry(day(at)).or_default();
         counts.client_shares += more.client_shares;
         counts.server_shares += more.server_shares;
         counts.time_permits += more.time_permits;

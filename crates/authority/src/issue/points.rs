@@ -52,6 +52,7 @@ impl Issuance<'_> {
             share: ShareHex::from_bytes(share.encode(encoding(request.encoding)).as_slice()),
             key: self.master.info.key,
             commitment: self.master.info.commitment,
+            part: self.master.threshold.is_some(),
             proof,
             blind: blind()?,
         };
@@ -70,6 +71,7 @@ impl Issuance<'_> {
             share: ShareHex::from_bytes(share.encode(encoding(request.encoding)).as_slice()),
             key: self.master.info.key,
             commitment: self.master.info.commitment,
+            part: self.master.threshold.is_some(),
             blind: blind()?,
         };
         let body = self.sealed(request.recipient.as_ref(), reply.to_json())?;
@@ -117,6 +119,7 @@ impl Issuance<'_> {
             revoked: revoked.clone(),
             key: self.master.info.key,
             commitment: self.master.info.commitment,
+            part: self.master.threshold.is_some(),
             proof,
             blind: blind()?,
         };

@@ -24,7 +24,7 @@ fn master(secret: &str) -> Master {
     let bytes: [u8; 48] = hex::decode(secret).unwrap().try_into().unwrap();
     let secret = MasterSecret::from_be_bytes(bytes[16..].try_into().unwrap()).unwrap();
     Master {
-        is_part: false,
+        threshold: None,
         info: MasterKeyInfo {
             key: KeyVersion::FIRST,
             suite: wire::api::Suite::Milagro,

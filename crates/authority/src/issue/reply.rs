@@ -7,7 +7,7 @@ use http_body_util::Full;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Response, StatusCode};
 use service::http::Reply;
-use wire::api::{AuthorityInfo, JSON_MEDIA_TYPE, NDJSON_MEDIA_TYPE};
+use wire::api::{Introduction, JSON_MEDIA_TYPE, NDJSON_MEDIA_TYPE};
 use wire::keys::SigningKey;
 use wire::problem::MEDIA_TYPE;
 use wire::signature::{RequestBinding, ResponseToSign, sign_response};
@@ -79,8 +79,8 @@ impl Draft {
         }
     }
 
-    pub(crate) fn introduction(info: AuthorityInfo) -> Self {
-        let body = Zeroizing::new(info.to_json());
+    pub(crate) fn introduction(introduction: &Introduction) -> Self {
+        let body = Zeroizing::new(introduction.to_json());
         Self {
             status: 200,
             media_type: JSON_MEDIA_TYPE,

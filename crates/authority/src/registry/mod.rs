@@ -3,6 +3,7 @@
 pub(crate) mod backlog;
 pub(crate) mod customers;
 mod export;
+pub(crate) mod key_names;
 mod key_orders;
 mod pins;
 pub(crate) mod proxy_acks;

@@ -9,7 +9,8 @@ use control::operator::{Answer, ConsentReport, JoinedSplit, Op, SplitReport};
 use control::session::{LONGEST_LIFETIME, QuorumSession, SessionPurpose};
 use quorum::ManifestSignature;
 use split::{Order, Vouched};
-use state::CustomerId;
+use state::{CustomerId, MasterKey};
+use wire::api::AuthorityIdHex;
 use wire::{Problem, ProblemType};
 
 use super::id_of;
@@ -77,12 +78,14 @@ impl ControllerState {
         let joined = pending.joined().map(|(order, members)| JoinedSplit {
             order: order.clone(),
             members: members.to_vec(),
+            before: None,
             must_deal: order.dealer(id_of(self.state.chain())).is_some() && !pending.has_dealt(),
             consent,
         });
         SplitReport {
             offered: pending.offered().cloned(),
             joined,
+            before: None,
         }
     }
 }
@@ -122,7 +125,21 @@ impl Controller {
             Op::SplitAbort { .. } => self.leave(controller, customer)?,
             _ => {}
         }
-        Ok(controller.report_split(customer).into())
+        let (mut report, own) = (
+            controller.report_split(customer),
+            id_of(controller.state.chain()),
+        );
+        self.shared.vault.with(|keyring| {
+            let before = |order: &Order| {
+                let part = part_before(keyring.registry().served_keys_of(customer), order, own)?;
+                self.shared.orders.of(part).map(Box::new)
+            };
+            report.before = report.offered.as_ref().and_then(before);
+            if let Some(joined) = &mut report.joined {
+                joined.before = before(&joined.order);
+            }
+        })?;
+        Ok(report.into())
     }
 
     /// Joining again keeps the opening. It opens a new session if the last one has expired, or the names have changed.
@@ -250,6 +267,27 @@ impl Controller {
         }
         Ok(())
     }
+}
+
+/// The part whose group this order replaces: the one that it has this D-TA deal, or else the newest finished one. A new
+/// key has no part yet, so its group is compared with that of the key before it.
+fn part_before<'a>(
+    served: impl Iterator<Item = &'a MasterKey>,
+    order: &Order,
+    own: AuthorityIdHex,
+) -> Option<&'a MasterKey> {
+    let dealt = order.dealer(own).map(|dealer| dealer.key.number());
+    let is_dealt = |key: &MasterKey| Some(key.version.number()) == dealt;
+    let parts = served.filter_map(|key| Some((key, key.part?)));
+    let in_use = parts.filter(|(key, part)| is_dealt(key) || part.finished_at.is_some());
+    let likeliest = in_use.max_by_key(|(key, part)| {
+        (
+            is_dealt(key),
+            part.commitment == order.commitment,
+            part.created,
+        )
+    });
+    likeliest.map(|(key, _)| key)
 }
 
 fn nothing_open(customer: &CustomerId, detail: &str) -> Problem {

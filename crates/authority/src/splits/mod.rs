@@ -10,6 +10,7 @@
 
 mod backup_book;
 mod join;
+mod order_book;
 mod rounds;
 
 use split::{Held, Pending, Refusal, ThisMember};
@@ -25,7 +26,8 @@ use crate::unlock::keyring::describe_master;
 
 pub(crate) use self::backup_book::BackupBook;
 pub(crate) use self::join::Consenting;
-pub(crate) use self::rounds::SplitCall;
+pub(crate) use self::order_book::OrderBook;
+pub(crate) use self::rounds::{SplitCall, Wanted};
 
 impl Controller {
     /// Lets the crate `split` decide by the facts of this moment.

@@ -1,11 +1,12 @@
-//! `POST /v1/splits`: carries out one round for the customer's tool.
+//! `POST /v1/splits`: carries out one round, or answers a recall, for the customer's tool.
 
 use std::time::Instant;
 
 use audit::{Event, SignedRequest};
+use base::Hash;
 use control::operator::malformed;
 use mpin::MasterSecret;
-use split::{Answer, Part, Request, Says, Step};
+use split::{Answer, OldKey, Order, Part, Recalled, Request, Says, Step};
 use state::{CustomerId, NewMasterKey};
 use wire::Problem;
 use wire::api::KeyVersion;
@@ -15,42 +16,121 @@ use crate::controller::{Controller, ControllerState, now};
 use crate::problems::problem;
 use crate::registry::customers::{Author, master_created, master_retired, mpin_suite};
 
-/// A round that the customer may ask for.
+/// A call that the customer may make.
 pub(crate) struct SplitCall {
     pub(crate) customer: CustomerId,
     pub(crate) signed: SignedRequest,
-    pub(crate) request: Request,
+    pub(crate) wanted: Wanted,
+}
+
+pub(crate) enum Wanted {
+    Round(Box<Request>),
+    /// What this D-TA knows of the split behind this part.
+    Recall(KeyVersion),
+}
+
+/// An answer that the node key has yet to sign.
+pub(crate) struct Unsigned {
+    split: Hash,
+    says: Says,
+    /// What a recall adds to the ready.
+    recalled: Option<(Option<Order>, Vec<OldKey>)>,
 }
 
 impl Controller {
-    /// Makes and logs the changes of a round, if the controller becomes free in time.
-    pub(crate) fn take_round(&self, call: &SplitCall, deadline: Instant) -> Result<Says, Problem> {
+    /// Makes and logs the changes that the call asks for, if the controller becomes free in time.
+    pub(crate) fn take_split_call(
+        &self,
+        call: &SplitCall,
+        deadline: Instant,
+    ) -> Result<Unsigned, Problem> {
         let controller = &mut *self.occupy_for(&call.signed, deadline)?;
         self.expire(controller);
-        loop {
-            match self.as_member(controller, &call.customer, |pending, this| {
-                pending.answer(this, &call.request)
-            })? {
-                Step::Say(says) => return Ok(says),
-                Step::Dealt(openings) => self.log_dealing(controller, call, openings)?,
-                Step::Store(part, secret) => self.store_part(controller, call, (part, secret))?,
-                Step::Finish { part, wipe } => self.finish_split(controller, call, part, &wipe)?,
-            }
+        match &call.wanted {
+            Wanted::Round(request) => Ok(Unsigned {
+                split: request.order.hash(),
+                says: self.take_round(controller, call, request)?,
+                recalled: None,
+            }),
+            Wanted::Recall(key) => self.recall(controller, &call.customer, *key),
         }
     }
 
     /// Signs the answer once a checkpoint covers the entries behind it. The controller stays free meanwhile.
-    pub(crate) fn sign_round(&self, call: &SplitCall, says: Says) -> Result<Answer, Problem> {
+    pub(crate) fn sign_split_answer(
+        &self,
+        Unsigned {
+            split,
+            says,
+            recalled,
+        }: Unsigned,
+    ) -> Result<Answer, Problem> {
         match says {
             Says::Waiting(_) => {}
             Says::Finished => self.shared.checkpointer.after_restriction(),
             _ => self.shared.checkpointer.cover().map_err(for_the_customer)?,
         }
         let authority = id_of(&self.shared.status.manifests());
-        says.signed(call.request.order.hash(), authority, |bytes| {
-            self.sign_as_node(bytes)
+        let answer = says.signed(split, authority, |bytes| self.sign_as_node(bytes));
+        Ok(match (answer.map_err(for_the_customer)?, recalled) {
+            (Answer::Ready(ready), Some((order, wipes))) => Answer::Recalled(Box::new(Recalled {
+                ready,
+                order,
+                wipes,
+            })),
+            (answer, _) => answer,
         })
-        .map_err(for_the_customer)
+    }
+
+    fn take_round(
+        &self,
+        controller: &mut ControllerState,
+        call: &SplitCall,
+        request: &Request,
+    ) -> Result<Says, Problem> {
+        let (customer, order) = (&call.customer, &request.order);
+        loop {
+            match self.as_member(controller, customer, |pending, this| {
+                pending.answer(this, request)
+            })? {
+                Step::Say(says) => return Ok(says),
+                Step::Dealt(openings) => self.log_dealing(controller, call, order, openings)?,
+                Step::Store(part, secret) => {
+                    self.store_part(controller, call, order, (part, secret))?
+                }
+                Step::Finish { part, wipe } => {
+                    self.finish_split(controller, call, order, part, &wipe)?
+                }
+            }
+        }
+    }
+
+    fn recall(
+        &self,
+        controller: &mut ControllerState,
+        customer: &CustomerId,
+        key: KeyVersion,
+    ) -> Result<Unsigned, Problem> {
+        let (part, ready, wipe) =
+            self.as_member(controller, customer, |_, this| this.recall(key))?;
+        let order = self.shared.vault.with(|keyring| {
+            let mut served = keyring.registry().served_keys_of(customer);
+            self.shared
+                .orders
+                .of(served.find(|one| one.version.number() == key.number())?)
+        })?;
+        let old = |key: KeyVersion| OldKey {
+            key,
+            last_asked: self
+                .shared
+                .ledger
+                .last_issued(customer.as_str(), &key.to_string()),
+        };
+        Ok(Unsigned {
+            split: part.split,
+            says: Says::Ready(ready),
+            recalled: Some((order, wipe.into_iter().map(old).collect())),
+        })
     }
 
     /// If logging fails, the entry is kept, and no further round is answered until it is logged.
@@ -58,9 +138,9 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
         call: &SplitCall,
-        openings: base::Hash,
+        order: &Order,
+        openings: Hash,
     ) -> Result<(), Problem> {
-        let order = &call.request.order;
         let dealer = order.dealer(id_of(controller.state.chain()));
         controller.change = None;
         let event = Event::SplitDealt {
@@ -77,15 +157,13 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
         call: &SplitCall,
+        order: &Order,
         part: (Part, MasterSecret),
     ) -> Result<(), Problem> {
-        let (key, suite) = (
-            &controller.phase.unlocked()?.key,
-            mpin_suite(call.request.order.suite),
-        );
+        let (key, suite) = (&controller.phase.unlocked()?.key, mpin_suite(order.suite));
         let change = controller
             .state
-            .add_part(key, &call.customer, suite, part, now()?)
+            .add_part(key, &call.customer, suite, part, Some(order), now()?)
             .map_err(problem)?;
         tracing::info!(customer = %call.customer, "split: stored the part");
         let said = Author::customer(&call.customer).change(&change);
@@ -99,12 +177,13 @@ impl Controller {
         &self,
         controller: &mut ControllerState,
         call: &SplitCall,
+        order: &Order,
         part: KeyVersion,
         wipe: &[KeyVersion],
     ) -> Result<(), Problem> {
         let stored = |version: &KeyVersion| version.to_string().parse().map_err(malformed);
         let stored_wipe = wipe.iter().map(stored).collect::<Result<Vec<_>, _>>()?;
-        let (key, split) = (&controller.phase.unlocked()?.key, call.request.order.hash());
+        let (key, split) = (&controller.phase.unlocked()?.key, order.hash());
         let change = controller.state.finish_split(
             key,
             &call.customer,

@@ -14,8 +14,8 @@ use state::{
     Revocations,
 };
 use wire::api::{
-    CommitmentHex, CustomerInfo, IdentityHex, KeyVersion, Limits, MasterKeyInfo, PermitDate, Role,
-    Suite,
+    CommitmentHex, CustomerInfo, IdentityHex, Introduction, KeyVersion, Limits, MasterKeyInfo,
+    PartInfo, PermitDate, Role, Suite,
 };
 use wire::keys::{KeyError, SigningKey, VerifyingKey};
 use wire::signature::ResponseCertificate;
@@ -42,7 +42,8 @@ pub(crate) struct Master {
     pub(crate) info: MasterKeyInfo,
     pub(crate) suite: mpin::Suite,
     pub(crate) secret: MasterSecret,
-    pub(crate) is_part: bool,
+    /// If it is a part, how many parties its group needs.
+    pub(crate) threshold: Option<u8>,
 }
 
 /// The key that signs replies. It is made at unlock and certified by the node key.
@@ -120,7 +121,7 @@ impl Keyring {
             suite: key.suite,
             secret,
             info,
-            is_part: key.part.is_some(),
+            threshold: key.part.map(|part| part.threshold),
         };
         self.masters
             .entry(key.customer.clone())
@@ -201,7 +202,10 @@ impl<'a> Caller<'a> {
             let names: Vec<_> = self.masters.keys().map(KeyVersion::to_string).collect();
             names.join(", ")
         };
-        let mut masters = self.masters.values().filter(|master| !master.is_part);
+        let mut masters = self
+            .masters
+            .values()
+            .filter(|master| master.threshold.is_none());
         match (wanted, masters.next(), masters.next()) {
             (Some(version), _, _) => self.masters.get(&version).ok_or_else(|| {
                 let detail = format!(
@@ -230,6 +234,23 @@ impl<'a> Caller<'a> {
             true => vec![Role::Enrol, Role::Ticket],
             false => Vec::new(),
         }
+    }
+
+    /// Adds to an introduction what the caller's policy allows, and which of its keys are parts.
+    pub(crate) fn complete(&self, introduction: &mut Introduction) {
+        let operations = self.customer.policy.operations.iter();
+        introduction.operations = Some(
+            operations
+                .filter_map(|one| one.as_str().parse().ok())
+                .collect(),
+        );
+        let part = |(key, master): (&KeyVersion, &Master)| {
+            Some(PartInfo {
+                key: *key,
+                threshold: master.threshold?,
+            })
+        };
+        introduction.parts = self.masters.iter().filter_map(part).collect();
     }
 
     /// The caller's own details, as the API reports them.

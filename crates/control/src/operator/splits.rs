@@ -15,6 +15,9 @@ pub struct SplitReport {
     /// The split that the operator has joined, until this D-TA has its part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<JoinedSplit>,
+    /// The order that made the group which the offered order would replace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<Box<Order>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +25,9 @@ pub struct JoinedSplit {
     pub order: Order,
     /// The operator's name for each of its members.
     pub members: Vec<String>,
+    /// The order that made the group which this one replaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<Box<Order>>,
     /// Whether this D-TA is a dealer that has not dealt yet.
     pub must_deal: bool,
     /// The holders' session, while it is open.

@@ -118,7 +118,7 @@ fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
     assert!(backup.to_bytes().starts_with(b"dta backup v1\n"));
     let (key, bank) = (world.key(), "bank".parse().unwrap());
     let given = (part(Some(2)), mpin::MasterSecret::random().unwrap());
-    let added = state.add_part(&key, &bank, mpin::Suite::Ro, given, now());
+    let added = state.add_part(&key, &bank, mpin::Suite::Ro, given, None, now());
     let registry = added.unwrap().registry;
     let text = String::from_utf8(make(&world, &state).to_bytes().to_vec()).unwrap();
     assert!(text.starts_with("dta backup v2\n"));

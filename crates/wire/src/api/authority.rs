@@ -14,6 +14,66 @@ use crate::signature::ResponseCertificate;
 
 /// Body of the reply to `GET /v1/authority`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Introduction {
+    /// What every release of a D-TA says.
+    #[serde(flatten)]
+    pub info: AuthorityInfo,
+    /// What the caller's policy allows. Absent if the request was not signed, or the D-TA is of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operations: Option<Vec<Operation>>,
+    /// Those of the caller's master keys that are parts of a group's key, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<PartInfo>,
+}
+
+impl Introduction {
+    /// Says no more than `info`.
+    pub fn of(info: AuthorityInfo) -> Self {
+        Self {
+            info,
+            operations: None,
+            parts: Vec::new(),
+        }
+    }
+
+    /// Parses a body.
+    ///
+    /// # Errors
+    /// [`FieldError`] says what is wrong.
+    pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
+        from_json(body)
+    }
+
+    /// The body, as JSON.
+    pub fn to_json(&self) -> Vec<u8> {
+        to_json(self)
+    }
+}
+
+named!(
+    /// What a customer's policy may allow.
+    Operation, "an operation" {
+        /// Issue client shares.
+        ClientShare = "client-share",
+        /// Issue server shares.
+        ServerShare = "server-share",
+        /// Issue time permits.
+        TimePermit = "time-permit",
+    }
+);
+
+/// A master key that is one party's part of a group's key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartInfo {
+    /// The version.
+    pub key: KeyVersion,
+    /// How many parties its group needs.
+    pub threshold: u8,
+}
+
+/// Who a D-TA is, and the caller's record there.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AuthorityInfo {
     /// The authority's name, from its manifest.
     pub name: String,

@@ -16,7 +16,8 @@ mod revocations;
 pub(crate) mod shares;
 
 pub use authority::{
-    AuthorityInfo, CustomerInfo, CustomerStatus, Limits, MasterKeyInfo, NodeKeyInfo, Role,
+    AuthorityInfo, CustomerInfo, CustomerStatus, Introduction, Limits, MasterKeyInfo, NodeKeyInfo,
+    Operation, PartInfo, Role,
 };
 pub use fields::{
     AuthorityIdHex, Blind, CommitmentHex, Encoding, FieldError, IdentityHex, KeyVersion,

@@ -177,6 +177,9 @@ pub struct PermitChunk {
     pub key: KeyVersion,
     /// That key's commitment.
     pub commitment: CommitmentHex,
+    /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
+    #[serde(default, skip_serializing_if = "super::shares::is_false")]
+    pub part: bool,
     /// One proof for all the permits, in order. Present if it was requested and the chunk has permits. Its context is
     /// [`super::share_proof_context`].
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -141,6 +141,7 @@ fn chunk() -> PermitChunk {
         }],
         key: KeyVersion::FIRST,
         commitment: CommitmentHex::from_bytes([8; 48]),
+        part: false,
         proof: None,
         blind: Blind::from_bytes([1; 32]),
     }

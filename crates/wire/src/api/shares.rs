@@ -63,6 +63,9 @@ pub struct ClientShareReply {
     pub key: KeyVersion,
     /// That key's commitment. A client compares it with its pin, and trusts only the pin.
     pub commitment: CommitmentHex,
+    /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub part: bool,
     /// The proof, if requested. Its context is [`super::share_proof_context`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<ProofHex>,
@@ -131,6 +134,9 @@ pub struct ServerShareReply {
     pub key: KeyVersion,
     /// That key's commitment.
     pub commitment: CommitmentHex,
+    /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub part: bool,
     /// 32 random bytes.
     pub blind: Blind,
 }

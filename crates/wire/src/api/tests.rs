@@ -220,6 +220,7 @@ fn replies_come_back_and_ignore_what_a_later_version_adds() {
         share: ShareHex::from_bytes([7; 48]),
         key: KeyVersion::FIRST,
         commitment: CommitmentHex::from_bytes([8; 48]),
+        part: true,
         proof: Some(ProofHex::from_bytes([9; 64])),
         blind: Blind::from_bytes([1; 32]),
     };

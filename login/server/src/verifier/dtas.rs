@@ -6,7 +6,10 @@ use std::sync::Mutex;
 use base::Hex;
 use base::error::causes;
 use base::sync::lock;
-use client::{Client, ClientError, DayRange, DtaError, IdentityHex, PermitDate, Source, Which};
+use client::{
+    Client, ClientError, DayRange, DtaError, IdentityHex, PermitDate, Role, Source, Survey, Wait,
+    Which,
+};
 use login::api::{DeviceName, Enrol};
 use login::ids::{DeviceId, MasterId, UserId};
 use login::settings::Master;
@@ -23,7 +26,7 @@ use super::state::Context;
 const BETWEEN_PROLONGINGS: usize = 10_000;
 
 impl Context {
-    /// Fetches missing permits for as many days as every D-TA allows, nearest day first.
+    /// Fetches missing permits for as many days as the D-TAs allow, nearest day first.
     pub(super) async fn stock_up_permits(
         &self,
         (master, client): (&Master, &Client),
@@ -217,13 +220,11 @@ fn is_revoked(error: &DtaError) -> bool {
     matches!(error, DtaError::Refused(problem) if problem.kind() == ProblemType::Revoked)
 }
 
-/// For how many days, from today on, all of these D-TAs issue permits.
+/// For how many days, from today on, all of these D-TAs issue permits, or t parties of their group.
 pub(super) async fn permit_days(client: &Client, source: Source<'_>) -> Result<u32> {
-    let infos = client.authorities(source).await.map_err(away)?;
-    let days = infos
-        .iter()
-        .filter_map(|(_, info)| Some(info.customer.as_ref()?.limits.permit_days));
-    Ok(days.min().unwrap_or(1))
+    let survey = client.survey(source, &[Role::Permit], Wait::No).await;
+    let limits = survey.and_then(Survey::answered).map_err(away)?.limits();
+    Ok(limits.map_or(1, |limits| limits.permit_days))
 }
 
 /// The one enrolment in flight for an invitation.

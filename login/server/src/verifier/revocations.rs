@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base::error::causes;
 use base::sync::lock;
-use client::{Client, ClientError, PermitDate, Revocations, Source};
+use client::{Client, ClientError, Offer, PermitDate, Revocations, Source};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::chores::rest;
 use super::dtas::{Permits, at_dta, here, permit_days};
 use super::state::{Context, Verifier};
-use super::troubles::why_not_serving;
+use super::troubles::offer_of;
 
 /// How long a start waits for the lists, before it makes do with one.
 const LISTS_WITHIN: Duration = Duration::from_secs(10);
@@ -66,6 +66,8 @@ impl Hearing {
 pub(super) struct Record {
     /// How its last round went. `None` before the first.
     pub(super) outcome: Option<Result<(), String>>,
+    /// What it offered in that round, if it is a member of a group.
+    pub(super) offer: Option<Offer>,
     /// The best list that it has given.
     listing: Option<Listing>,
     /// The revocations that it has. They are not sent again while another D-TA lacks them.
@@ -241,7 +243,7 @@ impl Contact<'_> {
             Some(_) => Ok((login.now(), login.settled(master)?)),
             None => Ok((login.now(), Vec::new())),
         });
-        let (list, hindrance) = tokio::join!(self.fetch_list(), why_not_serving(client, dta));
+        let (list, offer) = tokio::join!(self.fetch_list(), offer_of(client, dta));
         let list = list.map_err(|error| causes(&error));
         let imported = before.and_then(|(asked_at, settled)| {
             if let Ok(list) = &list {
@@ -249,8 +251,11 @@ impl Contact<'_> {
             }
             Ok(asked_at)
         });
-        let trouble = list.as_ref().err().cloned().or(hindrance);
-        self.record(|record| record.outcome = Some(trouble.map_or(Ok(()), Err)));
+        let trouble = list.as_ref().err().or(offer.as_ref().err()).cloned();
+        self.record(|record| {
+            record.outcome = Some(trouble.map_or(Ok(()), Err));
+            record.offer = offer.unwrap_or_default();
+        });
         context.hearing.asked.send_replace(());
         imported.map(|asked_at| list.ok().map(|list| (list, asked_at)))
     }

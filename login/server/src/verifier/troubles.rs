@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use base::error::causes;
 use base::sync::lock;
 use base::time::unix_seconds;
-use client::{Client, DayRange, PermitDate, Source};
+use client::{Client, DayRange, Offer, PermitDate, Role, Source, Survey, Wait};
+use login::settings::Master;
 use mpin::server::PermitPolicy;
-use wire::api::{CustomerStatus, IdentityHex, MasterKeyInfo, Role};
+use wire::api::IdentityHex;
 
 use super::state::Context;
 
@@ -26,9 +27,17 @@ impl Context {
             // A group's calls succeed without a member, so only the client knows that it failed them.
             let in_calls = BTreeMap::from_iter(client.troubles().await);
             let (records, mut serving) = (lock(&self.hearing.records), Vec::new());
+            let record_of = |dta: &String| records.get(&(master.id, dta.clone()));
+            let offers = master
+                .dtas
+                .iter()
+                .filter_map(|dta| record_of(dta)?.offer.clone());
+            let mut odd = BTreeMap::from_iter(
+                Survey::of(client.group(), offers.collect()).odd_ones(needs(master)),
+            );
             for dta in &master.dtas {
-                let record = records.get(&(master.id, dta.clone()));
-                let trouble = match record.and_then(|record| record.outcome.clone()) {
+                let trouble = match record_of(dta).and_then(|record| record.outcome.clone()) {
+                    Some(_) if odd.contains_key(dta) => odd.remove(dta),
                     Some(Ok(())) => in_calls.get(dta).map(|why| format!("D-TA {dta}: {why}")),
                     Some(Err(why)) => Some(why),
                     None => {
@@ -87,26 +96,22 @@ impl Context {
     }
 }
 
-/// Why this member of a group would not issue with its pinned part. `None` if it would, or if there is no group.
-pub(super) async fn why_not_serving(client: &Client, dta: &str) -> Option<String> {
-    client.group()?;
-    let customer = match client.authorities(Source::One(dta)).await {
-        Ok(mut infos) => infos.remove(0).1.customer,
-        Err(error) => return Some(causes(&error)),
-    };
-    let pins = client.pinned(dta).ok()?;
-    let is_pinned = |key: &MasterKeyInfo| {
-        let pin = pins.get(&key.key);
-        pin.is_some_and(|pin| pin.commitment.to_compressed() == *key.commitment.as_bytes())
-    };
-    match customer {
-        Some(customer) if customer.status != CustomerStatus::Active => {
-            Some(format!("D-TA {dta} has suspended this customer"))
-        }
-        Some(customer) if !customer.roles.contains(&Role::Enrol) => Some(format!(
-            "D-TA {dta} has not given the signing key the role `enrol`"
-        )),
-        Some(customer) if customer.keys.iter().any(is_pinned) => None,
-        _ => Some(format!("D-TA {dta} does not serve its pinned part")),
+/// What this member of a group offers, or why it does not say. `None` if there is no group.
+pub(super) async fn offer_of(client: &Client, dta: &str) -> Result<Option<Offer>, String> {
+    if client.group().is_none() {
+        return Ok(None);
+    }
+    let survey = client.survey(Source::One(dta), &[], Wait::No).await;
+    let mut survey = survey
+        .and_then(Survey::answered)
+        .map_err(|error| causes(&error))?;
+    Ok(survey.offers.pop())
+}
+
+/// The roles that the login uses at the D-TAs of this key.
+fn needs(master: &Master) -> &'static [Role] {
+    match master.permits {
+        PermitPolicy::Required => &[Role::Enrol, Role::Revoke, Role::Permit],
+        _ => &[Role::Enrol, Role::Revoke],
     }
 }

@@ -1,0 +1,339 @@
+//! What each D-TA offers the customer's signing key, and the one rule for whether a member serves.
+//!
+//! A member **serves** a need if it answers, has not suspended the customer, holds its pinned part, has given the signing
+//! key the role, and allows the operation. For permits, its limits must also reach the group's. Those are the limits of
+//! the t-th best party, so no single member lowers or raises them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::error::causes;
+use tokio::time::{Instant, timeout_at};
+use wire::api::{
+    CustomerInfo, CustomerStatus, FieldError, Introduction, Limits, MAX_CHUNK_PERMITS, Operation,
+    PartInfo, Role,
+};
+
+use crate::call::{Asked, Client, Question, Source};
+use crate::dta::{By, Dta};
+use crate::error::{ClientError, DtaError};
+use crate::group::Group;
+use crate::race::{Errand, GRACE, Race};
+use crate::revoke::Answered;
+use crate::together::Which;
+
+/// What one D-TA says that it offers.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Offer {
+    /// Its name in `customer.toml`.
+    pub dta: String,
+    /// The name that it gives itself.
+    pub name: String,
+    /// Its clock, in Unix seconds.
+    pub time: u64,
+    /// The customer's record there.
+    pub customer: CustomerInfo,
+    /// What the customer's policy allows. `None` from a D-TA of an earlier release, which is taken to allow all.
+    pub operations: Option<Vec<Operation>>,
+    /// The customer's keys there that are parts of a group's key.
+    pub parts: Vec<PartInfo>,
+    has_pinned_key: bool,
+}
+
+/// The offers of the D-TAs that answered, and the errors of the others.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Survey<'a> {
+    group: Option<&'a Group>,
+    /// In the order of `customer.toml`.
+    pub offers: Vec<Offer>,
+    /// In the same order.
+    pub absent: Vec<(String, ClientError)>,
+}
+
+/// How long a survey of a group waits for the other members, once t parties agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wait {
+    /// Not at all.
+    No,
+    /// As long as a healthy member may lag, to name the odd ones before a call.
+    Briefly,
+    /// A third of `timeout_seconds`, to report on each.
+    ForEach,
+}
+
+impl Client {
+    /// Asks the D-TAs what they offer. Without a group it waits for all. In a group it waits until t parties serve all
+    /// `needs`. If their limits differ, the rest get a third of `timeout_seconds` to settle it.
+    ///
+    /// # Errors
+    /// [`ClientError::UnknownDta`], [`ClientError::NoKey`]. A failure at one D-TA is in [`Survey::absent`].
+    pub async fn survey(
+        &self,
+        source: Source<'_>,
+        needs: &[Role],
+        wait: Wait,
+    ) -> Result<Survey<'_>, ClientError> {
+        Ok(self.signed(source, Which::Only)?.survey(needs, wait).await)
+    }
+}
+
+impl<'a> Question<'a> {
+    pub(crate) async fn survey(&self, needs: &[Role], wait: Wait) -> Survey<'a> {
+        let call = |Asked { dta, by, .. }| async move { Offer::ask(&dta, &by).await };
+        let Some(group) = self.group else {
+            return Survey::of_answers(None, self.each(call).await);
+        };
+        let (mut race, begun) = (
+            Race::start(group, self, Errand::Other, call),
+            Instant::now(),
+        );
+        race.ask_everyone();
+        let (patience, mut since) = (self.patience(), None);
+        loop {
+            let offers = self
+                .asked
+                .iter()
+                .filter_map(|one| race.answer_of(one.dta.name()));
+            let so_far = Survey::of(Some(group), offers.cloned().collect());
+            let allowed = match wait {
+                _ if so_far.spare_among(|offer| offer.lack(needs).is_none()) < Some(0) => None,
+                _ if so_far.could_improve(needs) => Some(patience),
+                Wait::No => Some(Duration::ZERO),
+                Wait::Briefly => Some(GRACE),
+                Wait::ForEach => Some(patience),
+            };
+            let has_advanced =
+                match allowed.map(|allowed| *since.get_or_insert_with(Instant::now) + allowed) {
+                    Some(end) => timeout_at(end, race.advance()).await.unwrap_or(false),
+                    None => race.advance().await,
+                };
+            if !has_advanced {
+                return Survey::of_answers(Some(group), race.answered(begun.elapsed()));
+            }
+        }
+    }
+}
+
+impl Offer {
+    pub(crate) async fn ask(dta: &Arc<Dta>, by: &By) -> Result<Self, DtaError> {
+        let Introduction {
+            info,
+            operations,
+            parts,
+            ..
+        } = dta.introduction(by).await?;
+        let customer = info.customer.ok_or_else(|| FieldError {
+            field: "customer".to_owned(),
+            reason: "is missing, though the request was signed".to_owned(),
+        })?;
+        let has_pinned_key = customer
+            .keys
+            .iter()
+            .any(|key| dta.pinned().get(&key.key).is_some_and(|pin| pin.is_of(key)));
+        Ok(Self {
+            dta: dta.name().to_owned(),
+            name: info.name,
+            time: info.time,
+            customer,
+            operations,
+            parts,
+            has_pinned_key,
+        })
+    }
+
+    /// What keeps it from serving these needs, whatever the others offer.
+    fn lack(&self, needs: &[Role]) -> Option<String> {
+        if self.customer.status != CustomerStatus::Active {
+            return Some("has suspended this customer".to_owned());
+        }
+        if !self.has_pinned_key {
+            return Some("does not serve its pinned part".to_owned());
+        }
+        needs.iter().find_map(|role| self.lack_for(*role))
+    }
+
+    fn lack_for(&self, role: Role) -> Option<String> {
+        if !self.customer.roles.contains(&role) {
+            return Some(format!("has not given the signing key the role `{role}`"));
+        }
+        let operation = match role {
+            Role::Enrol | Role::Ticket => Operation::ClientShare,
+            Role::Permit => Operation::TimePermit,
+            Role::ServerShare => Operation::ServerShare,
+            Role::Revoke | Role::Lift => return None,
+        };
+        let is_allowed = self.operations.as_ref()?.contains(&operation);
+        (!is_allowed).then(|| format!("does not allow the operation `{operation}`"))
+    }
+}
+
+impl<'a> Survey<'a> {
+    /// A survey of offers that were collected one by one.
+    pub fn of(group: Option<&'a Group>, offers: Vec<Offer>) -> Self {
+        Self {
+            group,
+            offers,
+            absent: Vec::new(),
+        }
+    }
+
+    fn of_answers(group: Option<&'a Group>, answers: Vec<Answered<Offer>>) -> Self {
+        let mut survey = Self::of(group, Vec::new());
+        for (dta, answer) in answers {
+            match answer {
+                Ok(offer) => survey.offers.push(offer),
+                Err(error) => survey.absent.push((dta, error)),
+            }
+        }
+        survey
+    }
+
+    /// Returns the survey if all D-TAs have answered, or t parties of a group.
+    ///
+    /// # Errors
+    /// That of an absent one. A refusal says more than a failure, so it comes first.
+    pub fn answered(mut self) -> Result<Self, ClientError> {
+        if self.absent.is_empty() || self.spare_among(|_| true) >= Some(0) {
+            return Ok(self);
+        }
+        let is_refusal = |error: &ClientError| {
+            error
+                .problem()
+                .is_some_and(|problem| !problem.kind().is_failure())
+        };
+        let refusal = self
+            .absent
+            .iter()
+            .position(|(_, error)| self.group.is_some() && is_refusal(error));
+        Err(self.absent.swap_remove(refusal.unwrap_or(0)).1)
+    }
+
+    /// Why this member does not serve these needs, as a sentence that names it. `None` if it does.
+    pub fn hindrance(&self, offer: &Offer, needs: &[Role]) -> Option<String> {
+        let falls_short = || {
+            let (own, all) = (
+                offer.customer.limits,
+                self.limits().filter(|_| needs.contains(&Role::Permit))?,
+            );
+            if own.permit_days < all.permit_days {
+                return Some(format!(
+                    "has a permit window of {}, and the group of {} days",
+                    own.permit_days, all.permit_days
+                ));
+            }
+            // No client needs more than one chunk at a time.
+            let needed = (all.permits_at_once as usize).min(MAX_CHUNK_PERMITS);
+            ((own.permits_at_once as usize) < needed).then(|| {
+                format!(
+                    "gives {} permits at once, and the group {}",
+                    own.permits_at_once, all.permits_at_once
+                )
+            })
+        };
+        Some(format!(
+            "D-TA {} {}",
+            offer.dta,
+            offer.lack(needs).or_else(falls_short)?
+        ))
+    }
+
+    /// Each member of a group that does not serve these needs, with a sentence that says why.
+    pub fn odd_ones(&self, needs: &[Role]) -> Vec<(String, String)> {
+        let offers = self.offers.iter().filter(|_| self.group.is_some());
+        let hindered =
+            offers.filter_map(|offer| Some((offer.dta.clone(), self.hindrance(offer, needs)?)));
+        let absent = self
+            .absent
+            .iter()
+            .map(|(dta, error)| (dta.clone(), causes(error)));
+        hindered.chain(absent).collect()
+    }
+
+    /// How many more parties may be away. Negative if too few serve these needs, and `None` without a group.
+    pub fn spare(&self, needs: &[Role]) -> Option<i32> {
+        self.spare_among(|offer| self.hindrance(offer, needs).is_none())
+    }
+
+    /// The limits for permits: those of the t-th best party that gives permits, or without a group the lowest. `None` if
+    /// too few parties give any.
+    pub fn limits(&self) -> Option<Limits> {
+        let days = self.reached(|_| true, |limits| limits.permit_days)?;
+        Some(Limits {
+            permit_days: days,
+            // The same t parties must meet both limits.
+            permits_at_once: self.reached(
+                |limits| limits.permit_days >= days,
+                |limits| limits.permits_at_once,
+            )?,
+        })
+    }
+
+    /// The roles that the customer seems to need: those that t parties would serve if the absent ones were generous.
+    /// Enrolling and permits are needed every day, so there one member's word is enough.
+    pub fn usual_needs(&self) -> Vec<Role> {
+        let is_needed = |role: &Role| {
+            let giving = || {
+                self.offers
+                    .iter()
+                    .filter(|offer| offer.lack_for(*role).is_none())
+                    .map(|offer| offer.dta.as_str())
+            };
+            let absent = self.absent.iter().map(|(dta, _)| dta.as_str());
+            let are_enough = self
+                .group
+                .is_some_and(|group| group.spare(giving().chain(absent)) >= 0);
+            giving().next().is_some() && (are_enough || matches!(role, Role::Enrol | Role::Permit))
+        };
+        Role::ALL.iter().copied().filter(is_needed).collect()
+    }
+
+    /// The highest value that t parties reach, among the members that give permits and whose limits `count`.
+    fn reached(&self, counts: impl Fn(Limits) -> bool, value: fn(Limits) -> u32) -> Option<u32> {
+        let Some(group) = self.group else {
+            return self
+                .offers
+                .iter()
+                .map(|offer| value(offer.customer.limits))
+                .min();
+        };
+        let mut of_parties = BTreeMap::new();
+        for offer in self
+            .giving_permits()
+            .filter(|offer| counts(offer.customer.limits))
+        {
+            let best = of_parties.entry(group.number_of(&offer.dta)).or_insert(0);
+            *best = value(offer.customer.limits).max(*best);
+        }
+        let mut values = Vec::from_iter(of_parties.into_values());
+        values.sort_unstable();
+        values
+            .into_iter()
+            .nth_back(usize::from(group.threshold()) - 1)
+    }
+
+    fn giving_permits(&self) -> impl Iterator<Item = &Offer> {
+        self.offers
+            .iter()
+            .filter(|offer| offer.lack(&[Role::Permit]).is_none())
+    }
+
+    /// Whether a further answer could raise the limits, because one member already offers more.
+    fn could_improve(&self, needs: &[Role]) -> bool {
+        let limits = self.limits().filter(|_| needs.contains(&Role::Permit));
+        limits.is_some_and(|all| {
+            let mut offered = self.giving_permits().map(|offer| offer.customer.limits);
+            offered.any(|own| {
+                own.permit_days > all.permit_days || own.permits_at_once > all.permits_at_once
+            })
+        })
+    }
+
+    fn spare_among(&self, counts: impl Fn(&Offer) -> bool) -> Option<i32> {
+        let counted = self.offers.iter().filter(|offer| counts(offer));
+        Some(self.group?.spare(counted.map(|offer| offer.dta.as_str())))
+    }
+}
