@@ -29,6 +29,9 @@ pub enum Error {
     Sqlite(Arc<dyn std::error::Error + Send + Sync>),
     #[error("{0}")]
     Postgres(String),
+    /// The certificate of a PostgreSQL server was refused.
+    #[error("{what}")]
+    Certificate { what: String, remedy: String },
     /// PostgreSQL cannot store it, so neither database is asked.
     #[error("text cannot contain the character NUL")]
     Nul,

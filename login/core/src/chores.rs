@@ -14,6 +14,14 @@ impl Login<'_> {
         })
     }
 
+    /// Commits as a login would, and changes nothing. Returns `false` if this verifier must report first.
+    ///
+    /// It writes the verifier's own row. So while one such commit waits for a standby, the next waits for the row and
+    /// gives up, and takes no further connection from the server.
+    pub fn try_a_commit(&self, name: &str) -> Result<bool> {
+        self.store.touch(name)
+    }
+
     /// At a verifier's start and at its end: it is at no work that the others have to leave to it.
     pub fn dismiss(&self, name: &str) -> Result<()> {
         self.store.dismiss(name)

@@ -37,7 +37,7 @@ impl From<sql::Error> for Error {
 
 fn name_of(error: &sql::Error) -> &'static str {
     match error {
-        sql::Error::Postgres(_) => "PostgreSQL",
+        sql::Error::Postgres(_) | sql::Error::Certificate { .. } => "PostgreSQL",
         _ => "login.db",
     }
 }

@@ -55,7 +55,9 @@ pub use proof::sessions::Browser;
 pub use proof::tries::Finished;
 pub use records::{Event, State, Tally, User};
 pub use secrets::{Key, Secret, random};
-pub use store::{Database, Durability, Found, Lease, Member, Past, Place, Restored, Trust};
+pub use store::{
+    ConnectionLimit, Database, Durability, Found, Lease, Member, Past, Place, Restored, Trust,
+};
 
 /// Seconds since 1970, or a number of seconds.
 pub type Seconds = i64;

@@ -1,5 +1,7 @@
 //! The protocol between `dta portal` and `dta verifier`: HTTP/1.1 over a Unix socket.
 
+use std::time::Duration;
+
 use http::HeaderName;
 use login::Refusal;
 use login::settings::Origin;
@@ -9,6 +11,10 @@ use service::link::Health;
 
 /// Answered with [`Site`]. No portal forwards it.
 pub(crate) const SITE_PATH: &str = "/site";
+/// How long a portal waits for [`Site`].
+pub(crate) const SITE_WITHIN: Duration = Duration::from_secs(2);
+/// No verifier serves it, so each that runs refuses it at once, without its database.
+pub(crate) const PING_PATH: &str = "/ping";
 /// Takes the `Host` of a request that a portal has refused. No portal forwards it.
 pub(crate) const WRONG_HOST_PATH: &str = "/wrong-host";
 /// Where MIRACL's client fetches its shares.

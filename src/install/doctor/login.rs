@@ -168,12 +168,16 @@ impl Visit<'_> {
             Some(Ok(Status {
                 cluster: Some(cluster),
                 ..
-            })) => self.cluster(cluster),
+            })) => {
+                self.cluster(cluster);
+                self.pools(config, &cluster.durability, cluster.verifiers.len());
+            }
             _ => {
                 if let Some(Some(durability)) =
                     self.attempt("database", database::durability(loaded))
                 {
                     self.durability(&durability);
+                    self.pools(config, &durability, 1);
                 }
             }
         }
@@ -241,6 +245,30 @@ impl Visit<'_> {
                 "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/several-machines.md)",
             ),
         }
+    }
+
+    /// It takes every pool to be as large as this machine's, so the machine with the largest finds any excess.
+    fn pools(&mut self, config: &verifier::Config, server: &Durability, verifiers: usize) {
+        let (Some(database), Some(limit)) = (&config.database, &server.connection_limit) else {
+            return;
+        };
+        let (each, verifiers) = (database.connections() as usize, verifiers.max(1));
+        let (wanted, most, set_by) = (each * verifiers, limit.most as usize, &limit.set_by);
+        let what = format!(
+            "the verifiers may open {wanted} ({verifiers} with {each} each), and {set_by} allows {most}"
+        );
+        let remedy = match most / verifiers {
+            0 => "logins wait or fail at that limit: raise it".to_owned(),
+            fair => format!(
+                "logins wait at that limit: raise it, or set `database.connections = {fair}` on each machine"
+            ),
+        };
+        let level = if wanted <= most {
+            Level::Ok
+        } else {
+            Level::Warn
+        };
+        self.say(level, "connections", what, remedy);
     }
 
     fn logins(

@@ -18,15 +18,15 @@ use crate::docs::{read_guide, sh_blocks, shell};
 const GUIDE: &str = "several-machines.md";
 
 /// One that has joined the site's first machine.
-struct Machine {
+pub(super) struct Machine {
     root: String,
-    port: u16,
+    pub(super) port: u16,
     /// Verifier and portal.
-    servers: [Option<Server>; 2],
+    pub(super) servers: [Option<Server>; 2],
 }
 
 impl Machine {
-    fn join(site: &LoginSite, root: &str) -> Self {
+    pub(super) fn join(site: &LoginSite, root: &str) -> Self {
         let (port, tls) = (free_port(), site.path(ETC).join("tls"));
         fs::create_dir(site.path(root)).unwrap();
         site.run(&format!(
@@ -79,18 +79,18 @@ impl Machine {
     }
 }
 
-fn await_health(site: &LoginSite, port: u16, status: u16) {
+pub(super) fn await_health(site: &LoginSite, port: u16, status: u16) {
     wait_for("the health", || {
         Visitor::at(site, port).get("/health").status == status
     });
 }
 
-fn phone(site: &LoginSite, name: &str) -> Phone {
+pub(super) fn phone(site: &LoginSite, name: &str) -> Phone {
     Phone::enrol(site, name, &site.run(&format!("user add {name}")).ok())
 }
 
 /// Runs `call` for each item at once, at the portals in turn.
-fn at_once<I: Send, T: Send>(
+pub(super) fn at_once<I: Send, T: Send>(
     site: &LoginSite,
     ports: [u16; 3],
     items: impl IntoIterator<Item = I>,
@@ -226,8 +226,8 @@ fn three_machines_decide_as_one() {
     );
 }
 
-/// With the guide's configuration.
-fn haproxy(site: &LoginSite, port: u16, portals: [u16; 2]) -> Server {
+/// With the guide's configuration, but for the time between two checks of the health.
+pub(super) fn haproxy(site: &LoginSite, port: u16, portals: [u16; 2], interval: &str) -> Server {
     let guide = read_guide(GUIDE);
     let config = guide
         .split("```")
@@ -242,6 +242,7 @@ fn haproxy(site: &LoginSite, port: u16, portals: [u16; 2]) -> Server {
     let config = config
         .replace("bind :443", &format!("bind 127.0.0.1:{port}"))
         .replace("/etc/haproxy/", "")
+        .replace("inter 1s", &format!("inter {interval}"))
         .replace(
             "/etc/ssl/certs/ca-certificates.crt",
             &format!("{ETC}/ca.pem"),
@@ -269,7 +270,12 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
         free_port(),
         ["a", "b", "c", "d"].map(|name| phone(&site, name)),
     );
-    let _haproxy = haproxy(&site, port, machines.each_ref().map(|machine| machine.port));
+    let _haproxy = haproxy(
+        &site,
+        port,
+        machines.each_ref().map(|machine| machine.port),
+        "1s",
+    );
     // Odd while a kill is under way. Only a login that such a moment falls into may fail.
     let (moment, done, is_over) = (AtomicU32::new(0), AtomicU32::new(0), AtomicBool::new(false));
     let log_in = |phone: &Phone| {

@@ -3,6 +3,7 @@
 mod applications;
 mod around;
 mod core;
+mod database;
 mod group;
 mod machines;
 mod oidc;

@@ -1,12 +1,8 @@
-//! Where the servers are, and how to trust them.
+//! Where the servers are, and what it takes to connect.
 
 use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -124,27 +120,11 @@ impl Server {
             };
             (name, config)
         };
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(roots(ca).ok_or("expected certificates in PEM")?)
-            .with_no_client_auth();
+        let tls = super::trust::client(ca).ok_or("expected certificates in PEM")?;
         Ok(Self {
             hosts: address.hosts.iter().map(settings).collect(),
             tls: MakeRustlsConnect::new(tls),
             connections,
         })
     }
-}
-
-fn roots(ca: Option<&str>) -> Option<RootCertStore> {
-    let Some(ca) = ca else {
-        return Some(webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect());
-    };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca.as_bytes()) {
-        roots.add(certificate.ok()?).ok()?;
-    }
-    (!roots.is_empty()).then_some(roots)
 }

@@ -4,6 +4,7 @@
 
 mod address;
 mod pool;
+mod trust;
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Write;
@@ -12,15 +13,16 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use base::sync::lock;
-use deadpool::managed::{Object, Pool, PoolError};
+use deadpool::managed::Object;
 use futures_util::{FutureExt, TryStreamExt};
 use tokio::runtime::Runtime;
+use tokio::task::block_in_place;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 pub use self::address::{Address, Server};
-use self::pool::{Connection, Connector, explain};
+use self::pool::{Connection, Connector, Pool, explain};
 use crate::{Access, End, Error, Result, Value};
 
 /// For a connection, and for each answer. Longer than a lock may take, so that the server's own message comes first.
@@ -46,27 +48,21 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .expect("the system starts a thread")
 });
 
-pub struct Postgres(Pool<Connector>);
+pub struct Postgres(Pool);
 
 impl Postgres {
     /// It connects when it is first used.
     pub fn new(server: Server) -> Self {
-        let size = server.connections;
-        let pool = Pool::builder(Connector::new(server)).max_size(size).build();
-        Self(pool.expect("only a timeout needs more"))
+        Self(Pool::new(server))
     }
 
     /// Further connections are made with this password and these roots.
     pub fn follow(&self, server: Server) {
-        *lock(&self.0.manager().server) = server;
+        self.0.follow(server);
     }
 
     pub(crate) fn session(&self) -> Result<Session<'_>> {
-        let connection = match wait(ANSWER_WITHIN, self.0.get()) {
-            Some(Ok(connection)) => connection,
-            Some(Err(PoolError::Backend(why))) => return Err(Error::Postgres(why)),
-            _ => return Err(Error::Postgres("no connection became free".to_owned())),
-        };
+        let connection = block_in_place(|| RUNTIME.block_on(self.0.get(ANSWER_WITHIN)))?;
         Ok(Session {
             pool: &self.0,
             connection: Some(connection),
@@ -79,7 +75,7 @@ impl Postgres {
 }
 
 pub(crate) struct Session<'d> {
-    pool: &'d Pool<Connector>,
+    pool: &'d Pool,
     /// `None` only while it is dropped.
     connection: Option<Object<Connector>>,
     /// Sent with the next query, which saves a round trip for each.
@@ -233,7 +229,7 @@ impl Session<'_> {
         };
         if is_lost {
             self.is_lost.set(true);
-            self.pool.retain(|_, _| false);
+            self.pool.close_idle();
         }
         Err(Error::Postgres(why))
     }
@@ -245,10 +241,12 @@ impl Session<'_> {
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        if let Some(connection) = self.connection.take()
-            && (self.is_lost.get() || !self.is_clean.get())
-        {
-            Object::take(connection).is_lost = true;
+        match self.connection.take() {
+            Some(connection) if self.is_lost.get() || !self.is_clean.get() => {
+                Object::take(connection).is_lost = true;
+            }
+            Some(connection) => self.pool.give_back(connection),
+            None => {}
         }
     }
 }
@@ -264,9 +262,7 @@ impl Statement {
 
 /// `None` if it takes longer.
 fn wait<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-    tokio::task::block_in_place(|| {
-        RUNTIME.block_on(async { tokio::time::timeout(limit, work).await.ok() })
-    })
+    block_in_place(|| RUNTIME.block_on(async { tokio::time::timeout(limit, work).await.ok() }))
 }
 
 /// Turns `?1` into `$1`, and quotes the word `user`. Unquoted, it would be the role's name, without any error.

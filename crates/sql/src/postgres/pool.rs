@@ -1,26 +1,51 @@
 //! Finds the primary, and keeps connections to it.
+//!
+//! The server may allow fewer connections than all pools together may open. Callers then wait in line for those that are
+//! open, and each pool closes what it does not use, so that the others get theirs.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base::error::causes;
 use base::sync::lock;
-use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
+use deadpool::managed::{
+    self, Manager, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult,
+};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
-use tokio_postgres::error::Severity;
+use tokio::time::{sleep, timeout};
+use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::{AsyncMessage, Client, Config};
 
-use super::Server;
+use super::trust::Flaw;
+use super::{RUNTIME, Server};
+use crate::{Error, Result};
 
 /// For each host. The driver's own limit covers only TCP, and a frozen server still accepts.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
+/// How often a full server is asked for one more connection. Each refusal costs it a process.
+const ASK_EVERY: Duration = Duration::from_millis(500);
+/// A spare connection is closed after this time, or at most twice that.
+const IDLE_FOR: Duration = Duration::from_secs(5);
+
+pub(super) struct Pool {
+    connections: managed::Pool<Connector>,
+    /// Those who have found the server full, in their order.
+    line: tokio::sync::Mutex<()>,
+    freed: Notify,
+    closer: JoinHandle<()>,
+}
 
 pub(super) struct Connector {
-    pub(super) server: Mutex<Server>,
+    server: Mutex<Server>,
     /// The host that was the primary last. It is asked first, so a dead one costs its wait only once.
-    primary: AtomicUsize,
+    primary: Mutex<Option<usize>>,
+}
+
+pub(super) enum Unconnected {
+    /// With the server's words for its limit.
+    Full(String),
+    Failed(Error),
 }
 
 pub(super) struct Connection {
@@ -32,14 +57,90 @@ pub(super) struct Connection {
     driver: JoinHandle<()>,
 }
 
-impl Connector {
+impl Pool {
     pub(super) fn new(server: Server) -> Self {
-        Self {
+        let size = server.connections;
+        let connector = Connector {
             server: Mutex::new(server),
-            primary: AtomicUsize::new(0),
+            primary: Mutex::default(),
+        };
+        // The last one in is used first, so that the spare ones stay idle.
+        let builder = managed::Pool::builder(connector).queue_mode(QueueMode::Lifo);
+        let connections = builder.max_size(size).build();
+        let connections = connections.expect("only a timeout needs more");
+        Self {
+            closer: RUNTIME.spawn(close_spares(connections.clone())),
+            connections,
+            line: tokio::sync::Mutex::default(),
+            freed: Notify::new(),
         }
     }
 
+    pub(super) fn follow(&self, server: Server) {
+        *lock(&self.connections.manager().server) = server;
+    }
+
+    pub(super) async fn get(&self, within: Duration) -> Result<Object<Connector>> {
+        let mut why = "no connection became free".to_owned();
+        let waiting = async {
+            let (mut turn, mut is_full) = (None, self.line.try_lock().is_err());
+            loop {
+                if is_full && turn.is_none() {
+                    turn = Some(self.line.lock().await);
+                }
+                let freed = self.freed.notified();
+                if is_full && self.connections.status().available == 0 {
+                    let _ = timeout(ASK_EVERY, freed).await;
+                }
+                match self.connections.get().await {
+                    Ok(connection) => return Ok(connection),
+                    Err(PoolError::Backend(Unconnected::Full(limit))) => {
+                        (is_full, why) = (true, format!("no connection became free ({limit})"));
+                    }
+                    Err(PoolError::Backend(Unconnected::Failed(error))) => return Err(error),
+                    Err(_) => return Err(Error::Postgres("the pool is closed".to_owned())),
+                }
+            }
+        };
+        let got = timeout(within, waiting).await;
+        got.unwrap_or_else(|_| {
+            // The full server may be a standby by now.
+            lock(&self.connections.manager().primary).take();
+            Err(Error::Postgres(why))
+        })
+    }
+
+    pub(super) fn give_back(&self, connection: Object<Connector>) {
+        drop(connection);
+        self.freed.notify_waiters();
+    }
+
+    pub(super) fn close_idle(&self) {
+        self.connections.retain(|_, _| false);
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        self.closer.abort();
+        self.connections.close();
+    }
+}
+
+/// It leaves one open, so a verifier that has run never finds the server full of the others.
+async fn close_spares(connections: managed::Pool<Connector>) {
+    loop {
+        sleep(IDLE_FOR).await;
+        let mut open = connections.status().size;
+        connections.retain(|_, metrics| {
+            let is_spare = open > 1 && metrics.last_used() > IDLE_FOR;
+            open -= usize::from(is_spare);
+            !is_spare
+        });
+    }
+}
+
+impl Connector {
     async fn connect(server: &Server, host: &Config) -> Result<Connection, tokio_postgres::Error> {
         let (client, mut stream) = host.connect(server.tls.clone()).await?;
         let warning = Arc::default();
@@ -64,27 +165,42 @@ impl Connector {
 
 impl Manager for Connector {
     type Type = Connection;
-    type Error = String;
+    type Error = Unconnected;
 
-    async fn create(&self) -> Result<Connection, String> {
-        let server = lock(&self.server).clone();
-        let (hosts, first) = (&server.hosts, self.primary.load(Ordering::Relaxed));
-        let mut reasons = Vec::new();
+    async fn create(&self) -> Result<Connection, Unconnected> {
+        let (server, known) = (lock(&self.server).clone(), *lock(&self.primary));
+        let (hosts, first) = (&server.hosts, known.unwrap_or(0));
+        let (mut reasons, mut remedy, mut is_full) = (Vec::new(), None, false);
         for at in (first..hosts.len()).chain(0..first) {
             let (name, host) = &hosts[at];
             match timeout(CONNECT_WITHIN, Self::connect(&server, host)).await {
                 Ok(Ok(connection)) => {
-                    self.primary.store(at, Ordering::Relaxed);
+                    *lock(&self.primary) = Some(at);
                     return Ok(connection);
                 }
-                Ok(Err(error)) => reasons.push(format!("{name}: {}", explain(&error))),
+                Ok(Err(error)) => {
+                    let flaw = Flaw::behind(&error);
+                    let why = flaw.map_or_else(|| explain(&error), Flaw::to_string);
+                    reasons.push(format!("{name}: {why}"));
+                    remedy = remedy.or(flaw.map(|flaw| flaw.remedy.clone()));
+                    is_full |= error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS);
+                }
                 Err(_) => reasons.push(format!("{name}: no answer")),
             }
+            if is_full && known == Some(at) {
+                break;
+            }
         }
-        Err(format!("cannot reach a primary ({})", reasons.join("; ")))
+        let reasons = reasons.join("; ");
+        let what = format!("cannot reach a primary ({reasons})");
+        Err(match remedy {
+            _ if is_full => Unconnected::Full(reasons),
+            Some(remedy) => Unconnected::Failed(Error::Certificate { what, remedy }),
+            None => Unconnected::Failed(Error::Postgres(what)),
+        })
     }
 
-    async fn recycle(&self, idle: &mut Connection, _: &Metrics) -> RecycleResult<String> {
+    async fn recycle(&self, idle: &mut Connection, _: &Metrics) -> RecycleResult<Unconnected> {
         match idle.client.is_closed() {
             true => Err(RecycleError::message("closed")),
             false => Ok(()),

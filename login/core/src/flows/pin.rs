@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Begin, Begun, Finish, Purpose, signed_text};
 use crate::events::What;
 use crate::ids::{DeviceId, MasterId, UserId};
-use crate::proof::tries::{ANSWER_WITHIN, Proof, Spent, Try};
+use crate::proof::tries::{ANSWER_WITHIN, Paired, Proof, Spent, Try};
 use crate::secrets::Label;
 use crate::settings::{Master, Settings};
 use crate::{Browser, Finished, Login, Refusal, Result, Seconds};
@@ -44,22 +44,29 @@ pub struct Counted {
 
 /// An answer whose pairing has been computed.
 pub struct Tested {
-    spent: Spent,
+    paired: Paired,
     purpose: Purpose,
-    verdict: Verdict,
 }
 
 impl Counted {
     /// `settings` are those under which it was counted.
     pub fn test(self, settings: &Settings) -> Tested {
         let master = settings.masters().find(|master| master.id == self.master);
+        let verdict = master.map_or(Verdict::BadPin, |master| {
+            master.verifier.finish(self.opened, &self.v)
+        });
         Tested {
-            spent: self.spent,
+            paired: self.spent.paired(verdict),
             purpose: self.purpose,
-            verdict: master.map_or(Verdict::BadPin, |master| {
-                master.verifier.finish(self.opened, &self.v)
-            }),
         }
+    }
+}
+
+impl Tested {
+    /// Call it once [`Login::conclude`] has succeeded and is durable. Otherwise the try of a right PIN is left to
+    /// [`Login::make_refunds`].
+    pub fn settled(self) {
+        self.paired.settled();
     }
 }
 
@@ -123,7 +130,7 @@ impl Login<'_> {
         let attempt = Try {
             device: pending.identity,
             user: pending.user,
-            receipt: pending.y,
+            challenge: pending.y,
             expires: pending.expires,
             proof: finish.proof.map_or(Proof::Missing, |_| Proof::Checked),
             displaces: self.named_by(browser)?.map(|session| session.user),
@@ -142,12 +149,9 @@ impl Login<'_> {
 
     /// Refuses a wrong PIN. If the PIN was right, refunds the try and carries out the login's purpose.
     pub fn conclude(&self, tested: &Tested, browser: &Browser) -> Result<Finished> {
-        let judged = self.judge(
-            &self.settings.master,
-            &tested.spent,
-            tested.verdict,
-            |who, finished| self.fulfil(&tested.purpose, who, browser, finished),
-        );
+        let judged = self.judge(&self.settings.master, &tested.paired, |who, finished| {
+            self.fulfil(&tested.purpose, who, browser, finished)
+        });
         judged.map(|(finished, ())| finished)
     }
 

@@ -211,17 +211,17 @@ impl Login<'_> {
         let attempt = Try {
             device: device.identity,
             user: user.id,
-            receipt: y,
+            challenge: y,
             expires: pending.expires,
             proof: Proof::NotNeeded,
             displaces: None,
         };
         // A login also finishes an enrolment, so the application's groups count only after the PIN.
         let spent = self.count_try(master, attempt)?;
-        let verdict = master.verifier.finish_for(login, &v, &key);
+        let paired = spent.paired(master.verifier.finish_for(login, &v, &key));
         // Applications see the signed token, so it must not be exchangeable for a code.
         let (finished, token) = match pending.for_code {
-            true => self.judge(master, &spent, verdict, |who, _| {
+            true => self.judge(master, &paired, |who, _| {
                 let named = (who.approval()?, device.identity, user.id);
                 let token = self
                     .fleeting()
@@ -229,12 +229,13 @@ impl Login<'_> {
                 Ok(Secret(token))
             })?,
             false => {
-                let (finished, token) = self.judge(master, &spent, verdict, |who, _| {
+                let (finished, token) = self.judge(master, &paired, |who, _| {
                     who.enter(app, Flow::Stock)?.stock_token()
                 })?;
                 (finished, token.sign(self.settings)?)
             }
         };
+        paired.settled();
         Ok(Authenticated::Token(token, finished.devices_changed))
     }
 
@@ -281,7 +282,7 @@ impl Login<'_> {
         let attempt = Try {
             device: device.identity,
             user: user.id,
-            receipt: base::sha256(&u.to_compressed()),
+            challenge: base::sha256(&u.to_compressed()),
             expires,
             proof: Proof::NotNeeded,
             displaces: None,
@@ -292,12 +293,13 @@ impl Login<'_> {
             .map_err(|_| Refusal::Unavailable)?;
         self.check_before_the_pin(device.identity, user.id, app, Flow::StockSign)?;
         let spent = self.count_try(master, attempt)?;
-        let verdict = master.verifier.finish_for(login, &v, &key);
-        let (_, certificate) = self.judge(master, &spent, verdict, |who, _| {
+        let paired = spent.paired(master.verifier.finish_for(login, &v, &key));
+        let (_, certificate) = self.judge(master, &paired, |who, _| {
             let admitted = who.enter(app, Flow::StockSign)?;
             admitted.note(What::Signed)?;
             admitted.certificate(&hash)
         })?;
+        paired.settled();
         certificate.sign(self.settings)
     }
 

@@ -1,5 +1,8 @@
 //! A try at a device's PIN. It is recorded as wrong before the pairing is computed, so neither a crash nor a race gives
 //! a free guess. A right one is always refunded, even if it then gets its owner nothing.
+//!
+//! If a login fails between its two commits, [`Login::make_refunds`] gives the try back later. That holds for a right
+//! PIN, and for one that was never tested, since nobody has learnt anything about it.
 
 use base::Hash;
 use mpin::server::Login as Verdict;
@@ -10,7 +13,8 @@ use crate::events::What;
 use crate::ids::{DeviceId, UserId};
 use crate::records::{Device, State};
 use crate::settings::Master;
-use crate::{Error, Login, Refusal, Result, Seconds, Secret, budgets};
+use crate::store::{Pledge, Refund};
+use crate::{Error, Login, Refusal, Result, Seconds, Secret, budgets, random};
 
 const MOST_IN_A_ROW: u32 = 3;
 /// The time allowed to answer a challenge.
@@ -20,8 +24,8 @@ pub(crate) const ANSWER_WITHIN: Seconds = 30;
 pub(crate) struct Try {
     pub(crate) device: DeviceId,
     pub(crate) user: UserId,
-    /// Unique to this try. It works once, and the refund takes back no other.
-    pub(crate) receipt: Hash,
+    /// Unique to this try. It works once.
+    pub(crate) challenge: Hash,
     pub(crate) expires: Seconds,
     pub(crate) proof: Proof,
     /// Who is signed in at that browser, and would be signed out.
@@ -42,6 +46,13 @@ pub(crate) struct Spent {
     attempt: Try,
     /// The tries that the device has left after this one.
     left: u32,
+    pledge: Pledge,
+}
+
+/// A try whose pairing has been computed.
+pub(crate) struct Paired {
+    spent: Spent,
+    verdict: Verdict,
 }
 
 /// The result of a correct PIN.
@@ -54,16 +65,48 @@ pub struct Finished {
     pub devices_changed: bool,
 }
 
+impl Spent {
+    /// From here on, nothing refunds a wrong PIN.
+    pub(crate) fn paired(mut self, verdict: Verdict) -> Paired {
+        if verdict == Verdict::BadPin {
+            self.pledge.release();
+        }
+        Paired {
+            spent: self,
+            verdict,
+        }
+    }
+}
+
+impl Paired {
+    /// The commit of [`Login::judge`] is durable, so no refund is owed.
+    pub(crate) fn settled(mut self) {
+        self.spent.pledge.release();
+    }
+}
+
 impl Login<'_> {
     /// Records the try as wrong.
     pub(crate) fn count_try(&self, master: &Master, attempt: Try) -> Result<Spent> {
-        match self.as_user(attempt.user, |_| self.spend_try(master, &attempt)) {
+        let refund = Refund {
+            user: attempt.user,
+            device: attempt.device,
+            receipt: random(),
+            is_unproven: attempt.proof == Proof::Missing,
+        };
+        // The pledge comes before the commit, which may take effect although it fails.
+        let spent = self.as_user(attempt.user, |_| {
+            let left = self.spend_try(master, &attempt, refund.receipt)?;
+            Ok((left, self.store.pledge(refund)))
+        });
+        match spent {
             Err(Error::Refused(Refusal::ProofRequired)) => {
                 self.refuse(&attempt, Refusal::ProofRequired, What::ProofRequired)
             }
-            left => Ok(Spent {
+            spent => spent.map(|(left, pledge)| Spent {
                 attempt,
-                left: left?,
+                left,
+                pledge,
             }),
         }
     }
@@ -72,15 +115,15 @@ impl Login<'_> {
     pub(crate) fn judge<T>(
         &self,
         master: &Master,
-        Spent { attempt, left }: &Spent,
-        verdict: Verdict,
+        Paired { spent, verdict }: &Paired,
         reward: impl FnOnce(Recognised<'_, '_>, &mut Finished) -> Result<T>,
     ) -> Result<(Finished, T)> {
-        if verdict == Verdict::BadPin {
-            return self.refuse_wrong_pin(attempt, *left);
+        let (attempt, refund) = (&spent.attempt, &spent.pledge.refund);
+        if *verdict == Verdict::BadPin {
+            return self.refuse_wrong_pin(attempt, spent.left);
         }
         let rewarded = self.as_user_with(attempt.user, attempt.displaces, |locked| {
-            let (who, mut finished) = self.welcome(locked, master, attempt)?;
+            let (who, mut finished) = self.welcome(locked, master, refund)?;
             let reward = reward(who, &mut finished)?;
             Ok((finished, reward))
         });
@@ -89,7 +132,7 @@ impl Login<'_> {
             && error.is_rolled_back_refusal()
         {
             self.as_user(attempt.user, |_| {
-                let (before, after) = self.refund(attempt)?;
+                let (before, after) = self.refund(refund)?;
                 self.store.change_device(&before, &after)?;
                 match error.refusal().is_about_the_device() {
                     true => Ok(()),
@@ -105,15 +148,21 @@ impl Login<'_> {
     /// Refuses before the pairing, so the answer is the same for every PIN and costs no try.
     pub(crate) fn refuse<T>(&self, attempt: &Try, refusal: Refusal, what: What) -> Result<T> {
         self.as_user(attempt.user, |_| {
-            self.store.answer_once(attempt.receipt, attempt.expires)?;
+            self.store.answer_once(attempt.challenge, attempt.expires)?;
             self.note_routine(what, attempt.user, Some(attempt.device), None)
         })?;
         Err(refusal.into())
     }
 
-    fn spend_try(&self, master: &Master, attempt: &Try) -> Result<u32> {
+    /// Gives back the tries of logins that failed between their commits.
+    pub fn make_refunds(&self) -> Result<()> {
+        self.store
+            .each_refund(|refund| self.as_user(refund.user, |_| self.refund_late(refund)))
+    }
+
+    fn spend_try(&self, master: &Master, attempt: &Try, receipt: Hash) -> Result<u32> {
         let (_, before) = self.check_device(master, attempt.device, attempt.user)?;
-        self.store.answer_once(attempt.receipt, attempt.expires)?;
+        self.store.answer_once(attempt.challenge, attempt.expires)?;
         if attempt.proof == Proof::Missing {
             if self.settings.require_proof
                 || before.proves
@@ -124,7 +173,7 @@ impl Login<'_> {
             self.store.spend(
                 &budgets::unproven_tries(attempt.user),
                 self.now,
-                Some(attempt.receipt),
+                Some(receipt),
             )?;
         }
         let lately = budgets::tries(attempt.device);
@@ -146,7 +195,7 @@ impl Login<'_> {
         if !self.store.change_device(&before, &after)? {
             return Err(Refusal::Expired.into());
         }
-        self.store.spend(&lately, self.now, Some(attempt.receipt))?;
+        self.store.spend(&lately, self.now, Some(receipt))?;
         Ok(left)
     }
 
@@ -167,14 +216,9 @@ impl Login<'_> {
     }
 
     /// Gives the budgets their try back. Returns the device as it is, and as it is to be saved.
-    fn refund(&self, attempt: &Try) -> Result<(Device, Device)> {
-        let before = self.store.device(attempt.device)?.ok_or(Refusal::Removed)?;
-        self.store
-            .refund(&budgets::tries(attempt.device), attempt.receipt)?;
-        if attempt.proof == Proof::Missing {
-            self.store
-                .refund(&budgets::unproven_tries(attempt.user), attempt.receipt)?;
-        }
+    fn refund(&self, refund: &Refund) -> Result<(Device, Device)> {
+        let before = self.store.device(refund.device)?.ok_or(Refusal::Removed)?;
+        self.refund_budgets(refund)?;
         let after = Device {
             wrong_in_a_row: 0,
             // This very try may have locked it. Any other end stays.
@@ -187,14 +231,47 @@ impl Login<'_> {
         Ok((before, after))
     }
 
+    /// Takes back this try alone, since others may have followed it. It does nothing if the try is not recorded.
+    fn refund_late(&self, refund: &Refund) -> Result<()> {
+        let lately = budgets::tries(refund.device);
+        let later = self.store.spent_after(&lately, refund.receipt)?;
+        let Some((later, before)) = later.zip(self.store.device(refund.device)?) else {
+            return Ok(());
+        };
+        self.refund_budgets(refund)?;
+        // The wrong PINs in a row are the last tries. A login since then has ended the row of this one.
+        let wrong_in_a_row = before.wrong_in_a_row - u32::from(later < before.wrong_in_a_row);
+        let has_tries = wrong_in_a_row < MOST_IN_A_ROW && self.can_afford(&[lately])?;
+        let after = Device {
+            wrong_in_a_row,
+            state: match before.state {
+                State::Locked if has_tries => State::Active,
+                state => state,
+            },
+            ..before.clone()
+        };
+        self.store.change_device(&before, &after).map(drop)
+    }
+
+    fn refund_budgets(&self, refund: &Refund) -> Result<()> {
+        self.store
+            .refund(&budgets::tries(refund.device), refund.receipt)?;
+        match refund.is_unproven {
+            true => self
+                .store
+                .refund(&budgets::unproven_tries(refund.user), refund.receipt),
+            false => Ok(()),
+        }
+    }
+
     /// Refunds the try, records the login and collects the news. A first login completes the enrolment.
     fn welcome<'tx, 's>(
         &self,
         locked: &'tx Locked<'_, 's>,
         master: &Master,
-        attempt: &Try,
+        refund: &Refund,
     ) -> Result<(Recognised<'tx, 's>, Finished)> {
-        let (before, after) = self.refund(attempt)?;
+        let (before, after) = self.refund(refund)?;
         // The device or its user may have ended during the pairing.
         let who = locked.recognise_row(master, after)?;
         let (user, device, mut finished) = (who.user(), who.device(), Finished::default());

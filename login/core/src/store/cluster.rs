@@ -4,23 +4,22 @@
 //! verifier, and a restore makes it leap to the time in milliseconds, beyond the anchors of all machines.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use base::Hex;
 use serde::{Deserialize, Serialize};
 use sql::{Postgres, Server};
 
+use super::catalogue::ConnectionLimit;
 use super::columns::column;
 use super::database::{Database, Found, Past};
 use super::home::Home;
 use super::schema::VERSION;
 use super::{Head, Store, no_meta};
 use crate::ids::Era;
-use crate::names::shortened;
 use crate::settings::Settings;
 use crate::{Error, Result};
 
-/// The server's settings that decide what a crash can lose.
+/// The server's settings that decide what a crash can lose, and how many may connect.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Durability {
     pub fsync: bool,
@@ -28,6 +27,9 @@ pub struct Durability {
     pub synchronous: bool,
     /// How many are connected.
     pub standbys: u32,
+    /// An earlier verifier does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection_limit: Option<ConnectionLimit>,
 }
 
 impl Database {
@@ -163,29 +165,6 @@ impl Store<'_> {
         self.rows(sql, &[], read)?.pop().ok_or_else(no_meta)
     }
 
-    /// Refuses what could change or swallow our writes. Other indexes and columns are allowed, since a later release
-    /// may have added them.
-    pub(super) fn examine_cluster(&self) -> Result<()> {
-        let sql = "SELECT relname::text FROM pg_class WHERE oid IN (SELECT to_regclass(quote_ident(name)) FROM unnest(string_to_array(?1, ' ')) name)
-                   AND (relkind != 'r' OR relpersistence != 'p' OR relrowsecurity
-                   OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND NOT tgisinternal)
-                   OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = pg_class.oid)
-                   OR EXISTS (SELECT FROM pg_inherits WHERE inhparent = pg_class.oid))";
-        let tables = super::schema::tables()?;
-        let names = Vec::from_iter(tables.iter().map(|(name, _)| name.as_str()));
-        let foreign = self.column::<String>(sql, &[&names.join(" ")])?.pop();
-        self.database
-            .is_foreign
-            .store(foreign.is_some(), Ordering::Relaxed);
-        match foreign {
-            None => Ok(()),
-            Some(table) => Err(Error::Forged(format!(
-                "the kind, a trigger, a rule or a policy of the table `{}`",
-                shortened(&table)
-            ))),
-        }
-    }
-
     /// Examines the schema, counts one more generation, and anchors it.
     pub(super) fn beat(&self) -> Result<()> {
         self.examine_cluster()?;
@@ -197,8 +176,10 @@ impl Store<'_> {
     pub(crate) fn durability(&self) -> Result<Durability> {
         let sql = "SELECT (current_setting('fsync') = 'on')::integer, (current_setting('synchronous_standby_names') != '')::integer,
                    (SELECT count(*) FROM pg_stat_replication)";
+        let connection_limit = self.connection_limit()?;
         let read = |row: &[sql::Value]| {
             Ok(Durability {
+                connection_limit: connection_limit.clone(),
                 fsync: column(row, 0)?,
                 synchronous: column(row, 1)?,
                 standbys: column(row, 2)?,
@@ -222,7 +203,8 @@ impl Store<'_> {
                 remedy: "create it with ENCODING 'UTF8' TEMPLATE template0",
             });
         }
-        let sql = "SELECT count(*) FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'meta'";
+        // A schema with the role's name comes first in the search path as soon as it exists.
+        let sql = "SELECT (count(*) > 0)::integer FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) AND tablename = 'meta'";
         self.value(sql, &[])
     }
 }

@@ -55,6 +55,12 @@ impl Store<'_> {
         )
     }
 
+    /// Rewrites the verifier's row as it is. Returns `false` if it has none.
+    pub(crate) fn touch(&self, verifier: &str) -> Result<bool> {
+        let sql = "UPDATE verifier SET seen_at = seen_at WHERE name = ?1";
+        self.changes(sql, &[&verifier])
+    }
+
     pub(crate) fn crew(&self, now: Seconds) -> Result<Vec<Member>> {
         let sql = "SELECT name, release, settings, seen_at FROM verifier WHERE seen_at > ?1 ORDER BY name LIMIT 1000";
         self.rows(sql, &[&(now - SILENT_FOR)], |row| {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use base::sync::lock;
 
 use super::home::{ANCHOR, DATABASE, ENDINGS, Home, anchored_in};
+use super::refunds::Refunds;
 use super::row_key::{RowKey, guards};
 use super::upgrade::FINGERPRINTS;
 use super::{Head, Store};
@@ -57,6 +58,7 @@ pub struct Database {
     pub(super) doubted: AtomicBool,
     /// The schema in PostgreSQL was not ours when it was last examined.
     pub(super) is_foreign: AtomicBool,
+    pub(super) refunds: Arc<Refunds>,
 }
 
 impl Database {
@@ -68,10 +70,12 @@ impl Database {
         past: Past,
     ) -> Result<(Self, Found)> {
         let home = Home::enter(place.directory)?;
-        match place.server {
+        let (mut database, found) = match place.server {
             None => Self::open_file(home, settings, now, past),
             Some(server) => Self::open_cluster(home, server, settings, past),
-        }
+        }?;
+        database.refunds = Arc::new(Refunds::kept_in(place.directory));
+        Ok((database, found))
     }
 
     /// Makes a database without users. It never replaces one.
@@ -156,6 +160,7 @@ impl Database {
             key: Mutex::new((Era(random()), Arc::new(RowKey::new()))),
             doubted: AtomicBool::default(),
             is_foreign: AtomicBool::default(),
+            refunds: Arc::default(),
         }
     }
 

@@ -150,6 +150,15 @@ impl Store<'_> {
         )
     }
 
+    /// How much was spent of the budget after this receipt. `None` if it was never spent, or has been refunded.
+    pub(crate) fn spent_after(&self, budget: &Budget, receipt: Hash) -> Result<Option<u32>> {
+        let sql = "SELECT (SELECT count(*) FROM spent later WHERE who = ?1 AND what = ?2 AND later.rowid > own.rowid)
+                   FROM spent own WHERE who = ?1 AND what = ?2 AND receipt = ?3";
+        Ok(self
+            .column(sql, &[&budget.who, &budget.what, &receipt])?
+            .pop())
+    }
+
     pub(crate) fn refund(&self, budget: &Budget, receipt: Hash) -> Result<()> {
         let sql = "DELETE FROM spent WHERE who = ?1 AND what = ?2 AND receipt = ?3";
         self.run(sql, &[&budget.who, &budget.what, &receipt])

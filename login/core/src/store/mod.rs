@@ -9,12 +9,13 @@
 //! | this one | one decision's transactions and locks |
 //! | `people`, `grants`, `visits`, `ledger`, `pending`, `crew`, `sweep` | the queries |
 //! | `sealed`, `columns`, `row_key` | rows and their MACs |
-//! | `database`, `home` | what a verifier keeps while it runs |
+//! | `database`, `home`, `refunds` | what a verifier keeps while it runs |
 //! | `file`, `schema`, `upgrade` | opening `login.db` |
-//! | `cluster` | opening PostgreSQL |
+//! | `cluster`, `catalogue` | opening PostgreSQL |
 //! | `backup` | backup and restore |
 
 mod backup;
+mod catalogue;
 mod cluster;
 mod columns;
 mod crew;
@@ -25,6 +26,7 @@ mod home;
 mod ledger;
 mod pending;
 mod people;
+mod refunds;
 mod row_key;
 mod schema;
 mod sealed;
@@ -38,6 +40,7 @@ use std::sync::Arc;
 use sql::{Access, End, Session, Unconfirmed, Value};
 
 pub use self::backup::{Restored, Trust};
+pub use self::catalogue::ConnectionLimit;
 pub use self::cluster::Durability;
 use self::columns::{FromColumn, Values, column, to_columns};
 pub use self::crew::{Lease, Member};
@@ -45,6 +48,7 @@ pub use self::database::{Database, Found, Past, Place};
 pub(crate) use self::grants::{Codes, Sessions};
 pub(crate) use self::ledger::{Budget, Note};
 pub(crate) use self::pending::Room;
+pub(crate) use self::refunds::{Pledge, Refund};
 use self::row_key::RowKey;
 pub(crate) use self::visits::Visit;
 use crate::ids::{Epoch, Era, UserId};

@@ -29,23 +29,56 @@ fn a_foreign_trigger_view_or_index_is_refused_at_once_and_at_a_start() {
 }
 
 #[test]
-fn in_postgres_a_trigger_rule_or_policy_is_refused_within_a_minute_and_at_a_start() {
-    for change in [
-        "CREATE TRIGGER planted BEFORE UPDATE ON spent FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()",
-        "CREATE RULE planted AS ON INSERT TO spent DO INSTEAD NOTHING",
-        "ALTER TABLE spent ENABLE ROW LEVEL SECURITY",
-        "ALTER TABLE spent SET UNLOGGED",
-        "ALTER TABLE spent RENAME TO hidden; CREATE VIEW spent AS SELECT * FROM hidden",
-    ] {
+fn in_postgres_whatever_can_run_code_is_refused_within_a_minute_and_at_a_start() {
+    const PLANTED: &str =
+        "CREATE FUNCTION planted(x text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT x'";
+    const TRIGGER: &str = "FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()";
+    let of_spent = [
+        ("a trigger", &*format!("CREATE TRIGGER planted BEFORE UPDATE ON spent {TRIGGER}")),
+        ("a rule", "CREATE RULE planted AS ON INSERT TO spent DO INSTEAD NOTHING"),
+        ("a policy", "ALTER TABLE spent ENABLE ROW LEVEL SECURITY"),
+        ("the kind", "ALTER TABLE spent SET UNLOGGED"),
+        ("", "ALTER TABLE spent RENAME TO hidden; CREATE VIEW spent AS SELECT * FROM hidden"),
+        ("a child", "CREATE TABLE child () INHERITS (spent)"),
+        ("a constraint", "ALTER TABLE spent ADD CHECK (planted(who) = who) NOT VALID"),
+        ("a default", "ALTER TABLE spent ADD more text DEFAULT query_to_xml('SELECT 1', true, true, '')"),
+        ("a default", "ALTER TABLE spent ADD more text GENERATED ALWAYS AS (planted(who)) STORED"),
+        ("a column", "CREATE DOMAIN own AS text CHECK (planted(VALUE) = VALUE); ALTER TABLE spent ADD more own"),
+        ("an index", "CREATE INDEX ON spent (planted(who))"),
+        ("an index", "CREATE INDEX ON spent (at) WHERE planted(who) = ''"),
+        ("a statistic", "CREATE STATISTICS own ON (planted(who)) FROM spent"),
+        ("the schema", "CREATE SCHEMA dta; CREATE TABLE dta.spent (LIKE public.spent)"),
+    ]
+    .map(|(what, change)| (format!("{what} of the table `spent`"), change.to_owned()));
+    let elsewhere = [
+        ("a trigger of the table `far`", &*format!(
+            "CREATE TABLE far (id bigint REFERENCES spent ON DELETE SET NULL); CREATE TRIGGER planted BEFORE UPDATE ON far {TRIGGER}"
+        )),
+        ("the function `unnest`", "CREATE FUNCTION unnest(name[]) RETURNS name LANGUAGE sql AS 'SELECT NULL::name'"),
+        ("the operator `-`", "CREATE OPERATOR - (RIGHTARG = text, FUNCTION = planted)"),
+    ]
+    .map(|(what, change)| (what.to_owned(), change.to_owned()));
+    for (what, change) in of_spent.iter().chain(&elsewhere) {
         let mut world = World::on_postgres();
-        world.change(change);
-        says(
-            world.database().check(&world.settings),
-            "of the table `spent`",
-        );
-        says(world.try_login(), "of the table `spent`");
-        says(world.restart(), "of the table `spent`");
+        world.change(&format!("{PLANTED}; {change}"));
+        says(world.database().check(&world.settings), what);
+        says(world.try_login(), what);
+        says(world.restart(), what);
     }
+
+    // What a later release or an administrator may add runs no code of theirs.
+    let mut world = World::on_postgres();
+    world.change(&format!(
+        "{PLANTED}; CREATE EXTENSION citext; CREATE EXTENSION pgcrypto; CREATE SCHEMA dta; CREATE INDEX ON spent (lower(who));
+         ALTER TABLE spent ADD more text DEFAULT '[]'; CREATE TABLE later (device text REFERENCES device, n bigint DEFAULT 0);
+         CREATE TABLE apart (x text CHECK (planted(x) = x))"
+    ));
+    assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
+    let (name, _) = world.postgres.as_ref().unwrap();
+    world.change(&format!(
+        "ALTER DATABASE {name} SET search_path = public, pg_catalog"
+    ));
+    says(world.restart(), "the setting `search_path`");
 }
 
 #[test]

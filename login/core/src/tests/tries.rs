@@ -54,6 +54,42 @@ fn the_try_is_in_the_database_while_the_pairing_is_computed() {
 }
 
 #[test]
+fn a_late_refund_takes_back_its_own_try_and_no_other() {
+    let (world, phone) = alice();
+    let slip = |refusal| refused(world.type_pin(&phone, 1, SIGN_IN), refusal);
+    let after_refunds = || {
+        world.login().make_refunds().unwrap();
+        assert!(!world.database().owes_refunds());
+        let device = world.login().store.device(phone.name.id());
+        device.unwrap().unwrap().wrong_in_a_row
+    };
+
+    // A PIN that was found wrong stays counted, and one that was never tested does not.
+    let guess = || {
+        let answer = world.answer(&phone, 1, SIGN_IN).unwrap();
+        world.login().count(&answer, &Browser::default()).unwrap()
+    };
+    drop(guess().test(&world.settings));
+    drop(guess());
+    assert_eq!(after_refunds(), 1);
+
+    // It unlocks the device, but forgives no wrong PIN before or after it.
+    drop(counted(&world, &phone).test(&world.settings));
+    slip(Refusal::Locked);
+    assert_eq!(after_refunds(), 2);
+
+    // Once a login has ended its row of wrong PINs, it has no part in the next row.
+    world.sign_in(&phone);
+    drop(counted(&world, &phone));
+    world.sign_in(&phone);
+    slip(Refusal::WrongPin { left: 2 });
+    slip(Refusal::WrongPin { left: 1 });
+    slip(Refusal::Locked);
+    assert_eq!(after_refunds(), 3);
+    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Locked);
+}
+
+#[test]
 fn ten_wrong_pins_in_thirty_days_lock_whatever_succeeded_between() {
     let (world, phone) = alice();
     let slip = |left| {

@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 use super::files::{self, CURE, FILES, File, POLICY, SCRIPT};
 use super::state::Portal;
+use super::upstream::Lost;
 use crate::link::{
     Audience, HTML, LONGEST_BODY, PEER, Part, REFUSAL, clearing_cache, fetches_shares,
     refusal_reply,
@@ -33,6 +34,9 @@ use crate::link::{
 const BODY_WITHIN: Duration = Duration::from_secs(15);
 const DISCARDED_WITHIN: Duration = Duration::from_secs(1);
 const REPLY_WITHIN: Duration = Duration::from_secs(30);
+/// With this field, a load balancer asks for 425 in place of 503 if no verifier has seen the request. Only then may it
+/// send a code to another machine.
+const REPORT_UNSENT: &str = "dta-report-unsent";
 /// nginx has 4 KiB for all header fields of a reply.
 const LONGEST_LOCATION: usize = 2_500;
 
@@ -76,7 +80,7 @@ impl Host for Portal {
         {
             answer = page_reply(answer.status().as_u16(), code.to_str().unwrap_or_default());
         }
-        if [429, 503].contains(&answer.status().as_u16()) {
+        if [425, 429, 503].contains(&answer.status().as_u16()) {
             answer = with(answer, RETRY_AFTER, "60");
         }
         let has_policy = answer.headers().contains_key(CONTENT_SECURITY_POLICY);
@@ -197,11 +201,19 @@ impl Portal {
             let _turn = place.turn().await;
             self.upstream.ask(&config.verifier_socket, request).await
         };
-        let mut answer = timeout(REPLY_WITHIN, asking)
-            .await
-            .ok()
-            .flatten()
-            .ok_or(Refusal::Unavailable)?;
+        let asked = tokio::select! {
+            biased;
+            asked = timeout(REPLY_WITHIN, asking) => asked.unwrap_or(Err(Lost::Unanswered)),
+            () = self.upstream.frozen(&config.verifier_socket) => Err(Lost::Unanswered),
+        };
+        let mut answer = match asked {
+            Err(Lost::Unsent) if head.headers.contains_key(REPORT_UNSENT) => {
+                let mut refusal = refusal_reply(Refusal::Unavailable);
+                *refusal.status_mut() = StatusCode::TOO_EARLY;
+                return Ok(refusal);
+            }
+            asked => asked.map_err(|_| Refusal::Unavailable)?,
+        };
         answer.headers_mut().remove(CONNECTION);
         let has_proxy = config.behind.is_some() || config.tls_cert.is_none();
         Ok(if has_proxy { shortened(answer) } else { answer }.map(Full::new))

@@ -24,7 +24,7 @@ use service::tls::PublicServer;
 use super::config::Config;
 use super::rates::Rates;
 use super::upstream::Upstream;
-use crate::link::{PEER, SITE_PATH, Site, WRONG_HOST_PATH};
+use crate::link::{PEER, SITE_PATH, SITE_WITHIN, Site, WRONG_HOST_PATH};
 
 /// Limits on requests with bodies in memory, and on how many of them are at the verifier. Addresses take turns.
 const IN_WORK: Limits = Limits {
@@ -38,7 +38,6 @@ const ENROLLING: Limits = Limits {
     places_each: 128,
     turns: 12,
 };
-const SITE_WITHIN: Duration = Duration::from_secs(2);
 const READY_FOR: Duration = Duration::from_millis(500);
 
 pub(super) struct Portal {
@@ -174,6 +173,7 @@ impl Portal {
         tokio::time::timeout(SITE_WITHIN, asking)
             .await
             .ok()?
+            .ok()
             .map(drop)
     }
 
@@ -183,7 +183,7 @@ impl Portal {
             Request::get(SITE_PATH).body(Bytes::new()).ok()?,
         );
         let asking = self.upstream.ask(&settings.config.verifier_socket, request);
-        let reply = tokio::time::timeout(SITE_WITHIN, asking).await.ok()??;
+        let reply = tokio::time::timeout(SITE_WITHIN, asking).await.ok()?.ok()?;
         let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
         let before = lock(&self.site).replace(Arc::clone(&site));
         // Only now do we know which name the certificate must have.

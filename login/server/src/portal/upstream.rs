@@ -2,14 +2,23 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use base::sync::lock;
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, Uri};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
+use tokio::time::{sleep, timeout};
+
+use crate::link::PING_PATH;
+
+/// While requests wait, the verifier is asked this often whether it still runs.
+const PING_EVERY: Duration = Duration::from_secs(2);
+/// Both together leave most of a challenge's 30 seconds for another machine.
+const PONG_WITHIN: Duration = Duration::from_secs(5);
 
 type Connection = SendRequest<Full<Bytes>>;
 
@@ -17,22 +26,54 @@ type Connection = SendRequest<Full<Bytes>>;
 #[derive(Default)]
 pub(super) struct Upstream {
     idle: Mutex<Vec<(PathBuf, Connection)>>,
+    /// When the last ping ended, and whether it was in vain.
+    pinged: tokio::sync::Mutex<Option<(Instant, bool)>>,
+}
+
+/// Why a request has no reply.
+#[derive(PartialEq, Eq)]
+pub(super) enum Lost {
+    /// No verifier has seen it, so another machine can have it.
+    Unsent,
+    /// It may have been carried out.
+    Unanswered,
 }
 
 impl Upstream {
-    /// `None` if no verifier answers. A request that may have reached one is never sent again.
+    /// Ends once the verifier is frozen. One that merely waits for a D-TA or its database still answers a ping.
+    pub(super) async fn frozen(&self, socket: &Path) {
+        loop {
+            sleep(PING_EVERY).await;
+            let mut last = self.pinged.lock().await;
+            if last.is_none_or(|(ended, _)| ended.elapsed() >= PING_EVERY) {
+                let mut ping = Request::new(Bytes::new());
+                *ping.uri_mut() = Uri::from_static(PING_PATH);
+                // A verifier that is stopping refuses the ping, and still finishes its requests.
+                let is_silent = timeout(PONG_WITHIN, self.ask(socket, ping)).await.is_err();
+                *last = Some((Instant::now(), is_silent));
+            }
+            if last.is_some_and(|(_, is_silent)| is_silent) {
+                return;
+            }
+        }
+    }
+
+    /// A request that may have reached a verifier is never sent again.
     pub(super) async fn ask(
         &self,
         socket: &Path,
         request: Request<Bytes>,
-    ) -> Option<Response<Bytes>> {
+    ) -> Result<Response<Bytes>, Lost> {
         let mut request = request.map(Full::new);
         loop {
             let kept = lock(&self.idle).pop();
             let is_new = kept.is_none();
             let (to, mut connection) = match kept {
                 Some(kept) => kept,
-                None => (socket.to_owned(), connect(socket).await?),
+                None => (
+                    socket.to_owned(),
+                    connect(socket).await.ok_or(Lost::Unsent)?,
+                ),
             };
             if !is_new && (to != socket || connection.ready().await.is_err()) {
                 continue;
@@ -40,11 +81,19 @@ impl Upstream {
             match connection.try_send_request(request).await {
                 Ok(reply) => {
                     let (head, body) = reply.into_parts();
-                    let body = body.collect().await.ok()?.to_bytes();
+                    let body = body
+                        .collect()
+                        .await
+                        .map_err(|_| Lost::Unanswered)?
+                        .to_bytes();
                     lock(&self.idle).push((to, connection));
-                    return Some(Response::from_parts(head, body));
+                    return Ok(Response::from_parts(head, body));
                 }
-                Err(mut error) => request = error.take_message().filter(|_| !is_new)?,
+                Err(mut error) => match error.take_message() {
+                    Some(unsent) if !is_new => request = unsent,
+                    Some(_) => return Err(Lost::Unsent),
+                    None => return Err(Lost::Unanswered),
+                },
             }
         }
     }

@@ -19,6 +19,7 @@ pub(super) fn start(verifier: &Arc<Verifier>) {
     tokio::spawn(repeat(Arc::clone(verifier), "", Context::attend));
     tokio::spawn(repeat(Arc::clone(verifier), "import", sweep));
     tokio::spawn(follow_groups(Arc::clone(verifier)));
+    tokio::spawn(make_refunds(Arc::clone(verifier)));
 }
 
 /// The pause between two rounds of a chore that calls the D-TAs.
@@ -56,6 +57,16 @@ async fn follow_groups(verifier: Arc<Verifier>) {
         .is_err()
     {
         sleep(EVERY).await;
+    }
+}
+
+/// A device may be locked until its try comes back, so this looks every second.
+async fn make_refunds(verifier: Arc<Verifier>) {
+    loop {
+        if verifier.database.owes_refunds() {
+            let _ = verifier.context("").on_store(|login| login.make_refunds());
+        }
+        sleep(SOON).await;
     }
 }
 

@@ -147,6 +147,11 @@ impl Database {
         }
     }
 
+    /// The size of this machine's pool.
+    pub fn connections(&self) -> u32 {
+        self.connections.get()
+    }
+
     pub(super) fn server(&self) -> Result<sql::Server> {
         let address = self
             .url

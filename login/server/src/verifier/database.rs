@@ -106,7 +106,8 @@ pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored>
     Database::restore(place, backup, trust, &loaded.settings, now()).map_err(|error| {
         // The store calls every file login.db.
         let why = match error {
-            Error::Unusable { .. } | Error::Database(sql::Error::Postgres(_)) => {
+            Error::Unusable { .. }
+            | Error::Database(sql::Error::Postgres(_) | sql::Error::Certificate { .. }) => {
                 return explained(error);
             }
             Error::Database(cause) => cause.to_string(),
@@ -163,8 +164,9 @@ fn give_back(directory: &Path) -> Vec<GiveBack> {
 }
 
 pub(super) fn explained(error: Error) -> base::Error {
-    let remedy = match error {
-        Error::Unusable { remedy, .. } => remedy,
+    let remedy = match &error {
+        Error::Unusable { remedy, .. } => *remedy,
+        Error::Database(sql::Error::Certificate { remedy, .. }) => remedy,
         Error::Database(sql::Error::Postgres(_)) => {
             "check that the server runs, that URL, password and CA are right, that pg_hba.conf takes a password, and that the role owns the database"
         }

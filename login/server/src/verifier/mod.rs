@@ -21,6 +21,8 @@ mod state;
 pub mod summary;
 mod troubles;
 
+use std::io::Write;
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +51,9 @@ use tokio::time::timeout;
 use self::call::Call;
 use self::operator::Answer;
 use self::state::Verifier;
-use crate::link::{LONGEST_BODY, PEER, Part, SITE_PATH, Site, WRONG_HOST_PATH, refusal_reply};
+use crate::link::{
+    LONGEST_BODY, PEER, Part, SITE_PATH, SITE_WITHIN, Site, WRONG_HOST_PATH, refusal_reply,
+};
 
 pub use self::config::{Config, Database, Loaded};
 pub use self::state::{Cluster, Status, now};
@@ -159,8 +163,16 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shu
             _ = wake.wait_for(|()| !allowed().has(uid)) => {}
         }
     };
-    serve_until(stream, LONGEST_BODY, Some(end), |head, body| {
-        answer(&verifier, head, body)
+    let copy = stream.as_fd().try_clone_to_owned();
+    let copy = copy.map(std::os::unix::net::UnixStream::from);
+    // A verifier that was frozen finds requests that the portal has given up. Their codes and refresh tokens may have
+    // been used elsewhere since, and would now look stolen. Even an empty write fails once the portal has hung up.
+    let is_given_up = || copy.as_ref().is_ok_and(|mut copy| copy.write(&[]).is_err());
+    serve_until(stream, LONGEST_BODY, Some(end), |head, body| async {
+        match is_given_up() {
+            true => refusal_reply(Refusal::Unavailable),
+            false => answer(&verifier, head, body).await,
+        }
     })
     .await;
 }
@@ -239,7 +251,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
             &Site {
                 issuer: settings.issuer.clone(),
                 page: settings.page.clone(),
-                health: call.context.health(),
+                health: call.context.health(SITE_WITHIN * 3 / 4).await,
             },
         ),
         None if path == WRONG_HOST_PATH => {

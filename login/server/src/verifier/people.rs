@@ -295,7 +295,7 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
         let counted = context.decide_in_task(|login| login.count(finish, &browser));
         let tested = counted.await?.test(&context.loaded.settings);
         let finished = context.decide_in_task(|login| login.conclude(&tested, &browser));
-        finished.await
+        finished.await.inspect(|_| tested.settled())
     };
     let finished = steps.await;
     call.context.count_login(&finished);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use base::Result;
 use base::error::causes;
@@ -19,7 +20,8 @@ use service::fair::{Fair, Limits};
 use service::link::Health;
 use service::monitor::{Monitored, Scrape, counter};
 use tokio::sync::watch;
-use tokio::task::block_in_place;
+use tokio::task::{block_in_place, spawn_blocking};
+use tokio::time::timeout;
 
 use super::config::Loaded;
 use super::database;
@@ -34,6 +36,9 @@ const AT_DTAS: Limits = Limits {
     turns: 0,
 };
 
+/// For an operator or a monitor, a database that takes longer is failing.
+const COMMIT_WITHIN: Duration = Duration::from_secs(4);
+
 pub(super) struct Verifier {
     path: PathBuf,
     loaded: Mutex<Arc<Loaded>>,
@@ -44,6 +49,8 @@ pub(super) struct Verifier {
     reload_failed: AtomicBool,
     /// The database has failed, and no check has succeeded since.
     store_failed: AtomicBool,
+    /// Held by the check of the health that is at the database.
+    probing: Arc<tokio::sync::Mutex<()>>,
     hearing: Mutex<Arc<Hearing>>,
     /// As the last decision found it.
     pub(super) epoch: Mutex<Option<Epoch>>,
@@ -128,6 +135,7 @@ impl Verifier {
             reloading: tokio::sync::Mutex::default(),
             reload_failed: AtomicBool::default(),
             store_failed: AtomicBool::default(),
+            probing: Arc::default(),
             hearing: Mutex::new(Arc::new(Hearing::new(era))),
             epoch: Mutex::new(epoch),
             in_trouble: Mutex::default(),
@@ -284,18 +292,35 @@ impl Context {
         Ok(())
     }
 
-    /// Checks that the database is still there and, after a failure, whether it works again.
-    pub(super) fn health(&self) -> Health {
-        // A failure is logged, and stays in `store_failed`.
-        let _ = match self.verifier.store_failed.load(Ordering::Relaxed) {
-            true => self.attend(),
-            false => self.with_login(|_| Ok(())),
+    /// Whether a login could commit `within` this time. A check that takes longer goes on, and the next waits for it.
+    pub(super) async fn health(&self, within: Duration) -> Health {
+        let context = self.clone();
+        let probe = async {
+            let turn = Arc::clone(&self.verifier.probing).lock_owned().await;
+            spawn_blocking(move || (context.probe(), drop(turn))).await
         };
-        self.verifier.last_health()
+        match timeout(within, probe).await {
+            // A failure is logged, and stays in `store_failed`.
+            Ok(Ok(_)) => self.verifier.last_health(),
+            _ => Health::unless(Some("database")),
+        }
+    }
+
+    /// Checks that the database is still there and, after a failure, whether it works again. PostgreSQL answers queries
+    /// while its commits hang or are refused, so there it takes a commit to know.
+    fn probe(&self) -> login::Result<()> {
+        let verifier = &self.verifier;
+        let try_it = |login: &Login<'_>| {
+            Ok(!verifier.database.is_shared() || login.try_a_commit(&verifier.name)?)
+        };
+        match !verifier.store_failed.load(Ordering::Relaxed) && self.with_login(try_it)? {
+            true => Ok(()),
+            false => self.attend(),
+        }
     }
 
     pub(super) async fn status(&self) -> login::Result<Status> {
-        let health = self.health();
+        let health = self.health(COMMIT_WITHIN).await;
         let (counts, durability, verifiers) =
             self.on_store(|login| Ok((login.counts()?, login.durability()?, login.crew()?)))?;
         let Troubles { dtas, spare } = self.troubles().await;
@@ -364,7 +389,7 @@ impl Monitored for Verifier {
     const ROLE: &str = "verifier";
 
     async fn health(self: &Arc<Self>) -> Health {
-        self.context("").health()
+        self.context("").health(COMMIT_WITHIN).await
     }
 
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {

@@ -1,0 +1,61 @@
+//! What PostgreSQL's catalogue says: whether somebody's code would run in our statements, and how many may connect.
+
+use std::sync::atomic::Ordering;
+
+use serde::{Deserialize, Serialize};
+use sql::{Access, End};
+
+use super::Store;
+use super::columns::column;
+use crate::names::shortened;
+use crate::{Error, Result};
+
+/// The lowest of the server's limits on our connections.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConnectionLimit {
+    pub most: u32,
+    /// The setting that an operator would raise.
+    pub set_by: String,
+}
+
+impl Store<'_> {
+    /// Refuses what could run code in our statements, or swallow our writes. Plain indexes and columns are allowed,
+    /// since a later release may have added them.
+    pub(super) fn examine_cluster(&self) -> Result<()> {
+        let tables = super::schema::tables()?;
+        let names = Vec::from_iter(tables.iter().map(|(name, _)| name.as_str())).join(" ");
+        let find = || {
+            let sql = "SELECT pg_catalog.current_schemas(true)::pg_catalog.text";
+            let path: String = self.value(sql, &[])?;
+            // Otherwise a planted function or operator could answer the examination itself.
+            self.sql.script("SET LOCAL search_path = pg_catalog")?;
+            let read = |row: &[sql::Value]| {
+                let (what, name): (String, String) = (column(row, 0)?, column(row, 1)?);
+                Ok(format!("{what} `{}`", shortened(&name)))
+            };
+            self.rows(include_str!("catalogue.sql"), &[&names, &path], read)
+        };
+        let found = self.sql.transaction(Access::Snapshot, End::Commit, find);
+        let foreign = found?.pop();
+        self.database
+            .is_foreign
+            .store(foreign.is_some(), Ordering::Relaxed);
+        foreign.map_or(Ok(()), |what| Err(Error::Forged(what)))
+    }
+
+    pub(super) fn connection_limit(&self) -> Result<Option<ConnectionLimit>> {
+        let sql = "SELECT * FROM (
+                   SELECT current_setting('max_connections')::integer - sum(setting::integer), '`max_connections`'
+                       FROM pg_settings WHERE name IN ('superuser_reserved_connections', 'reserved_connections')
+                   UNION SELECT rolconnlimit, 'the CONNECTION LIMIT of the role' FROM pg_roles WHERE rolname = session_user
+                   UNION SELECT datconnlimit, 'the CONNECTION LIMIT of the database' FROM pg_database WHERE datname = current_database()
+                   ) limits (most, set_by) WHERE most >= 0 ORDER BY most LIMIT 1";
+        let read = |row: &[sql::Value]| {
+            Ok(ConnectionLimit {
+                most: column(row, 0)?,
+                set_by: column(row, 1)?,
+            })
+        };
+        Ok(self.rows(sql, &[], read)?.pop())
+    }
+}
