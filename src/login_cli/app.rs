@@ -1,24 +1,19 @@
-//! `dta app`: edits the `[[app]]` tables of `verifier.toml`, and makes the verifier reload it.
+//! `dta app`: the commands that list and change the site's applications.
 
-use std::fs::File;
-use std::io::Write;
-use std::os::unix::fs::{MetadataExt, fchown};
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use base::error::{failed, refused};
-use base::files::{self, Draft, Privacy};
+use base::error::refused;
+use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::App;
-use login_server::verifier::Config;
-use login_server::verifier::operator::Order;
+use login_server::verifier::standing::behind;
 use serde_json::json;
-use toml_edit::{ArrayOfTables, DocumentMut, Table, value};
 
+use super::app_change::{Changed, apply_tables, change, in_force};
 use super::example::{self, ExampleArgs};
-use super::link::{Common, ask};
+use super::link::Common;
 
 /// Register the applications that people log in to.
 #[derive(Debug, clap::Args)]
@@ -59,6 +54,9 @@ enum Command {
         /// The application's client id.
         id: String,
     },
+    /// Make the site's applications exactly those of this machine's verifier.toml. It removes all others.
+    #[command(after_help = "Example: dta app apply")]
+    Apply,
     /// Create a key for `id_token_keys`.
     #[command(after_help = "Example: dta app new-key --out id-token.pem")]
     NewKey {
@@ -162,35 +160,48 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
     match command {
         Command::Add(args) => add(&common, args),
         Command::Set { id, terms } => {
-            let config = edit(&common, |config, tables| {
-                let at = position(config, &id)?;
-                let old = config.app[at].clone();
-                config.app[at] = terms.applied_to(old.clone());
-                write(config, (at, &old), tables)
+            let changed = change(&common, &id, |old| {
+                Ok(Some(terms.applied_to(known(old, &id)?)))
             })?;
-            common.print(&config.app[position(&config, &id)?], print)?;
-            reload(&config)
+            common.print(&changed.new, |new| new.iter().for_each(print))?;
+            changed.outcome
         }
-        Command::List => common.print(&common.config()?.app, |apps| apps.iter().for_each(print)),
+        Command::List => {
+            let site = in_force(&common)?;
+            if !site.differing.is_empty() {
+                eprintln!("note: {}", behind(&site.differing));
+            }
+            common.print(&site.apps, |apps| apps.iter().for_each(print))
+        }
         Command::NewSecret { id } => {
             let secret = Secret::long();
-            let config = edit(&common, |config, tables| {
-                let at = position(config, &id)?;
-                let table = tables
-                    .get_mut(at)
-                    .filter(|_| !config.app[at].public)
-                    .ok_or_else(|| refused(format!("{id} is public, and has no secret")))?;
-                table["secret_sha256"] = value(base::sha256(secret.0.as_bytes()).to_string());
-                Ok(())
+            let changed = change(&common, &id, |old| match known(old, &id)? {
+                App { public: true, .. } => {
+                    Err(refused(format!("{id} is public, and has no secret")))
+                }
+                old => Ok(Some(App {
+                    secret_sha256: Some(base::sha256(secret.0.as_bytes())),
+                    ..old
+                })),
             })?;
-            announce(&common, &config, &id, Some(&secret))
+            announce(&common, changed, &id, Some(&secret))
         }
         Command::Remove { id } => {
-            reload(&edit(&common, |config, tables| {
-                tables.remove(position(config, &id)?);
-                Ok(())
-            })?)?;
+            // A table that is left here of an application that is gone can be removed too.
+            let has_table = common.config()?.app.iter().any(|app| app.id == id);
+            let remove = |old| match has_table {
+                true => Ok(None),
+                false => known(old, &id).map(|_| None),
+            };
+            change(&common, &id, remove)?.outcome?;
             common.print(&json!({ "removed": id }), |_| println!("removed {id}"))
+        }
+        Command::Apply => {
+            let ids = apply_tables(&common)?;
+            common.print(&json!({ "changed": ids }), |_| match &ids[..] {
+                [] => println!("these tables were in force already"),
+                _ => println!("changed {}", ids.join(", ")),
+            })
         }
         Command::NewKey { out, es256 } => {
             files::create(
@@ -222,41 +233,13 @@ fn add(common: &Common, args: AddArgs) -> Result {
             "an application needs --redirect, unless it has --may-enrol or --radius",
         ));
     }
-    let config = edit(common, |config, tables| {
-        config.app.push(app.clone());
-        tables.push(Table::new());
-        write(config, (tables.len() - 1, &App::default()), tables)
+    let changed = change(common, &app.id, |old| match old {
+        Some(App { id, .. }) => Err(refused(format!(
+            "application {id:?}: this id is already in use"
+        ))),
+        None => Ok(Some(app.clone())),
     })?;
-    announce(common, &config, &app.id, secret.as_ref())
-}
-
-/// Checks the application at this place, and writes the keys that differ from `old`. The others keep their comments.
-fn write(config: &Config, (at, old): (usize, &App), tables: &mut ArrayOfTables) -> Result {
-    App::check_all(&config.app).map_err(refused)?;
-    let (new, table) = (
-        &config.app[at],
-        tables.get_mut(at).expect("each application has its table"),
-    );
-    if new.algorithm != old.algorithm {
-        config.id_tokens()?;
-    }
-    let keys = |app: &App| toml::Table::try_from(app).map_err(failed);
-    let (old, new, usual) = (keys(old)?, keys(new)?, keys(&App::default())?);
-    table.retain(|key, _| old.get(key) == new.get(key) || new.get(key) != usual.get(key));
-    for key in base::config::field_names::<App>() {
-        if let Some(setting) = new
-            .get(*key)
-            .filter(|setting| ![old.get(*key), usual.get(*key)].contains(&Some(setting)))
-        {
-            table[key] = value(
-                setting
-                    .to_string()
-                    .parse::<toml_edit::Value>()
-                    .map_err(failed)?,
-            );
-        }
-    }
-    Ok(())
+    announce(common, changed, &app.id, secret.as_ref())
 }
 
 fn print(app: &App) {
@@ -287,87 +270,27 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
     .filter_map(|(key, is_set)| is_set.then_some(key))
 }
 
-/// Changes the file atomically, keeping its comments, owner and mode. Two concurrent commands do not undo each other.
-fn edit(
-    common: &Common,
-    change: impl FnOnce(&mut Config, &mut ArrayOfTables) -> Result,
-) -> Result<Config> {
-    let named = common.path()?;
-    let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
-    let path = named.canonicalize().map_err(cannot)?;
-    let directory = File::open(path.with_file_name("")).map_err(cannot)?;
-    directory.lock().map_err(cannot)?;
-    let mut config = common.config()?;
-    let mut document = base::text::parse(
-        &base::text::read(&path).map_err(cannot)?,
-        str::parse::<DocumentMut>,
-    )
-    .map_err(failed)?;
-    // Trailing comments belong to the existing content, and must not move into a new table.
-    let end = document.trailing().as_str().unwrap_or_default().to_owned();
-    let tables = document
-        .entry("app")
-        .or_insert(toml_edit::array())
-        .as_array_of_tables_mut()
-        .ok_or_else(|| failed("write each application as an [[app]] table"))?;
-    let before = tables.len();
-    change(&mut config, tables)?;
-    if let Some(new) = tables.get_mut(before) {
-        new.decor_mut().set_prefix(format!("{end}\n"));
-        document.set_trailing("");
-    }
-    replace(&path, &document.to_string())?;
-    Ok(config)
-}
-
-/// Replaces the file's text, and keeps its owner and mode.
-fn replace(path: &Path, text: &str) -> Result {
-    let draft = Draft::of(path, Privacy::Secret)?;
-    let fill = |mut new: &File| {
-        let old = path.metadata()?;
-        new.write_all(text.as_bytes())?;
-        fchown(new, Some(old.uid()), Some(old.gid()))?;
-        new.set_permissions(old.permissions())
-    };
-    fill(draft.file()).map_err(|error| draft.not_written(error))?;
-    Ok(draft.replace()?)
-}
-
-fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>) -> Result {
-    let reloaded = reload(config);
+fn announce(common: &Common, changed: Changed, id: &str, secret: Option<&Secret>) -> Result {
+    let issuer = changed.issuer;
     common.print(
-        &json!({ "issuer": config.issuer, "client_id": id, "client_secret": secret }),
+        &json!({ "issuer": issuer, "client_id": id, "client_secret": secret }),
         |_| {
-            println!("issuer         {}\nclient id      {id}", config.issuer);
+            println!("issuer         {issuer}\nclient id      {id}");
             if let Some(secret) = secret {
                 println!("client secret  {}", secret.0);
                 eprintln!("The secret is shown only once.");
             }
         },
     )?;
-    reloaded
+    changed.outcome
 }
 
-fn reload(config: &Config) -> Result {
-    match UnixStream::connect(&config.operator_socket) {
-        Err(error) if error.kind() != std::io::ErrorKind::PermissionDenied => {
-            eprintln!("note: the verifier is not running; it reads this when it starts");
-            Ok(())
-        }
-        _ => ask(config, &Order::Reload),
-    }
-}
-
-fn position(config: &Config, id: &str) -> Result<usize> {
-    config
-        .app
-        .iter()
-        .position(|app| app.id == id)
-        .ok_or_else(|| {
-            refused(format!(
-                "there is no application {id:?}; see `dta app list`"
-            ))
-        })
+fn known(app: Option<App>, id: &str) -> Result<App> {
+    app.ok_or_else(|| {
+        refused(format!(
+            "there is no application {id:?}; see `dta app list`"
+        ))
+    })
 }
 
 fn algorithm(es256: bool) -> Algorithm {

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 
+use base::error::failed;
 use login::api::DeviceView;
 use login::imports::shared_address;
 use login::mail::moment;
@@ -9,7 +10,8 @@ use login::roster::Roster;
 use login::{Event, Restored, State};
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
-use login_server::verifier::summary::{FEW_LISTS, NO_LOSS, VERIFIERS_DIFFER, risk, room};
+use login_server::verifier::standing::{KEEPS_OUT, OTHER_KEY, OTHER_KEY_REMEDY, not_in_force};
+use login_server::verifier::summary::{FEW_LISTS, NO_LOSS, VERIFIERS_DIFFER, oddity, risk, room};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 
@@ -244,10 +246,15 @@ pub(super) fn status(
         dtas,
         spare,
         lacks_lists,
+        unapplied,
         cluster,
     }: &Status,
 ) {
-    println!("state     {}", health.reason.as_deref().unwrap_or("ready"));
+    let place = cluster.as_ref().map_or("", |_| " (this machine)");
+    println!(
+        "state     {}{place}",
+        health.reason.as_deref().unwrap_or("ready")
+    );
     println!("users     {}", counts.users);
     println!(
         "devices   {} active, {} locked, {} revocations owed",
@@ -296,6 +303,9 @@ pub(super) fn status(
             trouble.as_deref().unwrap_or("answers")
         );
     }
+    if !unapplied.is_empty() {
+        println!("warning   {}", not_in_force(unapplied));
+    }
     let Some(cluster) = cluster else { return };
     println!(
         "database  PostgreSQL; {}",
@@ -313,6 +323,33 @@ pub(super) fn status(
     if !cluster.agrees() {
         println!("warning   {VERIFIERS_DIFFER}");
     }
+    for odd in cluster.verifiers.iter().filter_map(oddity) {
+        println!("warning   {odd}");
+    }
+}
+
+/// Fails unless people can log in at this machine.
+pub(super) fn verdict(status: &Status) -> base::Result {
+    let Some(reason) = &status.health.reason else {
+        return Ok(());
+    };
+    let crew = status.cluster.iter().flat_map(|cluster| &cluster.verifiers);
+    let serving = Vec::from_iter(
+        crew.filter(|one| one.reason.is_none())
+            .map(|one| &*one.name),
+    );
+    let what = match (&status.cluster, &serving[..]) {
+        (None, _) => "nobody can log in".to_owned(),
+        (Some(_), []) => "nobody can log in at this machine".to_owned(),
+        (Some(_), _) => format!(
+            "nobody can log in at this machine; by their last reports, these verifiers serve: {}",
+            serving.join(", ")
+        ),
+    };
+    Err(match reason == KEEPS_OUT {
+        true => failed(format!("{what}: {OTHER_KEY}")).remedy_is(OTHER_KEY_REMEDY),
+        false => failed(what).remedy_is("run `dta doctor` to see what to do"),
+    })
 }
 
 pub(super) fn restored(

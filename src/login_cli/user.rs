@@ -351,12 +351,7 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
                 report::events(all)
             })
             .map(drop),
-        Command::Status => match common.order(&Order::Status, report::status)?.health.issuing {
-            true => Ok(()),
-            false => {
-                Err(failed("nobody can log in").remedy_is("run `dta doctor` to see what to do"))
-            }
-        },
+        Command::Status => report::verdict(&common.order(&Order::Status, report::status)?),
         Command::Backup { out } => {
             let config = common.config()?;
             base::files::refuse_existing(&out)?;

@@ -1,17 +1,14 @@
-//! The verifiers that share a database, and the work that one of them does for all.
+//! The reports of the verifiers that share a database, and the work that one of them does for all.
 
-use crate::store::{Durability, Lease, Member};
+use crate::crew::{Details, Member, STOPPED, name_the_odd};
+use crate::store::{Durability, Lease};
 use crate::{Login, Result};
 
 impl Login<'_> {
     /// Says that the verifier with this name is running.
-    pub fn report(&self, name: &str, release: &str) -> Result<()> {
-        self.store.report(&Member {
-            name: name.to_owned(),
-            release: release.to_owned(),
-            settings: self.settings.fingerprint(),
-            seen_at: self.now,
-        })
+    pub fn report(&self, name: &str, release: &str, details: &Details) -> Result<()> {
+        self.store
+            .report(&Member::new(name, release, details, self.now))
     }
 
     /// Commits as a login would, and changes nothing. Returns `false` if this verifier must report first.
@@ -29,6 +26,14 @@ impl Login<'_> {
 
     /// The verifiers that have reported lately.
     pub fn crew(&self) -> Result<Vec<Member>> {
+        let mut crew = self.store.crew(self.now)?;
+        crew.retain(|one| one.release != STOPPED);
+        name_the_odd(&mut crew);
+        Ok(crew)
+    }
+
+    /// Also those that have stopped lately. One that only restarts must not leave the site to a wrong one.
+    pub fn recent_crew(&self) -> Result<Vec<Member>> {
         self.store.crew(self.now)
     }
 

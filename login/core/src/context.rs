@@ -104,10 +104,14 @@ impl<'a> Login<'a> {
         u32::try_from(self.now / DAY).unwrap_or(0)
     }
 
-    /// Deletes what has expired.
+    /// Deletes what has expired. Old events stay while the verifiers differ, since this one's period may be the wrong one.
     pub fn sweep(&self) -> Result<()> {
-        self.store
-            .sweep(self.now, self.now - self.settings.keep_events)
+        let crew = self.recent_crew()?;
+        let oldest_event = match crew.iter().all(|one| one.settings == crew[0].settings) {
+            true => self.now - self.settings.keep_events,
+            false => Seconds::MIN,
+        };
+        self.store.sweep(self.now, oldest_event)
     }
 
     /// A checked copy of the database, without what has expired: a file that has no name, and its length.
@@ -116,7 +120,12 @@ impl<'a> Login<'a> {
         self.store.backup(self.settings)
     }
 
-    /// After a reload: makes the database open under the new keys.
+    /// If not, the codes and cookies of this verifier and those of the site are of no use to each other.
+    pub fn has_the_sites_key(&self) -> Result<bool> {
+        self.store.has_signing_key(self.settings)
+    }
+
+    /// Makes the database open under this verifier's keys alone. A new signing key ends all sessions and invitations.
     pub fn follow_keys(&self) -> Result<()> {
         self.store.follow_keys(self.settings)
     }

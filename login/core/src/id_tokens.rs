@@ -1,5 +1,7 @@
 //! The keys that sign ID tokens. All are published, and the first of each algorithm signs.
 
+use std::sync::Arc;
+
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::{KeyPair, KeySize};
@@ -41,9 +43,10 @@ pub(crate) enum Kind {
     Certificate,
 }
 
+#[derive(Clone)]
 pub struct IdTokenKey {
     algorithm: Algorithm,
-    private: Signer,
+    private: Arc<Signer>,
     public: Jwk,
     /// Derived from the private key, to guard the key of `login.db`'s MACs.
     guard: Key,
@@ -68,13 +71,13 @@ impl IdTokenKey {
         Some(Self {
             algorithm,
             guard: Key::derive(private.as_bytes()),
-            private: match algorithm {
+            private: Arc::new(match algorithm {
                 Algorithm::Rs256 => Signer::Rsa(KeyPair::from_der(private.as_bytes()).ok()?),
                 Algorithm::Es256 => Signer::Ecdsa(
                     EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, private.as_bytes())
                         .ok()?,
                 ),
-            },
+            }),
             public,
         })
     }
@@ -119,7 +122,7 @@ impl IdTokenKey {
             .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part))
             .join(".");
         let (message, random) = (signed.as_bytes(), &SystemRandom::new());
-        let signature = match &self.private {
+        let signature = match &*self.private {
             Signer::Rsa(key) => {
                 let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(&RSA_PKCS1_SHA256, random, message, &mut signature)
@@ -135,6 +138,7 @@ impl IdTokenKey {
     }
 }
 
+#[derive(Clone)]
 pub struct IdTokenKeys(pub Vec<IdTokenKey>);
 
 impl IdTokenKeys {

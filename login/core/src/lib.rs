@@ -14,8 +14,8 @@
 //! | [`access`] | who may get what, and when it ends. Nothing is granted anywhere else |
 //! | `store` | how it is all kept |
 //!
-//! Beside them, [`outbox`] and [`words`] decide which mail goes out next and what it says, `chores` which verifier does
-//! what for all, and `budgets` how much one user or stranger can use up.
+//! Beside them, [`outbox`] and [`words`] decide which mail goes out next and what it says, [`registry`] which applications
+//! there are, [`crew`] which verifier is the odd one, `chores` which one does what for all, and `budgets` how much one user or stranger can use up.
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -26,6 +26,7 @@ mod apps;
 mod budgets;
 mod chores;
 mod context;
+pub mod crew;
 mod directory;
 mod error;
 mod events;
@@ -37,6 +38,7 @@ pub mod names;
 pub mod outbox;
 mod proof;
 mod records;
+pub mod registry;
 mod secrets;
 pub mod settings;
 mod store;
@@ -56,7 +58,7 @@ pub use proof::tries::Finished;
 pub use records::{Event, State, Tally, User};
 pub use secrets::{Key, Secret, random};
 pub use store::{
-    ConnectionLimit, Database, Durability, Found, Lease, Member, Past, Place, Restored, Trust,
+    ConnectionLimit, Database, Durability, Found, Lease, Past, Place, Restored, Trust,
 };
 
 /// Seconds since 1970, or a number of seconds.

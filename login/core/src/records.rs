@@ -312,6 +312,12 @@ pub struct Person {
     pub stable_id: Option<String>,
 }
 
+/// Something that holds for the whole site, as JSON.
+pub(crate) struct SiteValue {
+    pub(crate) name: String,
+    pub(crate) content: String,
+}
+
 /// A part of an import that is under way.
 #[derive(Debug)]
 pub(crate) struct Batch {

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::Arc;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
@@ -104,6 +105,7 @@ pub(crate) enum Label<'a> {
     Pushed,
     QuickCode,
     Refresh,
+    Registry,
     RowKey,
     Screen,
     Session,
@@ -138,6 +140,7 @@ impl<'a> Label<'a> {
             Self::Pushed => "pushed",
             Self::QuickCode => "quick code",
             Self::Refresh => "refresh",
+            Self::Registry => "registry",
             Self::RowKey => "row key",
             Self::Screen => "screen",
             Self::Session => "session",
@@ -153,7 +156,8 @@ impl<'a> Label<'a> {
 }
 
 /// An HMAC-SHA256 key. Every message begins with a `Label`.
-pub struct Key(hmac::Key);
+#[derive(Clone)]
+pub struct Key(Arc<hmac::Key>);
 
 impl Key {
     pub fn derive(secret: &[u8]) -> Self {
@@ -161,7 +165,10 @@ impl Key {
             &hmac::Key::new(hmac::HMAC_SHA256, b"dta login key v1"),
             secret,
         );
-        Self(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()))
+        Self(Arc::new(hmac::Key::new(
+            hmac::HMAC_SHA256,
+            derived.as_ref(),
+        )))
     }
 
     pub(crate) fn tag(&self, label: Label<'_>, parts: &[&str]) -> String {

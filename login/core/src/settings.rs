@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use base::Hex;
 use mpin::server::{PermitPolicy, Verifier};
@@ -20,6 +21,8 @@ use crate::words::Words;
 
 pub const SCOPES: [&str; 4] = ["openid", "profile", "email", "groups"];
 
+/// A copy shares the keys with its original.
+#[derive(Clone)]
 pub struct Settings {
     pub issuer: Origin,
     /// Where people see the PIN page.
@@ -31,6 +34,7 @@ pub struct Settings {
     pub previous: Option<Previous>,
     /// The master key for MIRACL's client, if that client is enabled.
     pub stock: Option<Master>,
+    /// Those in force, which [`crate::registry`] decides.
     pub apps: Vec<App>,
     pub help_desk: Option<HelpDesk>,
     pub pin_digits: u32,
@@ -71,60 +75,9 @@ impl Settings {
         self.apps.iter().filter(move |app| app.stock || !is_chosen)
     }
 
-    /// Equal for verifiers that decide alike. It is keyed, so it also tells signing keys apart.
-    pub(crate) fn fingerprint(&self) -> String {
-        let Self {
-            issuer,
-            page,
-            key,
-            id_tokens,
-            master: _,
-            previous,
-            stock: _,
-            apps,
-            help_desk,
-            pin_digits,
-            session_idle,
-            session_life,
-            refresh_life,
-            site_name,
-            words,
-            keep_events,
-            sends_mail,
-            mail_recovery,
-            mails_per_hour,
-            require_proof,
-        } = self;
-        let masters = self
-            .masters()
-            .map(|one| (one.id, &one.dtas, one.permits == PermitPolicy::Required));
-        let all = serde_json::json!([
-            issuer,
-            page,
-            id_tokens.published(),
-            Vec::from_iter(masters),
-            previous
-                .as_ref()
-                .map(|previous| (previous.until, previous.new_pin)),
-            apps,
-            pin_digits,
-            session_idle,
-            session_life,
-            refresh_life,
-            site_name,
-            words,
-            keep_events,
-            sends_mail,
-            mail_recovery,
-            mails_per_hour,
-            require_proof
-        ]);
-        // Without a help desk it equals that of a release that knew none.
-        let desk = help_desk
-            .iter()
-            .map(|desk| serde_json::json!(desk).to_string());
-        let text = all.to_string() + &String::from_iter(desk);
-        hex::encode(&key.bytes(Label::Settings, &[&text])[..6])
+    /// Tells signing keys apart, and says nothing else about them.
+    pub fn key_id(&self) -> String {
+        self.key.tag(Label::Settings, &[])
     }
 
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Master> {
@@ -163,6 +116,7 @@ impl HelpDesk {
 }
 
 /// The master key before a rotation. Its devices move to the new one as they log in.
+#[derive(Clone)]
 pub struct Previous {
     pub master: Master,
     /// The end of its last day.
@@ -172,12 +126,13 @@ pub struct Previous {
 }
 
 /// A server's view of one master key from each D-TA, or of a group's key.
+#[derive(Clone)]
 pub struct Master {
     pub id: MasterId,
     /// The names of the D-TAs.
     pub dtas: Vec<String>,
     pub permits: PermitPolicy,
-    pub(crate) verifier: Verifier,
+    pub(crate) verifier: Arc<Verifier>,
 }
 
 impl Master {
@@ -198,7 +153,7 @@ impl Master {
             id: MasterId(Hex(*whole.to_compressed().first_chunk()?)),
             dtas,
             permits,
-            verifier: Verifier::new(share, permits),
+            verifier: Arc::new(Verifier::new(share, permits)),
         })
     }
 

@@ -38,6 +38,11 @@ impl Agent {
         })
     }
 
+    /// The certificates that it trusts in place of the system's.
+    pub(crate) fn ca(&self) -> Option<&str> {
+        self.ca.as_deref()
+    }
+
     pub async fn get(&mut self, url: &Url) -> Result<Response<Bytes>> {
         self.send(url, Request::builder(), Vec::new()).await
     }

@@ -8,8 +8,8 @@ use login::mail::moment;
 use login::{DAY, Durability};
 use login_server::link::Audience;
 use login_server::portal;
-use login_server::verifier::operator::Order;
-use login_server::verifier::{self, Cluster, Loaded, Status, database, summary};
+use login_server::verifier::operator::{Apps, Order};
+use login_server::verifier::{self, Cluster, Loaded, Status, database, standing, summary};
 use service::listener;
 
 use super::{Level, Visit};
@@ -201,7 +201,9 @@ impl Visit<'_> {
                 "once the portals and your own programs send the proof, set `require_proof = true`",
             );
         }
-        if config.stock_clients && !config.app.iter().any(|app| app.stock) {
+        let in_force = login_cli::ask::<Apps>(config, &Order::Apps);
+        let apps = in_force.as_ref().map_or(&config.app, |site| &site.apps);
+        if config.stock_clients && !apps.iter().any(|app| app.stock) {
             self.say(
                 Level::Warn,
                 "stock clients",
@@ -209,7 +211,7 @@ impl Visit<'_> {
                 "set `stock = true` in the [[app]] tables of those that use it",
             );
         }
-        if config.app.is_empty() {
+        if apps.is_empty() {
             self.say(
                 Level::Next,
                 "applications",
@@ -232,6 +234,14 @@ impl Visit<'_> {
                 summary::VERIFIERS_DIFFER,
                 "`dta user status` lists them; copy the changed files to every machine, and reload",
             ),
+        }
+        for odd in cluster.verifiers.iter().filter_map(summary::oddity) {
+            self.say(
+                Level::Warn,
+                "verifiers",
+                odd,
+                "run `dta doctor` on that machine, and compare its files with another's",
+            );
         }
     }
 
@@ -279,6 +289,7 @@ impl Visit<'_> {
             dtas,
             spare,
             lacks_lists,
+            unapplied,
             cluster: _,
         }: &Status,
     ) {
@@ -291,6 +302,7 @@ impl Visit<'_> {
                 "the database cannot be written, or something else has changed it",
                 "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta user restore FILE`",
             ),
+            Some(standing::KEEPS_OUT) => self.say(Level::Fail, "service", standing::OTHER_KEY, standing::OTHER_KEY_REMEDY),
             Some(_) if !counts.waiting_for.is_empty() => self.say(
                 Level::Fail,
                 "service",
@@ -306,6 +318,17 @@ impl Visit<'_> {
                 "no D-TA has sent its revocations since the start",
                 SEE_TO_IT,
             ),
+        }
+        if !unapplied.is_empty() {
+            self.say(
+                Level::Warn,
+                "applications",
+                format!(
+                    "the change of {} in verifier.toml is not in force",
+                    unapplied.join(", ")
+                ),
+                "correct the file, or run `dta app apply`",
+            );
         }
         for trouble in dtas.values().flatten() {
             let finding = match spare {

@@ -19,7 +19,7 @@ const GUIDE: &str = "several-machines.md";
 
 /// One that has joined the site's first machine.
 pub(super) struct Machine {
-    root: String,
+    pub(super) root: String,
     pub(super) port: u16,
     /// Verifier and portal.
     pub(super) servers: [Option<Server>; 2],
@@ -70,11 +70,11 @@ impl Machine {
         await_health(site, port, 200);
     }
 
-    fn config(&self, role: &str) -> String {
+    pub(super) fn config(&self, role: &str) -> String {
         format!("{}/{ETC}/{role}.toml", self.root)
     }
 
-    fn run(&self, site: &LoginSite, line: &str) -> Ran {
+    pub(super) fn run(&self, site: &LoginSite, line: &str) -> Ran {
         site.run(&format!("{line} --config {}", self.config("verifier")))
     }
 }
@@ -216,6 +216,7 @@ fn three_machines_decide_as_one() {
             .contains("3 running, all alike")
             && !differ()
     );
+    site.configure("verifier", "third_factor = true");
     site.app("another --redirect https://other.example/cb");
     assert!(
         others[1]
@@ -315,7 +316,7 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
     });
 }
 
-struct OnDrop<F: Fn()>(F);
+pub(super) struct OnDrop<F: Fn()>(pub(super) F);
 
 impl<F: Fn()> Drop for OnDrop<F> {
     fn drop(&mut self) {

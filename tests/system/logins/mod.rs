@@ -12,3 +12,4 @@ mod process;
 mod promises;
 mod rotation;
 mod stock;
+mod wrong_machine;

@@ -156,7 +156,8 @@ fn bytes(digits: &Value) -> Vec<u8> {
     hex::decode(digits.as_str().unwrap()).unwrap()
 }
 
-fn serve_stock_clients(site: &LoginSite) {
+/// Writes `stock.toml` and `stock.share`.
+pub(super) fn register_stock_customer(site: &LoginSite) {
     site.run("request new-key --out stock.key").ok();
     let pins = site.dtas.iter().map(|dta| {
         let added = dta
@@ -185,6 +186,10 @@ fn serve_stock_clients(site: &LoginSite) {
             .code
             == 0
     });
+}
+
+fn serve_stock_clients(site: &LoginSite) {
+    register_stock_customer(site);
     site.configure("verifier", "stock_clients = true\nstock_customer = '../../../stock.toml'\nstock_server_share = '../../../stock.share'");
     site.app("shop --redirect https://shop.example/cb");
 }

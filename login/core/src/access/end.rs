@@ -78,7 +78,7 @@ impl Login<'_> {
         Ok(())
     }
 
-    /// After a reload: ends what the applications could have `before`, and can have no more.
+    /// After a change: ends what the applications could have `before`, and can have no more.
     pub fn follow_apps(&self, before: &[App]) -> Result<()> {
         for old in before {
             let new = self.settings.app(&old.id);
@@ -134,7 +134,7 @@ impl Login<'_> {
 
     /// Ends the access of those whom an application admitted `before`, and admits no more. That is everybody, if it is
     /// gone.
-    fn follow_groups_of(&self, before: &[App]) -> Result<()> {
+    pub fn follow_groups_of(&self, before: &[App]) -> Result<()> {
         let is_narrowed = |old: &&App| {
             self.settings
                 .app(&old.id)

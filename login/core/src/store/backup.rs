@@ -184,6 +184,7 @@ impl Store<'_> {
     }
 
     fn forget_what_is_fleeting(&self) -> Result<()> {
+        self.forget_marks()?;
         FLEETING
             .iter()
             .try_for_each(|table| self.run(&format!("DELETE FROM {table}"), &[]))

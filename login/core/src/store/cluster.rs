@@ -1,7 +1,4 @@
 //! Makes and opens the database in PostgreSQL, which several verifiers share.
-//!
-//! Counting every commit would make them all wait for one row. So here `meta.generation` grows once a minute for each
-//! verifier, and a restore makes it leap to the time in milliseconds, beyond the anchors of all machines.
 
 use std::sync::Arc;
 
@@ -17,7 +14,7 @@ use super::schema::VERSION;
 use super::{Head, Store, no_meta};
 use crate::ids::Era;
 use crate::settings::Settings;
-use crate::{Error, Result};
+use crate::{Error, Result, unless_refused};
 
 /// The server's settings that decide what a crash can lose, and how many may connect.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -55,6 +52,9 @@ impl Database {
                 Err(error) => return Err(error),
             }
         }
+        if found == Found::AsItWasLeft && home.anchored().is_none() {
+            found = Found::WithoutAnchor;
+        }
         home.drop_anchor(home.floor())?;
         database.home = Some(Arc::new(home));
         if database.catch_up(settings)? {
@@ -62,8 +62,7 @@ impl Database {
         }
         let store = database.store(settings)?;
         store.check_rows()?;
-        store.follow_keys(settings)?;
-        store.beat()?;
+        store.leave_mark()?;
         drop(store);
         Ok((database, found))
     }
@@ -85,6 +84,7 @@ impl Database {
             }
             store.sql.script(include_str!("schema_postgres.sql"))?;
             store.begin_meta()?;
+            store.upgrade_cluster()?;
             fill(&store)?;
             store.leap(home.floor())?;
             store.generation()
@@ -92,23 +92,27 @@ impl Database {
         home.drop_anchor(generation)
     }
 
-    /// If the database is behind this machine's anchor, treats it as restored, and returns `true`. Of several verifiers
-    /// that notice, only the first does.
+    /// Brings the tables to today's version. If the database has gone back, treats it as restored, and returns `true`. Of
+    /// several verifiers that notice, only the first does.
     pub(super) fn catch_up(&self, settings: &Settings) -> Result<bool> {
         let anchored = self.home().generation();
         let mut store = self.unwatched()?;
         let head = store.cluster_head()?;
-        if head.generation >= anchored {
-            return Ok(false);
-        }
         store.enter(head, settings)?;
-        store.check_rows()?;
-        store.exclusively(|| {
-            store.mark_restored(settings, head.now)?;
-            store.run("UPDATE meta SET era = DEFAULT", &[])?;
-            store.leap(anchored)
-        })?;
-        Ok(true)
+        let caught_up = store.upgrade_cluster().and_then(|()| {
+            if !store.has_gone_back(anchored)? {
+                return Ok(false);
+            }
+            store.check_rows()?;
+            store.exclusively(|| {
+                store.mark_restored(settings, head.now)?;
+                store.forget_marks()?;
+                store.run("UPDATE meta SET era = DEFAULT", &[])?;
+                store.leap(anchored).map(|()| true)
+            })
+        });
+        // The refusal says that a new era has begun meanwhile.
+        Ok(unless_refused(caught_up)?.unwrap_or(false))
     }
 
     /// After a reload: takes a new password or CA, if a connection works with it.
@@ -165,12 +169,11 @@ impl Store<'_> {
         self.rows(sql, &[], read)?.pop().ok_or_else(no_meta)
     }
 
-    /// Examines the schema, counts one more generation, and anchors it.
-    pub(super) fn beat(&self) -> Result<()> {
-        self.examine_cluster()?;
-        let sql = "UPDATE meta SET generation = generation + 1 RETURNING generation";
-        let generation = self.atomically(|| self.value(sql, &[]))?;
-        self.database.home().anchor(generation)
+    fn upgrade_cluster(&self) -> Result<()> {
+        if self.value::<i64>("SELECT version FROM meta", &[])? >= VERSION {
+            return Ok(());
+        }
+        self.exclusively(|| Ok(self.sql.script(include_str!("schema_postgres_4.sql"))?))
     }
 
     pub(crate) fn durability(&self) -> Result<Durability> {
@@ -186,10 +189,6 @@ impl Store<'_> {
             })
         };
         self.rows(sql, &[], read)?.pop().ok_or_else(no_meta)
-    }
-
-    fn leap(&self, anchored: i64) -> Result<()> {
-        self.overtake(anchored.max(self.cluster_head()?.now * 1_000))
     }
 
     /// Refuses a database whose encoding cannot hold every name.

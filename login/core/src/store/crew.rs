@@ -1,10 +1,10 @@
 //! The queries about the verifiers that use this database, and about the work that one of them does for all.
 
 use base::Hash;
-use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::columns::column;
+use crate::crew::{Member, STOPPED};
 use crate::names::shortened;
 use crate::{MINUTE, Result, Seconds, random};
 
@@ -12,16 +12,6 @@ use crate::{MINUTE, Result, Seconds, random};
 pub(super) const SILENT_FOR: Seconds = 3 * MINUTE;
 /// After so long, another verifier may take over the work of one that was killed.
 const LEASE_LIFE: Seconds = 2 * MINUTE;
-
-/// A verifier, as it last reported.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Member {
-    pub name: String,
-    pub release: String,
-    /// A hash of its settings and keys.
-    pub settings: String,
-    pub seen_at: Seconds,
-}
 
 /// One claim to a piece of work.
 #[derive(Debug)]
@@ -43,7 +33,8 @@ impl Lease {
 
 impl Store<'_> {
     pub(crate) fn report(&self, member: &Member) -> Result<()> {
-        let sql = "INSERT INTO verifier VALUES (?1, ?2, ?3, ?4) ON CONFLICT (name) DO UPDATE SET release = ?2, settings = ?3, seen_at = ?4";
+        let sql = "INSERT INTO verifier VALUES (?1, ?2, ?3, ?4, ?5)
+                   ON CONFLICT (name) DO UPDATE SET release = ?2, settings = ?3, seen_at = ?4, details = ?5";
         self.run(
             sql,
             &[
@@ -51,6 +42,7 @@ impl Store<'_> {
                 &member.release,
                 &member.settings,
                 &member.seen_at,
+                &serde_json::json!(member.details).to_string(),
             ],
         )
     }
@@ -62,22 +54,24 @@ impl Store<'_> {
     }
 
     pub(crate) fn crew(&self, now: Seconds) -> Result<Vec<Member>> {
-        let sql = "SELECT name, release, settings, seen_at FROM verifier WHERE seen_at > ?1 ORDER BY name LIMIT 1000";
+        let sql = "SELECT name, release, settings, seen_at, details FROM verifier WHERE seen_at > ?1 ORDER BY name LIMIT 1000";
         self.rows(sql, &[&(now - SILENT_FOR)], |row| {
             // These rows have no MAC, and they go to an operator's terminal.
             let text = |at| column::<String>(row, at).map(|text| shortened(&text));
+            let details = serde_json::from_str(&column::<String>(row, 4)?).unwrap_or_default();
             Ok(Member {
-                name: text(0)?,
-                release: text(1)?,
                 settings: text(2)?,
-                seen_at: column(row, 3)?,
+                ..Member::new(&text(0)?, &text(1)?, &details, column(row, 3)?)
             })
         })
     }
 
     pub(crate) fn dismiss(&self, verifier: &str) -> Result<()> {
         self.atomically(|| {
-            self.run("DELETE FROM verifier WHERE name = ?1", &[&verifier])?;
+            self.run(
+                "UPDATE verifier SET release = ?2 WHERE name = ?1",
+                &[&verifier, &STOPPED],
+            )?;
             self.run("DELETE FROM lease WHERE verifier = ?1", &[&verifier])
         })
     }

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use base::sync::lock;
 
-use super::home::{ANCHOR, DATABASE, ENDINGS, Home, anchored_in};
+use super::home::{ANCHOR, APPLICATIONS, DATABASE, ENDINGS, Home, anchored_in};
+use super::marks::gone_back;
 use super::refunds::Refunds;
 use super::row_key::{RowKey, guards};
 use super::upgrade::FINGERPRINTS;
@@ -41,6 +42,9 @@ pub enum Found {
     /// No trace of a login, so it made a database.
     Nothing,
     AsItWasLeft,
+    /// A login in PostgreSQL that is no dump. This machine does not remember it, so it could be an older copy of the
+    /// server's files.
+    WithoutAnchor,
     Version1,
     /// A backup, or another older copy. Its invitations and sessions have ended.
     OlderCopy,
@@ -54,6 +58,8 @@ pub struct Database {
     pub(super) home: Option<Arc<Home>>,
     /// The key of the MACs, and the era in which it was read.
     key: Mutex<(Era, Arc<RowKey>)>,
+    /// The last era of PostgreSQL in which it was found not to have gone back.
+    vetted: Mutex<Option<Era>>,
     /// A row was forged, so the next check reads them all.
     pub(super) doubted: AtomicBool,
     /// The schema in PostgreSQL was not ours when it was last examined.
@@ -92,12 +98,17 @@ impl Database {
         anchored_in(directory).is_some_and(|anchor| anchor.generation > 0)
     }
 
+    /// Whether a verifier has kept the site's applications in this directory.
+    pub fn knows_apps(directory: &Path) -> bool {
+        directory.join(APPLICATIONS).exists()
+    }
+
     /// The files that opening or restoring may create in the state directory.
     pub fn files() -> impl Iterator<Item = String> {
         let database = ENDINGS.map(|ending| format!("{DATABASE}{ending}"));
         database
             .into_iter()
-            .chain([ANCHOR, FINGERPRINTS].map(str::to_owned))
+            .chain([ANCHOR, APPLICATIONS, FINGERPRINTS].map(str::to_owned))
     }
 
     /// Whether other verifiers may use it too.
@@ -114,7 +125,7 @@ impl Database {
             store.check_rows()?;
         }
         match self.is_shared() {
-            true => store.beat()?,
+            true => store.leave_mark()?,
             false => store.run("UPDATE meta SET generation = generation", &[])?,
         }
         Ok(was_older)
@@ -144,11 +155,17 @@ impl Database {
         };
         if head.generation < anchored {
             return Err(match self.is_shared() {
-                true => Error::Broken("the database has gone back to an earlier state".to_owned()),
+                true => gone_back(),
                 false => home.replaced(),
             });
         }
         store.enter(head, settings)?;
+        if self.is_shared() && *lock(&self.vetted) != Some(head.era) {
+            if store.has_gone_back(anchored)? {
+                return Err(gone_back());
+            }
+            *lock(&self.vetted) = Some(head.era);
+        }
         Ok(store)
     }
 
@@ -158,6 +175,7 @@ impl Database {
             sql,
             home: None,
             key: Mutex::new((Era(random()), Arc::new(RowKey::new()))),
+            vetted: Mutex::default(),
             doubted: AtomicBool::default(),
             is_foreign: AtomicBool::default(),
             refunds: Arc::default(),
@@ -185,6 +203,11 @@ impl Store<'_> {
         self.head.expect("every decision reads it")
     }
 
+    /// Whether the hashes of codes and cookies are under the signing key of `settings`.
+    pub(crate) fn has_signing_key(&self, settings: &Settings) -> Result<bool> {
+        Ok(RowKey::under(&settings.key, &self.wrapped_keys()?).is_some())
+    }
+
     /// Keeps the rows' key under the keys of `settings`, and under no others.
     pub(crate) fn follow_keys(&self, settings: &Settings) -> Result<()> {
         let copies = self.wrapped_keys()?;
@@ -193,7 +216,7 @@ impl Store<'_> {
             return Ok(());
         }
         self.exclusively(|| {
-            if RowKey::under(&settings.key, &self.wrapped_keys()?).is_none() {
+            if !self.has_signing_key(settings)? {
                 // Their hashes were made with the old signing key.
                 self.end_codes_and_sessions()?;
             }

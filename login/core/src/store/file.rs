@@ -81,8 +81,7 @@ impl Database {
                 store.mark_restored(settings, now)?;
             }
             store.overtake(home.floor())?;
-            store.dismiss_crew()?;
-            store.follow_keys(settings)
+            store.dismiss_crew()
         })?;
         home.drop_anchor(store.generation()?)?;
         drop(store);

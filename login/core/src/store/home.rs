@@ -18,6 +18,7 @@ use crate::{Error, Result};
 
 pub(super) const DATABASE: &str = "login.db";
 pub(super) const ANCHOR: &str = "login.anchor";
+pub(super) const APPLICATIONS: &str = "login.applications";
 /// The database, and the files that SQLite keeps beside it.
 pub(super) const ENDINGS: [&str; 4] = ["", "-journal", "-wal", "-shm"];
 const SCRATCH: &str = ".login-scratch-";

@@ -7,11 +7,11 @@
 //! | file | its job |
 //! |---|---|
 //! | this one | one decision's transactions and locks |
-//! | `people`, `grants`, `visits`, `ledger`, `pending`, `crew`, `sweep` | the queries |
+//! | `people`, `grants`, `visits`, `ledger`, `pending`, `crew`, `site`, `sweep` | the queries |
 //! | `sealed`, `columns`, `row_key` | rows and their MACs |
 //! | `database`, `home`, `refunds` | what a verifier keeps while it runs |
 //! | `file`, `schema`, `upgrade` | opening `login.db` |
-//! | `cluster`, `catalogue` | opening PostgreSQL |
+//! | `cluster`, `catalogue`, `marks` | opening PostgreSQL, and noticing that it has gone back |
 //! | `backup` | backup and restore |
 
 mod backup;
@@ -24,12 +24,14 @@ mod file;
 mod grants;
 mod home;
 mod ledger;
+mod marks;
 mod pending;
 mod people;
 mod refunds;
 mod row_key;
 mod schema;
 mod sealed;
+mod site;
 mod sweep;
 mod upgrade;
 mod visits;
@@ -43,7 +45,7 @@ pub use self::backup::{Restored, Trust};
 pub use self::catalogue::ConnectionLimit;
 pub use self::cluster::Durability;
 use self::columns::{FromColumn, Values, column, to_columns};
-pub use self::crew::{Lease, Member};
+pub use self::crew::Lease;
 pub use self::database::{Database, Found, Past, Place};
 pub(crate) use self::grants::{Codes, Sessions};
 pub(crate) use self::ledger::{Budget, Note};

@@ -9,16 +9,18 @@ use super::columns::column;
 use crate::names::shortened;
 use crate::{Error, Result};
 
-pub(super) const VERSION: i64 = 3;
+pub(super) const VERSION: i64 = 4;
 /// `DTAL`, in SQLite's header.
 const APPLICATION: i64 = 0x4454_414c;
 pub(super) const VERSION_2: &str = include_str!("schema_2.sql");
 pub(super) const FROM_2_TO_3: &str = include_str!("schema_3.sql");
+pub(super) const FROM_3_TO_4: &str = include_str!("schema_4.sql");
 /// The statements of each version, from 1 on.
 const SCHEMAS: [&[&str]; VERSION as usize] = [
     &[include_str!("schema_1.sql")],
     &[VERSION_2],
     &[VERSION_2, FROM_2_TO_3],
+    &[VERSION_2, FROM_2_TO_3, FROM_3_TO_4],
 ];
 /// The tables that Litestream and `ANALYZE` add. No query reads them.
 const GUESTS: [&str; 4] = [
@@ -33,7 +35,7 @@ const OBJECTS: &str = "SELECT name, type, coalesce(sql, '') FROM sqlite_schema";
 impl Store<'_> {
     /// Makes today's tables.
     pub(super) fn create_file(&self) -> Result<()> {
-        self.sql.script(&[VERSION_2, FROM_2_TO_3].concat())?;
+        self.sql.script(&SCHEMAS[SCHEMAS.len() - 1].concat())?;
         self.begin_meta()?;
         self.stamp()
     }

@@ -1,4 +1,4 @@
--- The tables of login.db in PostgreSQL. schema_2.sql and schema_3.sql explain them.
+-- The tables of version 3 of login.db in PostgreSQL. schema_2.sql and schema_3.sql explain them.
 -- A release may add tables, and columns with defaults. Only the next one may remove something, and must then raise `needs`.
 
 -- A restore draws `era` anew. `needs` is the oldest version whose program may still run.

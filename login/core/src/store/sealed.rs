@@ -7,7 +7,7 @@ use sql::Value;
 use super::columns::{ToColumn, Values, column};
 use super::row_key::RowKey;
 use super::{AT_ONCE, Store, places};
-use crate::records::{Batch, Device, Grant, Letter, Session, SingleUse, User, Waiting};
+use crate::records::{Batch, Device, Grant, Letter, Session, SingleUse, SiteValue, User, Waiting};
 use crate::{Error, Result};
 
 pub(super) struct Table {
@@ -73,6 +73,7 @@ sealed! {
     Letter in "outbox" (7): id user device language made_at due tries;
     Waiting in "errand" (4): hash owner content expires;
     Batch in "import" (2): number steps;
+    SiteValue in "site" (2): name content;
 }
 
 impl Table {

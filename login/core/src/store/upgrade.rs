@@ -77,6 +77,9 @@ impl Store<'_> {
                            AND NOT EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = one.day + 1))
                        WHERE EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = ?1)";
             self.run(sql, &[&(now / DAY)])?;
+        }
+        if version <= 3 {
+            self.sql.script(schema::FROM_3_TO_4)?;
             self.stamp()?;
         }
         if version == 1 {

@@ -21,6 +21,7 @@ mod moving;
 mod naming;
 mod proofs;
 mod refreshing;
+mod registering;
 mod restoring;
 mod rosters;
 mod sharing;

@@ -4,8 +4,9 @@ use std::sync::Barrier;
 
 use super::world::{RIGHT, SIGN_IN, World, refused, says};
 use crate::applications::Form;
+use crate::crew::Details;
 use crate::users::Person;
-use crate::{Database, Listing, Login, Refusal, Result};
+use crate::{Database, Found, Listing, Login, Refusal, Result};
 
 const AT_ONCE: usize = 12;
 
@@ -145,6 +146,60 @@ fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
     let browser = world.sign_in(&phone);
     assert!(!check(world.database()));
     assert!(world.login().account(&browser).unwrap().is_some());
+}
+
+#[test]
+fn older_files_of_the_server_are_noticed_after_another_verifier_has_worked_on_them() {
+    let world = World::on_postgres();
+    let (unaware, _directory) = world.second_verifier();
+    let browser = world.sign_in(&world.enrol(&world.invite("alice")));
+    let check = |database: &Database| database.check(&world.settings).unwrap();
+    // The server starts on files that lack the last mark. Their rows are no copies.
+    let generation = world.sql("SELECT generation FROM meta", &[]).unwrap();
+    assert!(!check(world.database()));
+    world
+        .sql(
+            "UPDATE meta SET era = DEFAULT, generation = ?1",
+            &generation,
+        )
+        .unwrap();
+    assert!((0..3).all(|_| !check(&unaware)));
+    says(world.try_login(), "gone back");
+    assert!(check(world.database()) && !check(&unaware));
+    assert!(world.login().account(&browser).unwrap().is_none());
+}
+
+#[test]
+fn a_verifier_that_differs_deletes_no_event() {
+    let mut world = World::new();
+    world.user("alice");
+    world.settings.keep_events = -1;
+    let events_left = |days: [&str; 2]| {
+        for (name, days) in ["one", "two"].into_iter().zip(days) {
+            let details = Details {
+                settings: [("event_days".to_owned(), days.to_owned())].into(),
+                ..Details::default()
+            };
+            world.login().report(name, "", &details).unwrap();
+        }
+        world.login().sweep().unwrap();
+        world.count("event")
+    };
+    assert_eq!([events_left(["1", "90"]), events_left(["1", "1"])], [1, 0]);
+}
+
+#[test]
+fn postgres_of_version_3_is_upgraded_and_stays_open_to_its_verifiers() {
+    let mut world = World::on_postgres();
+    let browser = world.sign_in(&world.enrol(&world.invite("alice")));
+    world.change(
+        "DROP TABLE site; ALTER TABLE verifier DROP COLUMN details; UPDATE meta SET version = 3",
+    );
+    assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
+    assert!(world.login().account(&browser).unwrap().is_some());
+    assert_eq!(world.count("meta WHERE version = 4 AND needs = 3"), 1);
+    world.change("INSERT INTO verifier VALUES ('old', '', '', 9999999999)");
+    assert!(world.login().crew().unwrap()[0].is_of_an_earlier_release());
 }
 
 #[test]

@@ -228,13 +228,13 @@ fn a_database_that_is_in_use_here_or_of_a_later_version_is_not_opened() {
     says(world.open(Past::Used), "another verifier");
     if world.postgres.is_some() {
         // A later release may add to it.
-        world.change("UPDATE meta SET version = 4; ALTER TABLE device ADD COLUMN colour TEXT");
+        world.change("UPDATE meta SET version = 5; ALTER TABLE device ADD COLUMN colour TEXT");
         world.restart().unwrap();
         world.enrol(&world.invite("alice"));
-        world.change("UPDATE meta SET needs = 4");
+        world.change("UPDATE meta SET needs = 5");
         refused(world.try_login(), Refusal::Unavailable);
     } else {
-        world.change("PRAGMA user_version = 4");
+        world.change("PRAGMA user_version = 5");
     }
-    says(world.restart(), "version 4");
+    says(world.restart(), "version 5");
 }

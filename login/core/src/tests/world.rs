@@ -157,6 +157,7 @@ impl World {
         self.store = None;
         let (store, found) = self.open(Past::Used)?;
         self.store = Some(store);
+        self.try_login()?.follow_keys()?;
         Ok(found)
     }
 
@@ -209,7 +210,7 @@ impl World {
         let Some((name, _)) = &self.postgres else {
             return fs::write(self.path("login.db"), dump).unwrap();
         };
-        let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease visit errand";
+        let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease visit errand site";
         let empty = String::from_iter(
             tables
                 .split(' ')
@@ -461,7 +462,7 @@ impl World {
             ..self.place()
         };
         let (database, found) = Database::open(place, &self.settings, 0, Past::None).unwrap();
-        assert_eq!(found, Found::AsItWasLeft);
+        assert_eq!(found, Found::WithoutAnchor);
         (database, directory)
     }
 

@@ -30,7 +30,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn settings(&self) -> &Settings {
-        &self.context.loaded.settings
+        &self.context.settings
     }
 
     pub(super) fn route(&self) -> (&str, &str) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use login::Result;
+use login::{Login, Result};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -45,17 +45,13 @@ async fn stock_up(verifier: Arc<Verifier>) {
     }
 }
 
-/// The groups may have changed while this verifier was stopped. A reload handles later changes.
+/// A verifier may have been killed after it changed an application's groups, and before it ended what they no longer allow.
 async fn follow_groups(verifier: Arc<Verifier>) {
-    while verifier
-        .context("")
-        .on_store(|login| {
-            login
-                .follow_groups()
-                .and_then(|()| login.follow_help_desk(None))
-        })
-        .is_err()
-    {
+    let follow = |login: &Login<'_>| match verifier.speaks_for_all() {
+        true => login.follow_groups(),
+        false => Ok(()),
+    };
+    while verifier.context("").on_store(follow).is_err() {
         sleep(EVERY).await;
     }
 }
@@ -79,6 +75,9 @@ async fn repeat(verifier: Arc<Verifier>, address: &str, chore: fn(&Context) -> R
 
 fn sweep(context: &Context) -> Result<()> {
     let name = &context.verifier.name;
+    if !context.verifier.works_for_all() {
+        return Ok(());
+    }
     context.on_store(|login| {
         login.tidy_up(name, false)?;
         match login.lease("sweep", name)? {

@@ -1,5 +1,7 @@
 //! Reads `verifier.toml` and the files it names. `docs/samples/verifier.toml` explains each key.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 use base::error::failed;
 use base::{Error, Exit, Result, files};
 use client::{Client, Group, PermitDate, Suite};
+use login::crew::digest;
 use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
 use login::mail::Sender;
 use login::names::is_name;
@@ -27,6 +30,8 @@ const CALL_WITHIN: Duration = Duration::from_secs(10);
 /// The package and the image have this user.
 const CONSOLE_USER: &str = "dta-console";
 const LONGEST_LOGO: u64 = 256 << 10;
+/// The name of the customer's signing key among [`Loaded::digests`].
+pub(super) const SIGNING_KEY: &str = "key_file";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -422,7 +427,10 @@ impl Config {
 /// A configuration with all its files loaded. A request keeps the one that it started with.
 pub struct Loaded {
     pub config: Config,
+    /// Without applications: the site decides on those.
     pub(crate) settings: Settings,
+    /// A digest of each setting that must be the same on all machines, by its name.
+    pub(super) digests: BTreeMap<String, String>,
     pub(super) server: Option<sql::Server>,
     pub(super) client: Client,
     previous_client: Option<Client>,
@@ -474,7 +482,7 @@ impl Loaded {
             id_tokens: config.id_tokens()?,
             master,
             stock,
-            apps: config.app.clone(),
+            apps: Vec::new(),
             help_desk: config.help_desk.as_ref().map(HelpDeskTable::settings),
             pin_digits: config.pin_digits.get(),
             session_idle: Seconds::from(config.session_idle_minutes.get()) * MINUTE,
@@ -488,7 +496,8 @@ impl Loaded {
             mails_per_hour: config.mails_per_hour.get(),
             require_proof: config.require_proof,
         };
-        Ok(Self {
+        let mut loaded = Self {
+            digests: BTreeMap::new(),
             server: config.database.as_ref().map(Database::server).transpose()?,
             agent: Agent::new(config.application_ca_file.as_deref())?,
             logo: config.logo.as_deref().map(read_logo).transpose()?,
@@ -497,7 +506,54 @@ impl Loaded {
             client,
             previous_client,
             stock_client,
-        })
+        };
+        loaded.digests = loaded.digest_settings();
+        Ok(loaded)
+    }
+
+    /// A new key of [`Config`] does not compile until it stands in one of these three lists. A file counts by what it
+    /// holds, and a command by whether there is one, since paths may differ between machines.
+    fn digest_settings(&self) -> BTreeMap<String, String> {
+        macro_rules! keys {
+            (own: $($own:ident)+; alike: $($alike:ident)+; alike by: $($key:ident = $value:expr,)+) => {{
+                let Config { $($own: _,)+ $($alike,)+ $($key: _,)+ } = &self.config;
+                [$((stringify!($alike), shown($alike)),)+ $((stringify!($key), shown(&$value)),)+]
+            }};
+        }
+        fn shown(value: &impl Debug) -> String {
+            digest(&format!("{value:?}"))
+        }
+        let (config, settings) = (&self.config, &self.settings);
+        let named = |master: &Master| {
+            (
+                master.id.to_string(),
+                BTreeSet::from_iter(master.dtas.clone()),
+            )
+        };
+        let desk = settings.help_desk.as_ref();
+        let all = keys! {
+            own: portal_socket portal_users operator_socket state_dir database monitor_listen app;
+            alike: issuer pin_digits permits session_idle_minutes session_hours refresh_days site_name help_contact words
+                event_days verify_at mail_from phone_networks third_factor mail_recovery mails_per_hour require_proof
+                stock_clients;
+            alike by:
+                page = settings.page,
+                customer = named(&settings.master),
+                server_share = settings.master.id.to_string(),
+                previous = settings.previous.as_ref().map(|old| (named(&old.master), old.until, old.new_pin)),
+                stock_customer = settings.stock.as_ref().map(named),
+                stock_server_share = settings.stock.as_ref().map(|master| master.id.to_string()),
+                id_token_keys = digest(&settings.id_tokens.published()),
+                application_ca_file = self.agent.ca(),
+                logo = self.logo,
+                mail_command = config.mail_command.is_empty(),
+                sms_command = config.sms_command.is_empty(),
+                help_desk = desk,
+        };
+        let all = all
+            .into_iter()
+            .chain([(SIGNING_KEY, shown(&settings.key_id()))]);
+        all.map(|(key, digest)| (key.to_owned(), digest)).collect()
     }
 
     /// Each master key, with the client for its D-TAs.

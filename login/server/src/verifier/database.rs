@@ -8,21 +8,30 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::files::{self, Privacy};
 use base::{Exit, Result};
-use login::{Database, Durability, Error, Found, Past, Place, Restored, Trust};
+use login::registry::AppChange;
+use login::settings::Settings;
+use login::{Database, Durability, Error, Found, Login, Past, Place, Restored, Trust};
 use service::owner::GiveBack;
 
 use super::config::Loaded;
+use super::operator::Apps;
 use super::state::now;
 
 /// The client's folder in `state_dir`. Every release makes it, so it shows that a verifier has run there.
 pub(super) const SEEN: &str = "seen";
 /// Beside `verifier.toml`: names the directory that has had a database with MACs. It tells a lost `state_dir` from a new one.
 const SET_UP: &str = "database-made";
+const OLDER_COPY: &str = "the database is a backup or an older copy: ended its invitations and sessions, and waiting for every D-TA's revocations";
 
 /// `path` is that of `verifier.toml`.
 pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
     let directory = &loaded.config.state_dir;
     service::owner::refuse_root_in(directory)?;
+    // `dta app` has this lock while it uses the state directory in a stopped verifier's place.
+    let _turn = path.canonicalize().and_then(|path| {
+        let files = fs::File::open(path.with_file_name(""))?;
+        files.lock().map(|()| files)
+    });
     let (database, found) = Database::open(
         place(loaded)?,
         &loaded.settings,
@@ -37,6 +46,9 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
         Found::Nothing => tracing::warn!(
             "made a new database without users; if this login had some, see `dta user restore`"
         ),
+        Found::WithoutAnchor => tracing::warn!(
+            "`state_dir` has no anchor. The database is no dump, but this verifier cannot know whether it is an older snapshot or base backup of the server"
+        ),
         Found::Version1 => tracing::warn!(
             "upgraded login.db from version 1, trusting its rows; this should happen once, at the upgrade"
         ),
@@ -46,9 +58,7 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
 }
 
 pub(super) fn warn_of_older_copy() {
-    tracing::warn!(
-        "the database is a backup or an older copy: ended its invitations and sessions, and waiting for every D-TA's revocations"
-    );
+    tracing::warn!("{OLDER_COPY}");
 }
 
 /// For `dta setup`: makes the first database, unless this login has one or has had one. A machine that `joins` others
@@ -69,6 +79,34 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
         true => remember(directory, path),
         false => Ok(()),
     }
+}
+
+/// For `dta app` while this machine's verifier is stopped: makes the change in the database itself, where others find
+/// it. Returns the applications in force.
+pub fn change_apps(loaded: &Loaded, change: AppChange<'_>, warn: fn(&str)) -> Result<Apps> {
+    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    let run = || {
+        let (database, found) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
+        if found == Found::OlderCopy {
+            warn(OLDER_COPY);
+        }
+        let login = Login::new(&database, &loaded.settings, "")?;
+        let mut known = login.known_apps(&loaded.config.app);
+        login.sync_apps(&mut known, AppChange::None)?;
+        let before = known.apps();
+        login.sync_apps(&mut known, change)?;
+        login.remember_apps(&known)?;
+        let settings = Settings {
+            apps: known.apps(),
+            ..loaded.settings.clone()
+        };
+        Login::new(&database, &settings, "")?.follow_apps(&before)?;
+        Ok(Apps::of(&known, &login.crew()?))
+    };
+    run().map_err(|error| match error {
+        Error::Mistake(text) => base::error::refused(text),
+        other => explained(other),
+    })
 }
 
 pub fn has_a_login(database: &super::Database) -> Result<bool> {

@@ -20,7 +20,7 @@ const IN_A_ROUND: usize = 20;
 pub(super) async fn work(verifier: Arc<Verifier>) {
     loop {
         let context = verifier.context("logout");
-        let apps = context.loaded.settings.apps.iter();
+        let apps = (context.settings.apps.iter()).filter(|_| verifier.works_for_all());
         let rounds =
             apps.filter_map(|app| Some(context.tell(app, app.backchannel_logout.as_ref()?)));
         if !join_all(rounds).await.contains(&true) {

@@ -33,7 +33,9 @@ pub(super) async fn work(verifier: Arc<Verifier>, duty: Duty) {
     loop {
         let context = verifier.context("mailer");
         // The store logs its own failures, and the letter comes again.
-        let Ok(Some((letter, mail))) = context.on_store(|login| login.next_mail(duty)) else {
+        let next =
+            (verifier.works_for_all()).then(|| context.on_store(|login| login.next_mail(duty)));
+        let Some(Ok(Some((letter, mail)))) = next else {
             let _ = tokio::time::timeout(LOOK_EVERY, post.changed()).await;
             continue;
         };

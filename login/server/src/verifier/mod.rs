@@ -17,6 +17,7 @@ pub mod operator;
 mod people;
 mod relay;
 mod revocations;
+pub mod standing;
 mod state;
 pub mod summary;
 mod troubles;
@@ -90,8 +91,9 @@ async fn serve(
     let consoles = BoundSocket::bind_with(&config.console_socket(), 0o666)?;
     tokio::spawn(revocations::follow_all(Arc::clone(&verifier)));
     // Callers wait in the backlog meanwhile.
-    first.await_lists().await;
+    tokio::join!(first.await_lists(), first.try_key());
     drop(first);
+    tokio::spawn(standing::follow(Arc::clone(&verifier)));
     chores::start(&verifier);
     for duty in mailer::MAILERS {
         tokio::spawn(mailer::work(Arc::clone(&verifier), duty));
@@ -186,6 +188,7 @@ async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
             let by = query
                 .get("for")
                 .map_or_else(|| format!("uid {uid}"), |name| format!("console {name}"));
+            verifier.catch_up();
             operator_reply(operator::answer(&verifier.context(&by), &body).await)
         })
         .await;
@@ -202,6 +205,7 @@ async fn serve_console(verifier: Arc<Verifier>, stream: UnixStream) {
     serve_one(stream, help_desk::LONGEST_ORDER, |head, body| async move {
         let field = head.headers.get(AUTHORIZATION);
         let token = field.and_then(|field| bearer(field.to_str().ok()?));
+        verifier.catch_up();
         match help_desk::answer(verifier, is_an_operator, token, &body).await {
             Ok(answer) => json_reply(200, &answer),
             Err((status, text)) => reply(status, "text/plain", text.into(), None),
@@ -236,6 +240,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
         .get(PEER)
         .and_then(|field| field.to_str().ok())
         .filter(|text| text.parse::<std::net::IpAddr>().is_ok());
+    verifier.catch_up();
     let call = Call {
         context: verifier.context(peer.unwrap_or_default()),
         head,

@@ -2,22 +2,31 @@
 
 use std::fs::File;
 
+use base::sync::lock;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use login::api::DeviceView;
+use login::crew::Member;
 pub use login::imports::Delivery;
 use login::imports::{Changes, shared_address};
 use login::invitations::Invitation;
 use login::mail::{Mail, PhoneNumber};
+use login::registry::{AppChange, AppCommand, KnownApps};
+use login::settings::App;
 use login::users::Person;
 use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, Tally, User};
 use serde::{Deserialize, Serialize};
+use tokio::task::block_in_place;
 
 use super::help_desk::Membership;
+use super::standing::{OTHER_KEY, OTHER_KEY_REMEDY, Occasion};
 use super::state::{Context, Status};
 
 /// Room for the longest list of users.
 pub(crate) const LONGEST_ORDER: usize = 64 << 20;
+/// What every release answers to an order that it does not know.
+pub const UNKNOWN_ORDER: &str =
+    "the verifier does not recognise this command; restart it after an upgrade";
 /// After this many failures in a row, the remaining invitations are printed instead.
 const MAIL_PATIENCE: u32 = 3;
 
@@ -78,6 +87,42 @@ pub enum Order {
     },
     /// Returns a [`Tally`] for each of the last days.
     Days(u16),
+    /// These return [`Apps`].
+    Apps,
+    ChangeApp(Box<AppCommand>),
+    /// Puts this machine's `[[app]]` tables in force, as they are.
+    ApplyTables,
+}
+
+impl Order {
+    /// A verifier whose signing key is not the site's would make invitations that no other takes.
+    fn needs_the_sites_key(&self) -> bool {
+        matches!(
+            self,
+            Self::Add(..) | Self::Invite(..) | Self::InviteBySms { .. } | Self::Import { .. }
+        )
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Apps {
+    /// Those in force.
+    pub apps: Vec<App>,
+    /// The ids for which this machine's tables say something else.
+    pub differing: Vec<String>,
+    /// The verifiers that read the applications only from their own files.
+    pub of_earlier_releases: Vec<String>,
+}
+
+impl Apps {
+    pub(super) fn of(known: &KnownApps, crew: &[Member]) -> Self {
+        let earlier = crew.iter().filter(|one| one.is_of_an_earlier_release());
+        Self {
+            apps: known.apps(),
+            differing: known.differing(),
+            of_earlier_releases: earlier.map(|one| one.name.clone()).collect(),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -127,6 +172,7 @@ pub(super) enum Answer {
     Outcome(Outcome),
     Events(Vec<Event>),
     Days(Vec<Tally>),
+    Apps(Apps),
     Membership(Membership),
     /// With its length.
     #[serde(skip)]
@@ -137,11 +183,11 @@ pub(super) enum Answer {
 }
 
 pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Answer> {
-    let order = serde_json::from_slice(body).map_err(|_| {
-        Error::Broken(
-            "the verifier does not recognise this command; restart it after an upgrade".to_owned(),
-        )
-    })?;
+    let order: Order =
+        serde_json::from_slice(body).map_err(|_| Error::Broken(UNKNOWN_ORDER.to_owned()))?;
+    if order.needs_the_sites_key() && context.verifier.keeps_out() {
+        return Err(Error::Broken(format!("{OTHER_KEY}; {OTHER_KEY_REMEDY}")));
+    }
     carry_out(context, order).await
 }
 
@@ -163,6 +209,9 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             let (file, length) = context.on_store(|login| login.backup())?;
             Answer::Backup(file, length)
         }
+        Order::Apps => change_apps(context, AppChange::None)?,
+        Order::ChangeApp(command) => change_apps(context, AppChange::Command(&command))?,
+        Order::ApplyTables => change_apps(context, AppChange::Apply)?,
         Order::List => list(context.clone())?,
         Order::Show(name) => change(context, &name, |_, _| Ok(()))?,
         Order::Change(person) => change(context, &person.name, |login, _| {
@@ -280,6 +329,14 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             let user = name.map(|name| login.named(&name)).transpose()?;
             login.events(user.map(|user| user.id), most)
         })?),
+    })
+}
+
+fn change_apps(context: &Context, change: AppChange<'_>) -> Result<Answer> {
+    block_in_place(|| {
+        context.noting(context.verifier.step(Occasion::Change(change)))?;
+        let standing = lock(&context.verifier.standing);
+        Ok(Answer::Apps(Apps::of(&standing.apps, &standing.crew)))
     })
 }
 

@@ -266,7 +266,7 @@ fn page_context(call: &Call) -> Result<Value> {
     if let Some(asked) = &mut asked {
         asked.phone &= may_use_a_phone(&call.context);
     }
-    let takers = config.app.iter().filter(|app| app.radius);
+    let takers = call.settings().apps.iter().filter(|app| app.radius);
     let passwords =
         Vec::from_iter(takers.map(
             |app| json!({ "id": app.id, "name": app.name, "form": app.password_form.is_some() }),
@@ -278,7 +278,7 @@ fn page_context(call: &Call) -> Result<Value> {
         "mail": !config.mail_command.is_empty(),
         "radius": !passwords.is_empty(),
         "passwords": passwords,
-        "phone": config.app.iter().any(|app| app.phone),
+        "phone": call.settings().apps.iter().any(|app| app.phone),
         "moving": call.settings().previous.is_some(),
         "third_factor": config.third_factor,
         "verify_at": config.verify_at,

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::Result;
 use base::error::causes;
 use base::sync::lock;
 use base::time::unix_seconds;
+use login::crew::Member;
 use login::devices::Counts;
 use login::ids::{Epoch, Era, UserId};
-use login::{Database, Durability, Login, Member, Refusal, Seconds};
+use login::settings::Settings;
+use login::{Database, Durability, Login, Refusal, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use service::certificates::measure_reload;
@@ -26,6 +28,7 @@ use tokio::time::timeout;
 use super::config::Loaded;
 use super::database;
 use super::revocations::Hearing;
+use super::standing::{KEEPS_OUT, Occasion, Standing};
 use super::troubles::Troubles;
 
 /// The public requests that may wait for a D-TA, in all and for one user. A portal has more turns than this, so a D-TA
@@ -41,14 +44,20 @@ const COMMIT_WITHIN: Duration = Duration::from_secs(4);
 
 pub(super) struct Verifier {
     path: PathBuf,
-    loaded: Mutex<Arc<Loaded>>,
+    /// The files, and the settings that they make with the site's applications.
+    pub(super) current: Mutex<(Arc<Loaded>, Arc<Settings>)>,
+    pub(super) standing: Mutex<Standing>,
+    /// When the applications were last read.
+    pub(super) looked: Mutex<Instant>,
+    pub(super) has_other_key: AtomicBool,
+    pub(super) is_odd: AtomicBool,
     /// What the other verifiers know it by.
     pub(super) name: String,
     pub(super) database: Database,
     reloading: tokio::sync::Mutex<()>,
     reload_failed: AtomicBool,
     /// The database has failed, and no check has succeeded since.
-    store_failed: AtomicBool,
+    pub(super) store_failed: AtomicBool,
     /// Held by the check of the health that is at the database.
     probing: Arc<tokio::sync::Mutex<()>>,
     hearing: Mutex<Arc<Hearing>>,
@@ -72,6 +81,7 @@ pub(super) struct Verifier {
 pub(super) struct Context {
     pub(super) verifier: Arc<Verifier>,
     pub(super) loaded: Arc<Loaded>,
+    pub(super) settings: Arc<Settings>,
     pub(super) hearing: Arc<Hearing>,
     pub(super) address: String,
 }
@@ -89,6 +99,9 @@ pub struct Status {
     /// For a group: whether fewer than t parties have given their revocations since the start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_lists: Option<bool>,
+    /// The applications whose tables have changed here, and whose change is not in force.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unapplied: Vec<String>,
     /// Only with PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Cluster>,
@@ -123,13 +136,18 @@ impl Verifier {
             let login = Login::new(&database, &loaded.settings, "import")?;
             login.dismiss(&name)?;
             login.tidy_up(&name, true)?;
-            login.report(&name, &release())?;
-            Ok((login.era(), login.epoch()))
+            let apps = login.known_apps(&loaded.config.app);
+            Ok((login.era(), login.epoch(), apps))
         };
-        let (era, epoch) = take_up().map_err(database::explained)?;
-        Ok(Self {
+        let (era, epoch, apps) = take_up().map_err(database::explained)?;
+        let settings = Arc::new(loaded.settings.clone());
+        let verifier = Self {
             path,
-            loaded: Mutex::new(Arc::new(loaded)),
+            current: Mutex::new((Arc::new(loaded), settings)),
+            standing: Mutex::new(Standing::new(apps)),
+            looked: Mutex::new(Instant::now()),
+            has_other_key: AtomicBool::default(),
+            is_odd: AtomicBool::default(),
             name,
             database,
             reloading: tokio::sync::Mutex::default(),
@@ -153,51 +171,45 @@ impl Verifier {
                 "Mails, by whether `mail_command` accepted them.",
                 &["result"],
             ),
-        })
+        };
+        verifier
+            .step(Occasion::Start)
+            .map_err(database::explained)?;
+        Ok(verifier)
+    }
+
+    pub(super) fn current(&self) -> (Arc<Loaded>, Arc<Settings>) {
+        lock(&self.current).clone()
     }
 
     /// `address` is what events record as their origin.
     pub(super) fn context(self: &Arc<Self>, address: &str) -> Context {
+        let (loaded, settings) = self.current();
         Context {
             verifier: Arc::clone(self),
-            loaded: Arc::clone(&lock(&self.loaded)),
+            loaded,
+            settings,
             hearing: Arc::clone(&lock(&self.hearing)),
             address: address.to_owned(),
         }
     }
 
     /// Reloads everything except the sockets, `state_dir` and the keys of `[database]`. On error, keeps the old configuration.
-    pub(super) async fn reload(&self) -> Result<(), String> {
+    pub(super) async fn reload(self: &Arc<Self>) -> Result<(), String> {
         let _one_at_a_time = self.reloading.lock().await;
         let read = block_in_place(|| {
             let loaded = Loaded::read(&self.path).map_err(|error| causes(&error))?;
-            if loaded.config.database != lock(&self.loaded).config.database {
+            if loaded.config.database != self.current().0.config.database {
                 return Err("`[database]` has changed, which needs a restart".to_owned());
             }
-            let take_up = |login: Login<'_>| {
-                login.follow_keys()?;
-                login.report(&self.name, &release())
-            };
             (loaded.server.iter())
                 .try_for_each(|server| self.database.follow(server))
-                .and_then(|()| Login::new(&self.database, &loaded.settings, ""))
-                .and_then(take_up)
-                .map_err(|error| error.to_string())?;
-            Ok(loaded)
+                .and_then(|()| self.step(Occasion::Reload(&Arc::new(loaded))))
+                .map_err(|error| error.to_string())
         });
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
-        let new = Arc::new(
-            read.inspect_err(|error| tracing::error!(error, "keeping the old configuration"))?,
-        );
-        let old = std::mem::replace(&mut *lock(&self.loaded), Arc::clone(&new));
-        let followed = block_in_place(|| {
-            let login = Login::new(&self.database, &new.settings, "")?;
-            login.follow_apps(&old.settings.apps)?;
-            login.follow_help_desk(old.settings.help_desk.as_ref())
-        });
-        if let Err(error) = followed {
-            tracing::error!(%error, "cannot end the sessions of those whom an application admits no more");
-        }
+        read.inspect_err(|error| tracing::error!(error, "keeping the old configuration"))?;
+        self.context("").try_key().await;
         self.wake_up();
         tracing::info!("reloaded the configuration");
         Ok(())
@@ -225,9 +237,10 @@ impl Verifier {
         tokio::spawn(async move { context.await_lists().await });
     }
 
-    fn last_health(&self) -> Health {
+    pub(super) fn last_health(&self) -> Health {
         let reasons = [
             (self.store_failed.load(Ordering::Relaxed), "database"),
+            (self.keeps_out(), KEEPS_OUT),
             (
                 !lock(&self.hearing).knows_revocations(),
                 "revocations-unknown",
@@ -250,14 +263,15 @@ impl Context {
         block_in_place(|| self.with_login(work))
     }
 
-    /// For a public request, which is refused until the revocations are known. It keeps its thread, except while the
-    /// database makes it wait.
+    /// For a public request, which is refused until the revocations are known, and while this verifier keeps out. It keeps
+    /// its thread, except while the database makes it wait.
     pub(super) fn decide<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
         self.with_login(|login| {
-            match self.hearing.era == login.era() && self.hearing.knows_revocations() {
+            let is_informed = self.hearing.era == login.era() && self.hearing.knows_revocations();
+            match is_informed && !self.verifier.keeps_out() {
                 true => work(login),
                 false => Err(Refusal::Unavailable.into()),
             }
@@ -285,7 +299,8 @@ impl Context {
         if self.noting(checked)? {
             database::warn_of_older_copy();
         }
-        self.on_store(|login| login.report(&verifier.name, &release()))?;
+        self.on_store(|login| verifier.report(login))?;
+        self.look()?;
         if verifier.store_failed.swap(false, Ordering::Relaxed) {
             tracing::info!("the database works again");
         }
@@ -330,6 +345,7 @@ impl Context {
             dtas,
             spare,
             lacks_lists: spare.map(|_| self.lacks_lists()),
+            unapplied: block_in_place(|| lock(&self.verifier.standing).apps.waiting()),
             cluster: durability.map(|durability| Cluster {
                 durability,
                 verifiers,
@@ -346,7 +362,7 @@ impl Context {
 
     fn with_login<T>(&self, work: impl FnOnce(&Login<'_>) -> login::Result<T>) -> login::Result<T> {
         let verifier = &self.verifier;
-        let login = Login::new(&verifier.database, &self.loaded.settings, &self.address);
+        let login = Login::new(&verifier.database, &self.settings, &self.address);
         self.noting(login.and_then(|login| {
             if login.era() != self.hearing.era {
                 verifier.enter(login.era());
@@ -356,7 +372,7 @@ impl Context {
         }))
     }
 
-    fn noting<T>(&self, done: login::Result<T>) -> login::Result<T> {
+    pub(super) fn noting<T>(&self, done: login::Result<T>) -> login::Result<T> {
         if let Err(error) = &done
             && error.is_failure()
             && !self.verifier.store_failed.swap(true, Ordering::Relaxed)
@@ -380,7 +396,7 @@ fn own_name(loaded: &Loaded) -> String {
     )
 }
 
-fn release() -> String {
+pub(super) fn release() -> String {
     let commit = service::monitor::COMMIT.get().copied().unwrap_or_default();
     format!("{} ({commit})", env!("CARGO_PKG_VERSION"))
 }

@@ -1,11 +1,25 @@
 //! A [`super::Status`] in words, for the command line and the console.
 
 use login::Durability;
+use login::crew::Member;
 
 pub const FEW_LISTS: &str =
     "too few parties have sent their revocations since the start, so some may be unknown here";
 pub const NO_LOSS: &str = "each commit waits for a standby";
 pub const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
+
+/// What is wrong with this verifier, if anything.
+pub fn oddity(member: &Member) -> Option<String> {
+    let idle = (member.reason.iter()).map(|reason| format!("serves nobody ({reason})"));
+    let differs = (!member.differs_in.is_empty()).then(|| {
+        format!(
+            "differs from the others in {}",
+            member.differs_in.join(", ")
+        )
+    });
+    let all = Vec::from_iter(idle.chain(differs));
+    (!all.is_empty()).then(|| format!("{} {}", member.name, all.join(", and ")))
+}
 
 /// What PostgreSQL can lose with these settings, if anything.
 pub fn risk(durability: &Durability) -> Option<&'static str> {

@@ -1,0 +1,330 @@
+//! The site's applications: one set for all verifiers, which the database keeps, and what changes it.
+//!
+//! Each machine also has `[[app]]` tables in its `verifier.toml`, and they may be stale. So a file never says what the
+//! set is. Only a *change* of the file does, key by key:
+//!
+//! | occasion | what the set takes |
+//! |---|---|
+//! | a command | that change |
+//! | a reload | what has changed in the tables since this verifier last read them |
+//! | a start | what has changed since its last run, once all running verifiers have the same tables |
+//! | `dta app apply` | the tables as they are |
+//!
+//! The set has a MAC and a revision. A verifier keeps the newest that it has seen, and writes it back over an older one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::crew::digest;
+use crate::settings::App;
+use crate::{Error, Login, Result};
+
+const REGISTRY: &str = "applications";
+/// For one application.
+const MOST_OVERRULED: usize = 32;
+
+/// The keys of an application that differ from their defaults. So a new key disturbs no earlier release until it is set.
+type Table = BTreeMap<String, Value>;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Registry {
+    /// 0 until the first verifier has put its tables in.
+    revision: u64,
+    apps: Vec<Table>,
+    /// For each id, digests of what commands have replaced and some file may still say. A copied file never brings those
+    /// back. The absence of an application counts as such a state.
+    overruled: BTreeMap<String, Vec<String>>,
+}
+
+/// What one verifier knows of the applications. It keeps this in its state directory.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct KnownApps {
+    registry: Registry,
+    /// This machine's tables, as far as the site has taken their changes. `None` on a new disk.
+    taken: Option<Vec<Table>>,
+    /// The digest of tables that other verifiers have disputed. They do not become right by starting first.
+    disputed: Option<String>,
+    /// This machine's tables, as it last read them.
+    #[serde(skip)]
+    read: Vec<Table>,
+}
+
+/// Adds, changes or removes one application.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AppCommand {
+    pub id: String,
+    pub old: Option<App>,
+    pub new: Option<App>,
+    /// Whether `new` has been written into this machine's `verifier.toml` too.
+    pub in_file: bool,
+}
+
+#[derive(Clone, Copy)]
+pub enum AppChange<'a> {
+    /// Only what other verifiers have changed.
+    None,
+    Command(&'a AppCommand),
+    /// Unless this verifier `is_alone`, its new tables may be a copy of another's stale ones.
+    Reload {
+        tables: &'a [App],
+        is_alone: bool,
+    },
+    /// At a start: other verifiers have other tables.
+    Disputed,
+    /// All running verifiers have this machine's tables. `takes` what has changed in them while it was stopped.
+    Agreed {
+        takes: bool,
+        is_alone: bool,
+    },
+    Apply,
+}
+
+impl Login<'_> {
+    /// For a start with these `tables`. [`Self::sync_apps`] must follow.
+    pub fn known_apps(&self, tables: &[App]) -> KnownApps {
+        KnownApps {
+            read: tables.iter().map(table_of).collect(),
+            ..self
+                .store
+                .remembered_apps(self.settings)
+                .unwrap_or_default()
+        }
+    }
+
+    /// Brings `known` and the database to the newer of their two sets, with `change` made.
+    pub fn sync_apps(&self, known: &mut KnownApps, change: AppChange<'_>) -> Result<()> {
+        let decide = || {
+            let stored: Registry = self.store.site_value(REGISTRY)?.unwrap_or_default();
+            let next = known.after(&stored, change, self.store.is_shared())?;
+            Ok::<_, Error>((next.registry != stored, next))
+        };
+        *known = match decide()? {
+            (false, next) => next,
+            (true, _) => self.atomically(|| {
+                self.store.lock("the applications")?;
+                let (_, next) = decide()?;
+                self.store.put_site_value(REGISTRY, &next.registry)?;
+                Ok(next)
+            })?,
+        };
+        Ok(())
+    }
+
+    /// For the next start.
+    pub fn remember_apps(&self, known: &KnownApps) -> Result<()> {
+        self.store.remember_apps(self.settings, known)
+    }
+}
+
+impl KnownApps {
+    /// Those in force. One with a key that only a later release knows is left out, since that key may restrict it.
+    pub fn apps(&self) -> Vec<App> {
+        self.registry.apps.iter().filter_map(app_of).collect()
+    }
+
+    pub fn revision(&self) -> u64 {
+        self.registry.revision
+    }
+
+    /// Whether it is unknown what this machine's tables were at its last run.
+    pub fn is_new_here(&self) -> bool {
+        self.taken.is_none()
+    }
+
+    /// Equal for verifiers with the same tables.
+    pub fn tables_digest(&self) -> String {
+        digest(&self.read)
+    }
+
+    /// The applications whose tables have changed here, and whose change the site has not taken.
+    pub fn waiting(&self) -> Vec<String> {
+        let mut tried = self.registry.clone();
+        tried.take(self.base(), &self.read, self.is_new_here());
+        changed(&self.registry.apps, &tried.apps)
+    }
+
+    /// The applications for which this machine's tables say something else than what is in force.
+    pub fn differing(&self) -> Vec<String> {
+        changed(&self.registry.apps, &self.read)
+    }
+
+    fn base(&self) -> &[Table] {
+        self.taken.as_ref().unwrap_or(&self.registry.apps)
+    }
+
+    fn after(&self, stored: &Registry, change: AppChange<'_>, is_shared: bool) -> Result<Self> {
+        let mut next = self.clone();
+        if stored.revision > self.revision() {
+            next.registry = stored.clone();
+        }
+        let before = next.registry.clone();
+        if before.revision == 0 {
+            next.registry.apps.clone_from(&self.read);
+        }
+        next.make(change, is_shared)?;
+        if next.registry.apps != before.apps {
+            App::check_all(&next.apps()).map_err(Error::Mistake)?;
+        }
+        // Two sets can have one revision after the database has lost a commit.
+        let is_fork = stored.revision == before.revision && *stored != before;
+        if next.registry != before || is_fork || before.revision == 0 {
+            next.registry.revision += 1;
+        }
+        if next.taken.as_ref() != Some(&next.read) && next.waiting().is_empty() {
+            next.taken = Some(next.read.clone());
+        }
+        Ok(next)
+    }
+
+    fn make(&mut self, change: AppChange<'_>, is_shared: bool) -> Result<()> {
+        match change {
+            AppChange::None => {}
+            AppChange::Command(command) => {
+                // The only verifier's file has every command that was given on its machine.
+                self.registry.obey(command, is_shared || !command.in_file)?;
+                if command.in_file {
+                    let new = command.new.as_ref().map(table_of);
+                    for tables in self.taken.iter_mut().chain([&mut self.read]) {
+                        put(tables, &command.id, new.clone());
+                    }
+                }
+            }
+            AppChange::Reload { tables, is_alone } => {
+                let tables = Vec::from_iter(tables.iter().map(table_of));
+                let before = std::mem::replace(&mut self.read, tables);
+                self.take_since(&before, !is_alone);
+            }
+            AppChange::Disputed => {
+                self.disputed = self.taken.as_ref().map(|_| self.tables_digest());
+            }
+            AppChange::Agreed { takes, is_alone } => {
+                let is_disputed = is_alone && self.disputed == Some(self.tables_digest());
+                if takes && !is_disputed {
+                    let base = self.base().to_vec();
+                    self.take_since(&base, self.is_new_here() || !is_alone);
+                }
+                if !is_alone {
+                    // Every file has caught up with the other commands.
+                    let behind = self.differing();
+                    self.registry.overruled.retain(|id, _| behind.contains(id));
+                }
+            }
+            AppChange::Apply => {
+                self.registry.apps.clone_from(&self.read);
+                self.taken = Some(self.read.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the site what has changed in the tables since `before`. What the site does not take goes on waiting.
+    fn take_since(&mut self, before: &[Table], may_be_copy: bool) {
+        let ids = self.registry.take(before, &self.read, may_be_copy);
+        if let Some(taken) = &mut self.taken {
+            for id in ids {
+                put(taken, &id, find(&self.read, &id).cloned());
+            }
+        }
+    }
+}
+
+impl Registry {
+    fn obey(&mut self, command: &AppCommand, files_may_lag: bool) -> Result<()> {
+        let AppCommand { id, old, new, .. } = command;
+        let [old, new] = [old, new].map(|app| app.as_ref().map(table_of));
+        let mistake = match (&old, &new, find(&self.apps, id)) {
+            (_, Some(new), _) if id_of(new) != id => Some("its id cannot change"),
+            (None, Some(new), Some(other)) if other != new => Some("this id is already in use"),
+            (Some(_), Some(_), None) => Some("it has just been removed"),
+            _ => None,
+        };
+        if let Some(mistake) = mistake {
+            return Err(Error::Mistake(format!("application {id:?}: {mistake}")));
+        }
+        self.merge(id, old.as_ref(), new.as_ref());
+        if files_may_lag && old != new {
+            let (states, left) = (self.overruled.entry(id.clone()).or_default(), digest(&old));
+            if !states.contains(&left) {
+                states.push(left);
+            }
+            if states.len() > MOST_OVERRULED {
+                // The first is the one that the files most likely have.
+                states.remove(1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes what has changed from `old` to `new`, and returns those ids. A copy of another machine's file undoes no
+    /// command.
+    fn take(&mut self, old: &[Table], new: &[Table], may_be_copy: bool) -> Vec<String> {
+        if old == new {
+            return Vec::new();
+        }
+        let undoes_a_command = |id: &String| {
+            let states = self.overruled.get(id);
+            states.is_some_and(|states| states.contains(&digest(&find(new, id))))
+        };
+        let mut ids = changed(old, new);
+        ids.retain(|id| !(may_be_copy && undoes_a_command(id)));
+        for id in &ids {
+            self.merge(id, find(old, id), find(new, id));
+        }
+        // The first application that takes passwords is the usual one, so the order counts too.
+        let rank = |table: &Table| new.iter().position(|one| id_of(one) == id_of(table));
+        self.apps
+            .sort_by_cached_key(|table| rank(table).unwrap_or(usize::MAX));
+        ids
+    }
+
+    /// Changes only the keys that differ. So a stale table brings back neither an old secret nor a removed application.
+    fn merge(&mut self, id: &str, old: Option<&Table>, new: Option<&Table>) {
+        let (Some(old), Some(new)) = (old, new) else {
+            return put(&mut self.apps, id, new.cloned());
+        };
+        if let Some(table) = self.apps.iter_mut().find(|table| id_of(table) == id) {
+            table.retain(|key, _| new.contains_key(key) || !old.contains_key(key));
+            let differs = |(key, value): &(String, Value)| old.get(key) != Some(value);
+            table.extend(new.clone().into_iter().filter(differs));
+        }
+    }
+}
+
+fn table_of(app: &App) -> Table {
+    let usual = json!(App::default());
+    let mut table = Table::deserialize(json!(app)).expect("an application is a table");
+    table.retain(|key, value| usual[key] != *value);
+    table
+}
+
+fn app_of(table: &Table) -> Option<App> {
+    App::deserialize(json!(table)).ok()
+}
+
+fn id_of(table: &Table) -> &str {
+    table.get("id").and_then(Value::as_str).unwrap_or_default()
+}
+
+fn find<'t>(tables: &'t [Table], id: &str) -> Option<&'t Table> {
+    tables.iter().find(|table| id_of(table) == id)
+}
+
+fn put(tables: &mut Vec<Table>, id: &str, new: Option<Table>) {
+    match (tables.iter().position(|table| id_of(table) == id), new) {
+        (Some(at), Some(new)) => tables[at] = new,
+        (Some(at), None) => drop(tables.remove(at)),
+        (None, new) => tables.extend(new),
+    }
+}
+
+/// The ids whose tables differ, or that only one side has.
+fn changed(old: &[Table], new: &[Table]) -> Vec<String> {
+    let [old, new] =
+        [old, new].map(|tables| BTreeMap::from_iter(tables.iter().map(|one| (id_of(one), one))));
+    let ids = BTreeSet::from_iter(old.keys().chain(new.keys()));
+    let differ = ids.into_iter().filter(|id| old.get(*id) != new.get(*id));
+    differ.map(|id| (*id).to_owned()).collect()
+}

@@ -1,0 +1,278 @@
+//! Carries a change of an application to the site, and into the `[[app]]` tables of this machine's `verifier.toml`.
+
+use std::fs::File;
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+
+use base::Result;
+use base::error::{causes, failed, refused};
+use base::files::{Draft, Privacy};
+use login::registry::{AppChange, AppCommand};
+use login::settings::{App, Origin};
+use login_server::verifier::operator::{Apps, Order, UNKNOWN_ORDER};
+use login_server::verifier::{Config, Loaded, database};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use toml_edit::{DocumentMut, Table, value};
+
+use super::link::{Common, ask};
+
+/// How a command reaches the site.
+enum Way {
+    Verifier,
+    /// The verifier is stopped, and the command opens the database itself.
+    Database(Box<Loaded>),
+    /// The verifier is of an earlier release, which takes applications only from its file.
+    Reload,
+    /// The verifier is stopped, and reads the file when it starts. With the reason why the database was of no use.
+    File(Option<base::Error>),
+}
+
+pub(super) struct Changed {
+    pub(super) issuer: Origin,
+    pub(super) new: Option<App>,
+    /// The file has been changed even if this is an error, so a new secret must still be shown.
+    pub(super) outcome: Result,
+}
+
+pub(super) fn in_force(common: &Common) -> Result<Apps> {
+    let config = common.config()?;
+    let _turn = take_turn(common);
+    let (way, site) =
+        reach(common, &config).unwrap_or_else(|error| (Way::File(Some(error)), tables_of(&config)));
+    if let Way::File(Some(error)) = way {
+        eprintln!(
+            "warning: these are only this machine's tables: {}",
+            causes(&error)
+        );
+    }
+    Ok(site)
+}
+
+/// `decide` gets the application as it is in force, and returns what it shall be. Two commands on one machine take turns.
+pub(super) fn change(
+    common: &Common,
+    id: &str,
+    decide: impl FnOnce(Option<App>) -> Result<Option<App>>,
+) -> Result<Changed> {
+    let named = common.path()?;
+    let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
+    let path = named.canonicalize().map_err(cannot)?;
+    let _turn = take_turn(common)?;
+    let mut config = common.config()?;
+    // What somebody has changed in the file by hand comes first. If that has a mistake, this change may be its mend.
+    let reload = |config: &Config| ask::<()>(config, &Order::Reload);
+    let is_reload_owed = is_running(&config) && reload(&config).is_err();
+    let (way, site) = reach(common, &config)?;
+    let old = site.apps.into_iter().find(|app| app.id == id);
+    let new = decide(old.clone())?;
+    App::check_all(new.as_slice()).map_err(refused)?;
+    let text = edited(
+        &base::text::read(&path).map_err(cannot)?,
+        &config.app,
+        id,
+        new.as_ref(),
+    )?;
+    if let Some(new) = &new
+        && new.algorithm != old.clone().unwrap_or_default().algorithm
+    {
+        config.app.push(new.clone());
+        config.id_tokens()?;
+    }
+    let in_file = matches!(way, Way::Reload | Way::File(_))
+        || access(&path, Access::WRITE_OK) != Err(Errno::ROFS);
+    match in_file {
+        true => replace(&path, &text)?,
+        false => eprintln!(
+            "note: {} is read-only, so only the database has this change",
+            named.display()
+        ),
+    }
+    let command = AppCommand {
+        id: id.to_owned(),
+        old,
+        new: new.clone(),
+        in_file,
+    };
+    let sent = match way {
+        Way::Verifier => ask(&config, &Order::ChangeApp(Box::new(command))),
+        Way::Database(loaded) => in_database(&loaded, AppChange::Command(&command)),
+        Way::Reload => reload(&config).map(|()| Apps::default()),
+        Way::File(None) => {
+            eprintln!("note: the verifier is not running; it reads this when it starts");
+            Ok(Apps::default())
+        }
+        // The other machines would go on with what has just been taken away.
+        Way::File(Some(error)) if config.database.is_some() && command.old.is_some() => {
+            let why = causes(&error);
+            Err(
+                failed(format!("only this machine's file has the change: {why}"))
+                    .remedy_is("repeat the command once this verifier runs, or on another machine"),
+            )
+        }
+        Way::File(Some(error)) => {
+            eprintln!(
+                "warning: only this machine's file has the change; make it on a running machine too: {}",
+                causes(&error)
+            );
+            Ok(Apps::default())
+        }
+    };
+    let mut outcome = sent.map(warn_of_earlier_releases);
+    if is_reload_owed {
+        outcome = outcome.and_then(|()| reload(&config));
+    }
+    Ok(Changed {
+        issuer: config.issuer,
+        new,
+        outcome,
+    })
+}
+
+/// Returns the ids of the applications that it has changed.
+pub(super) fn apply_tables(common: &Common) -> Result<Vec<String>> {
+    let (config, _turn) = (common.config()?, take_turn(common)?);
+    let (before, after): (Apps, Apps) = match reach(common, &config)? {
+        (Way::File(Some(error)), _) => return Err(error),
+        (Way::Database(loaded), before) => (before, in_database(&loaded, AppChange::Apply)?),
+        (_, before) => {
+            ask::<()>(&config, &Order::Reload)?;
+            (before, ask(&config, &Order::ApplyTables)?)
+        }
+    };
+    let entry =
+        |site: &Apps, id: &str| serde_json::json!(site.apps.iter().find(|app| app.id == id));
+    let mut ids = Vec::from_iter(
+        before
+            .apps
+            .iter()
+            .chain(&after.apps)
+            .map(|app| app.id.clone()),
+    );
+    ids.sort();
+    ids.dedup();
+    ids.retain(|id| entry(&before, id) != entry(&after, id));
+    warn_of_earlier_releases(after);
+    Ok(ids)
+}
+
+fn reach(common: &Common, config: &Config) -> Result<(Way, Apps)> {
+    if is_running(config) {
+        return match ask(config, &Order::Apps) {
+            Err(error) if error.to_string() == UNKNOWN_ORDER => {
+                Ok((Way::Reload, tables_of(config)))
+            }
+            site => Ok((Way::Verifier, site?)),
+        };
+    }
+    let has_a_set = config.database.is_some() || login::Database::knows_apps(&config.state_dir);
+    let asked = has_a_set.then(|| {
+        let loaded = Loaded::read(&common.path()?)?;
+        let site = in_database(&loaded, AppChange::None)?;
+        Ok((Way::Database(Box::new(loaded)), site))
+    });
+    Ok(match asked {
+        Some(Ok(reached)) => reached,
+        other => (Way::File(other.and_then(Result::err)), tables_of(config)),
+    })
+}
+
+fn tables_of(config: &Config) -> Apps {
+    Apps {
+        apps: config.app.clone(),
+        ..Apps::default()
+    }
+}
+
+/// Waits for other commands on this machine, and for a verifier that is opening its database.
+fn take_turn(common: &Common) -> Result<File> {
+    let path = common.path()?;
+    let locked = path.canonicalize().and_then(|path| {
+        let directory = File::open(path.with_file_name(""))?;
+        directory.lock().map(|()| directory)
+    });
+    locked.map_err(|error| failed(format!("cannot change {}: {error}", path.display())))
+}
+
+fn in_database(loaded: &Loaded, change: AppChange<'_>) -> Result<Apps> {
+    database::change_apps(loaded, change, |warning| eprintln!("warning: {warning}"))
+}
+
+fn is_running(config: &Config) -> bool {
+    let connected = UnixStream::connect(&config.operator_socket);
+    connected
+        .err()
+        .is_none_or(|error| error.kind() == ErrorKind::PermissionDenied)
+}
+
+fn warn_of_earlier_releases(site: Apps) {
+    for name in site.of_earlier_releases {
+        eprintln!(
+            "warning: the verifier {name} is of an earlier release: copy the [[app]] tables to it, and reload there"
+        );
+    }
+}
+
+/// `text` with the table of `id` made `new`. `apps` are its tables. Keys that stay the same keep their comments.
+fn edited(text: &str, apps: &[App], id: &str, new: Option<&App>) -> Result<String> {
+    let mut document = base::text::parse(text, str::parse::<DocumentMut>).map_err(failed)?;
+    // Trailing comments belong to the existing content, and must not move into a new table.
+    let end = document.trailing().as_str().unwrap_or_default().to_owned();
+    let tables = document
+        .entry("app")
+        .or_insert(toml_edit::array())
+        .as_array_of_tables_mut()
+        .ok_or_else(|| failed("write each application as an [[app]] table"))?;
+    match (apps.iter().position(|app| app.id == id), new) {
+        (None, None) => {}
+        (Some(at), None) => drop(tables.remove(at)),
+        (Some(at), Some(new)) => {
+            let table = tables.get_mut(at).expect("each application has its table");
+            write(table, &apps[at], new)?;
+        }
+        (None, Some(new)) => {
+            let mut table = Table::new();
+            write(&mut table, &App::default(), new)?;
+            table.decor_mut().set_prefix(format!("{end}\n"));
+            tables.push(table);
+            document.set_trailing("");
+        }
+    }
+    Ok(document.to_string())
+}
+
+/// Writes the keys that differ from `old`.
+fn write(table: &mut Table, old: &App, new: &App) -> Result {
+    let keys = |app: &App| toml::Table::try_from(app).map_err(failed);
+    let (old, new, usual) = (keys(old)?, keys(new)?, keys(&App::default())?);
+    table.retain(|key, _| old.get(key) == new.get(key) || new.get(key) != usual.get(key));
+    for key in base::config::field_names::<App>() {
+        if let Some(setting) = new
+            .get(*key)
+            .filter(|setting| ![old.get(*key), usual.get(*key)].contains(&Some(setting)))
+        {
+            table[key] = value(
+                setting
+                    .to_string()
+                    .parse::<toml_edit::Value>()
+                    .map_err(failed)?,
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the file's text atomically, and keeps its owner and mode.
+fn replace(path: &Path, text: &str) -> Result {
+    let draft = Draft::of(path, Privacy::Secret)?;
+    let fill = |mut new: &File| {
+        let old = path.metadata()?;
+        new.write_all(text.as_bytes())?;
+        fchown(new, Some(old.uid()), Some(old.gid()))?;
+        new.set_permissions(old.permissions())
+    };
+    fill(draft.file()).map_err(|error| draft.not_written(error))?;
+    Ok(draft.replace()?)
+}
