@@ -26,7 +26,7 @@ WITH RECURSIVE path AS (
     UNION ALL SELECT conrelid, 'a constraint' FROM pg_constraint WHERE contype NOT IN ('p', 'u', 'f', 'n')
     -- Even built-in functions run queries and change settings. An index can call only those that do neither.
     UNION ALL SELECT adrelid, 'a default' FROM pg_attrdef JOIN reached ON reached.oid = adrelid
-    WHERE pg_get_expr(adbin, adrelid) !~ '^([0-9]+|true|false|''[^'']*''::[a-z]+|gen_random_uuid[(][)])$'
+    WHERE pg_get_expr(adbin, adrelid) !~ '^([0-9.]+|true|false|''([^'']|'''')*''::[a-z ]+([[][]])*|gen_random_uuid[(][)])$'
     -- A type, collation, function, operator or access method is listed here unless it is built in.
     UNION ALL SELECT of_table, what FROM parts JOIN pg_depend USING (classid, objid)
     WHERE refclassid NOT IN ('pg_class'::regclass, 'pg_namespace'::regclass, 'pg_constraint'::regclass)

@@ -70,7 +70,8 @@ fn in_postgres_whatever_can_run_code_is_refused_within_a_minute_and_at_a_start()
     let mut world = World::on_postgres();
     world.change(&format!(
         "{PLANTED}; CREATE EXTENSION citext; CREATE EXTENSION pgcrypto; CREATE SCHEMA dta; CREATE INDEX ON spent (lower(who));
-         ALTER TABLE spent ADD more text DEFAULT '[]'; CREATE TABLE later (device text REFERENCES device, n bigint DEFAULT 0);
+         ALTER TABLE spent ADD more text DEFAULT '[]', ADD a varchar(9) DEFAULT 'it''s', ADD b numeric DEFAULT 1.5, ADD c text[] DEFAULT '{{}}';
+         CREATE TABLE later (device text REFERENCES device, n bigint DEFAULT 0);
          CREATE TABLE apart (x text CHECK (planted(x) = x))"
     ));
     assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);

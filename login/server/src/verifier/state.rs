@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -60,6 +60,8 @@ pub(super) struct Verifier {
     pub(super) store_failed: AtomicBool,
     /// Held by the check of the health that is at the database.
     probing: Arc<tokio::sync::Mutex<()>>,
+    /// Counts the commits of logins, which show that the database works while that check waits behind them.
+    commits: AtomicU64,
     hearing: Mutex<Arc<Hearing>>,
     /// As the last decision found it.
     pub(super) epoch: Mutex<Option<Epoch>>,
@@ -148,6 +150,7 @@ impl Verifier {
             looked: Mutex::new(Instant::now()),
             has_other_key: AtomicBool::default(),
             is_odd: AtomicBool::default(),
+            commits: AtomicU64::default(),
             name,
             database,
             reloading: tokio::sync::Mutex::default(),
@@ -284,12 +287,14 @@ impl Context {
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
         let decided = self.decide(|login| Ok(login.ahead_of_commit(|| work(login))))?;
-        self.noting(
-            decided
-                .confirmed()
-                .await
-                .unwrap_or_else(|error| Err(error.into())),
-        )
+        let done = decided
+            .confirmed()
+            .await
+            .unwrap_or_else(|error| Err(error.into()));
+        if done.is_ok() {
+            self.verifier.commits.fetch_add(1, Ordering::Relaxed);
+        }
+        self.noting(done)
     }
 
     /// Once a minute, and after a failure: checks the database, and tells the other verifiers that this one runs.
@@ -309,7 +314,8 @@ impl Context {
 
     /// Whether a login could commit `within` this time. A check that takes longer goes on, and the next waits for it.
     pub(super) async fn health(&self, within: Duration) -> Health {
-        let context = self.clone();
+        let commits = || self.verifier.commits.load(Ordering::Relaxed);
+        let (context, before) = (self.clone(), commits());
         let probe = async {
             let turn = Arc::clone(&self.verifier.probing).lock_owned().await;
             spawn_blocking(move || (context.probe(), drop(turn))).await
@@ -317,6 +323,7 @@ impl Context {
         match timeout(within, probe).await {
             // A failure is logged, and stays in `store_failed`.
             Ok(Ok(_)) => self.verifier.last_health(),
+            _ if commits() != before => self.verifier.last_health(),
             _ => Health::unless(Some("database")),
         }
     }
