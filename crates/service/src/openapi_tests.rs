@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use wire::ProblemType;
 use wire::api::{
-    AuthorityInfo, ClientShareReply, ClientShareRequest, CustomerStatus, Encoding, FieldError,
+    ClientShareReply, ClientShareRequest, CustomerStatus, Encoding, FieldError, Introduction,
     LiftRequest, MAX_DAYS, MAX_DOCUMENT_CHUNKS, MAX_IDENTITIES, MAX_REVOCATIONS, PermitChunk,
     RevocationInfo, RevocationList, RevokeRequest, Role, ServerShareReply, ServerShareRequest,
     Suite, TimePermitReply, TimePermitRequest,
@@ -324,11 +324,7 @@ fn the_replies_are_those_that_the_code_writes() {
         RevocationList::parse,
         RevocationList::to_json,
     );
-    replies_are_true(
-        "AuthorityInfo",
-        AuthorityInfo::parse,
-        AuthorityInfo::to_json,
-    );
+    replies_are_true("AuthorityInfo", Introduction::parse, Introduction::to_json);
 }
 
 #[test]
