@@ -124,7 +124,8 @@ impl Config {
         let toml = |error: toml::de::Error| ConfigError::Toml(error.to_string().trim().to_owned());
         let table: toml::Table = text::parse(text, |text| toml::from_str(text)).map_err(toml)?;
         check_names(&table)?;
-        let file: File = table.try_into().map_err(toml)?;
+        // From the text again, because only then does an error know its line.
+        let file: File = text::parse(text, |text| toml::from_str(text)).map_err(toml)?;
         if file.dta.is_empty() {
             return Err(ConfigError::NoDta);
         }

@@ -254,3 +254,10 @@ fn a_url_whose_host_or_port_is_none_is_refused() {
         );
     }
 }
+
+#[test]
+fn a_value_of_the_wrong_type_is_reported_with_its_line() {
+    let text = "# Ours.\ntimeout_seconds = 'long'\n";
+    let error = Config::parse(text, std::path::Path::new("")).err().unwrap();
+    assert!(error.to_string().contains("line 2"), "{error}");
+}
