@@ -7,7 +7,7 @@ use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
-use login::settings::App;
+use login::settings::{App, ClaimRule};
 use login_server::verifier::standing::behind;
 use serde_json::json;
 
@@ -102,6 +102,30 @@ struct Terms {
     /// What the application may read: profile, email or groups; repeat for several [default: all].
     #[arg(long = "scope", value_name = "SCOPE")]
     scopes: Option<Vec<String>>,
+    /// The claim `groups` names only this group; repeat for several [default: all].
+    #[arg(long = "visible-group", value_name = "GROUP")]
+    visible_groups: Option<Vec<String>>,
+    /// Members of GROUP get VALUE in the claim NAME; repeat for several. The first that fits a user counts.
+    #[arg(long = "claim", num_args = 3, value_names = ["NAME", "GROUP", "VALUE"])]
+    claims: Option<Vec<String>>,
+    /// Like --claim, but the claim is a list of all values that fit.
+    #[arg(long = "list-claim", num_args = 3, value_names = ["NAME", "GROUP", "VALUE"])]
+    list_claims: Option<Vec<String>>,
+    /// Remove the claims that --claim and --list-claim have given it before.
+    #[arg(long)]
+    no_claims: bool,
+    /// The application is an API, and others ask for its tokens by this URI.
+    #[arg(long, value_name = "URI")]
+    resource: Option<String>,
+    /// Let it ask at /introspect about the access tokens that are meant for it.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    introspect: Option<bool>,
+    /// Let it get access tokens for the API with this resource; repeat for several.
+    #[arg(long, value_name = "URI")]
+    may_call: Option<Vec<String>>,
+    /// Let it get those tokens in its own name, without a person. It needs --may-call.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    client_credentials: Option<bool>,
     /// Give it refresh tokens, so that people stay signed in.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     refresh_tokens: Option<bool>,
@@ -135,6 +159,14 @@ impl Terms {
         };
         let text =
             |new: Option<String>, old: Option<String>| new.or(old).filter(|text| !text.is_empty());
+        let rules = |new: Option<Vec<String>>, old: Vec<ClaimRule>| match new {
+            Some(words) => {
+                let rows = words.as_chunks::<3>().0.iter().cloned();
+                Vec::from_iter(rows.map(|[name, group, value]| ClaimRule { name, group, value }))
+            }
+            None if self.no_claims => Vec::new(),
+            None => old,
+        };
         App {
             redirect: list(self.redirect).unwrap_or(old.redirect),
             logout_redirect: list(self.logout_redirect).unwrap_or(old.logout_redirect),
@@ -143,6 +175,15 @@ impl Terms {
             groups: list(self.groups).unwrap_or(old.groups),
             scopes: list(self.scopes)
                 .map_or(old.scopes, |scopes| (!scopes.is_empty()).then_some(scopes)),
+            visible_groups: list(self.visible_groups).map_or(old.visible_groups, |groups| {
+                (!groups.is_empty()).then_some(groups)
+            }),
+            claims: rules(self.claims, old.claims),
+            list_claims: rules(self.list_claims, old.list_claims),
+            resource: text(self.resource, old.resource),
+            introspect: self.introspect.unwrap_or(old.introspect),
+            may_call: list(self.may_call).unwrap_or(old.may_call),
+            client_credentials: self.client_credentials.unwrap_or(old.client_credentials),
             refresh_tokens: self.refresh_tokens.unwrap_or(old.refresh_tokens),
             algorithm: self.es256.map_or(old.algorithm, algorithm),
             may_enrol: self.may_enrol.unwrap_or(old.may_enrol),
@@ -227,10 +268,11 @@ fn add(common: &Common, args: AddArgs) -> Result {
         public: args.public,
         ..App::default()
     });
-    if app.redirect.is_empty() && !app.may_enrol && !app.radius {
+    let is_of_apis = app.resource.is_some() || app.client_credentials;
+    if app.redirect.is_empty() && !is_of_apis && !app.may_enrol && !app.radius {
         return Err(Error::new(
             Exit::Usage,
-            "an application needs --redirect, unless it has --may-enrol or --radius",
+            "an application needs --redirect, unless it has --resource, --client-credentials, --may-enrol or --radius",
         ));
     }
     let changed = change(common, &app.id, |old| match old {
@@ -244,7 +286,11 @@ fn add(common: &Common, args: AddArgs) -> Result {
 
 fn print(app: &App) {
     let groups = (!app.groups.is_empty()).then(|| format!("only {}", app.groups.join(", ")));
+    let api = app.resource.as_ref().map(|uri| format!("API {uri}"));
+    let calls = (!app.may_call.is_empty()).then(|| format!("calls {}", app.may_call.join(", ")));
     let marks = flags(app)
+        .chain(api.as_deref())
+        .chain(calls.as_deref())
         .chain(groups.as_deref())
         .map(|mark| format!(" ({mark})"));
     println!(
@@ -263,6 +309,11 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
         ("stock", app.stock),
         ("phone", app.phone),
         ("may_sign", app.may_sign),
+        ("introspect", app.introspect),
+        ("client_credentials", app.client_credentials),
+        ("visible_groups", app.visible_groups.is_some()),
+        ("claims", !app.claims.is_empty()),
+        ("list_claims", !app.list_claims.is_empty()),
         ("refresh_tokens", app.refresh_tokens),
         ("backchannel_logout", app.backchannel_logout.is_some()),
     ]

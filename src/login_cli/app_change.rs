@@ -66,9 +66,13 @@ pub(super) fn change(
     let reload = |config: &Config| ask::<()>(config, &Order::Reload);
     let is_reload_owed = is_running(&config) && reload(&config).is_err();
     let (way, site) = reach(common, &config)?;
-    let old = site.apps.into_iter().find(|app| app.id == id);
+    let old = site.apps.iter().find(|app| app.id == id).cloned();
     let new = decide(old.clone())?;
     App::check_all(new.as_slice()).map_err(refused)?;
+    let clash = |apps: &Vec<App>| new.as_ref()?.clash_with(apps);
+    if let Some(clash) = [&site.apps, &config.app].into_iter().find_map(clash) {
+        return Err(refused(format!("application {id:?}: {clash}")));
+    }
     let text = edited(
         &base::text::read(&path).map_err(cannot)?,
         &config.app,

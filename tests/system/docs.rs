@@ -155,6 +155,7 @@ fn no_guide_shows_a_block_of_commands_that_is_not_run() {
         "users.md",
         "console.md",
         "integrate.md",
+        "protect-an-api.md",
     ];
     let mut guides = pages_of("ceremony");
     guides.extend(pages_of("operations"));
@@ -366,6 +367,7 @@ fn every_command_of_the_logins_guides_works() {
         "users.md",
         "console.md",
         "integrate.md",
+        "protect-an-api.md",
         "guides/grafana.md",
         "guides/wordpress.md",
         "guides/oauth2-proxy.md",
@@ -394,6 +396,7 @@ fn every_command_of_the_logins_guides_works() {
         "björn",
         "jwks_uri",
         "verificationURL",
+        "access_token",
         "vpn",
     ] {
         assert!(said.contains(expected), "{expected}: {said}");

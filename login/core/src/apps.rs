@@ -8,9 +8,11 @@ use serde_json::{Value, json};
 use subtle::ConstantTimeEq;
 use url::{Host, Url};
 
+use crate::access::{ACR, OFFLINE};
+use crate::claims::ClaimRule;
 use crate::id_tokens::Algorithm;
 use crate::names::is_name;
-use crate::records::User;
+use crate::records::{Grant, User};
 use crate::settings::{SCOPES, is_safe};
 
 /// A browser handles these itself, so no application on the device can own them.
@@ -49,6 +51,18 @@ pub struct App {
     #[serde(default)]
     pub refresh_tokens: bool,
     pub scopes: Option<Vec<String>>,
+    pub visible_groups: Option<Vec<String>>,
+    #[serde(default)]
+    pub claims: Vec<ClaimRule>,
+    #[serde(default)]
+    pub list_claims: Vec<ClaimRule>,
+    pub resource: Option<String>,
+    #[serde(default)]
+    pub introspect: bool,
+    #[serde(default)]
+    pub may_call: Vec<String>,
+    #[serde(default)]
+    pub client_credentials: bool,
     #[serde(default)]
     pub algorithm: Algorithm,
     #[serde(default)]
@@ -72,11 +86,39 @@ impl App {
                 .iter()
                 .any(|other| other.id == app.id)
                 .then(|| "this id is already in use".to_owned());
-            if let Some(mistake) = twice.or_else(|| app.mistake()) {
+            let clash = || app.clash_with(&apps[..at]);
+            if let Some(mistake) = twice.or_else(clash).or_else(|| app.mistake()) {
                 return Err(format!("application {:?}: {mistake}", app.id));
             }
         }
         Ok(())
+    }
+
+    /// Each of two APIs with one `resource` would take the other's tokens.
+    pub fn clash_with(&self, others: &[Self]) -> Option<String> {
+        let resource = self.resource.as_ref()?;
+        let has_it = |other: &&Self| other.id != self.id && other.resource == self.resource;
+        let owner = &others.iter().find(has_it)?.id;
+        Some(format!("{resource:?} is already the resource of {owner}"))
+    }
+
+    fn mistake_about_apis(&self) -> Option<String> {
+        if self.public && (self.introspect || self.client_credentials) {
+            return Some("`introspect` and `client_credentials` need a secret".to_owned());
+        }
+        if self.client_credentials && self.may_call.is_empty() {
+            return Some("`client_credentials` needs `may_call`, to name its APIs".to_owned());
+        }
+        // RFC 8707, section 2. Such a URI has a colon, so it is no application's id, and no ID token's audience.
+        let is_resource = |text: &str| {
+            let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#*".contains(&byte);
+            is_name(text) && text.bytes().all(is_plain) && Url::parse(text).is_ok()
+        };
+        let mut resources = self.resource.iter().chain(&self.may_call);
+        let bad = resources.find(|text| !is_resource(text))?;
+        Some(format!(
+            "the resource {bad:?} must be a full URI such as https://api.example, of at most 254 characters, without # or *"
+        ))
     }
 
     fn mistake(&self) -> Option<String> {
@@ -99,6 +141,12 @@ impl App {
         if self.password_form.is_some() && !self.radius {
             return Some("`password_form` needs `radius`, to check the passwords".to_owned());
         }
+        if let Some(mistake) = self
+            .mistake_about_apis()
+            .or_else(|| self.mistake_in_claims())
+        {
+            return Some(mistake);
+        }
         if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
             return Some(format!(
                 "{bad:?} must be a full https URL (http only on localhost) or have a native application's own scheme, without # or *"
@@ -120,6 +168,7 @@ impl App {
             .name
             .iter()
             .chain(&self.groups)
+            .chain(self.visible_groups.iter().flatten())
             .find(|text| !is_name(text))
         {
             return Some(format!("{bad:?} is not a valid name"));
@@ -178,7 +227,8 @@ impl App {
 
     /// What the application may know of `user` by these scopes.
     pub(crate) fn claims(&self, user: &User, scopes: &[String]) -> Value {
-        let mut claims = json!({ "sub": user.id });
+        let mut claims = self.own_claims(user);
+        claims["sub"] = json!(user.id);
         for scope in scopes.iter().filter(|scope| self.may_see(scope)) {
             match (scope.as_str(), &user.email) {
                 ("profile", _) => {
@@ -193,7 +243,10 @@ impl App {
                         }
                     }
                 }
-                ("groups", _) => claims["groups"] = json!(user.groups),
+                ("groups", _) => {
+                    let visible = user.groups.iter().filter(|group| self.sees_group(group));
+                    claims["groups"] = json!(Vec::from_iter(visible));
+                }
                 // No user can set an address: the operator or the site vouches for it.
                 ("email", Some(email)) => {
                     claims["email"] = json!(email);
@@ -202,6 +255,22 @@ impl App {
                 _ => {}
             }
         }
+        claims
+    }
+
+    /// What this application may know of a user for whom `client` calls it. The client can read a JWT, so it holds only
+    /// the scopes and groups that both may see.
+    pub(crate) fn claims_of_a_call(&self, client: &Self, user: &User, grant: &Grant) -> Value {
+        let mut scopes = grant.authorization.scopes_of_token().to_vec();
+        scopes.retain(|scope| scope != OFFLINE && self.may_see(scope) && client.may_see(scope));
+        let mut claims = self.claims(user, &scopes);
+        if let Some(Value::Array(groups)) = claims.get_mut("groups") {
+            groups.retain(|group| group.as_str().is_some_and(|group| client.sees_group(group)));
+        }
+        claims["client_id"] = json!(client.id);
+        claims["scope"] = json!(scopes.join(" "));
+        claims["auth_time"] = json!(grant.began);
+        claims["acr"] = json!(ACR);
         claims
     }
 

@@ -89,6 +89,7 @@ pub enum OAuth {
     /// An `invalid_request` for a `redirect_uri` that is not registered.
     UnknownRedirect,
     InvalidScope,
+    InvalidTarget,
     InvalidToken,
     /// An `invalid_token` for a request without one, whose challenge names no error (RFC 6750, section 3.1).
     NoToken,
@@ -98,8 +99,11 @@ pub enum OAuth {
     RequestUriNotSupported,
     TemporarilyUnavailable,
     UnauthorizedClient,
+    /// An `unauthorized_client` at `/token`, whose status is 400.
+    GrantTypeOff,
     UnsupportedGrantType,
     UnsupportedResponseType,
+    UnsupportedTokenType,
 }
 
 impl OAuth {
@@ -115,15 +119,17 @@ impl OAuth {
             Self::InvalidGrant | Self::OtherRedirect => "invalid_grant",
             Self::InvalidRequest | Self::UnknownRedirect => "invalid_request",
             Self::InvalidScope => "invalid_scope",
+            Self::InvalidTarget => "invalid_target",
             Self::InvalidToken | Self::NoToken => "invalid_token",
             Self::LoginRequired => "login_required",
             Self::RegistrationNotSupported => "registration_not_supported",
             Self::RequestNotSupported => "request_not_supported",
             Self::RequestUriNotSupported => "request_uri_not_supported",
             Self::TemporarilyUnavailable => "temporarily_unavailable",
-            Self::UnauthorizedClient => "unauthorized_client",
+            Self::UnauthorizedClient | Self::GrantTypeOff => "unauthorized_client",
             Self::UnsupportedGrantType => "unsupported_grant_type",
             Self::UnsupportedResponseType => "unsupported_response_type",
+            Self::UnsupportedTokenType => "unsupported_token_type",
         }
     }
 }

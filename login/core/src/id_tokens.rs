@@ -17,6 +17,9 @@ use zeroize::Zeroizing;
 use crate::access::Minted;
 use crate::{Error, Key, Result};
 
+/// RFC 9068, section 2.1.
+const ACCESS: &str = "at+jwt";
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Algorithm {
@@ -39,6 +42,8 @@ impl From<Algorithm> for jsonwebtoken::Algorithm {
 pub(crate) enum Kind {
     Identity,
     Logout,
+    /// An access token for an API (RFC 9068).
+    Access,
     /// That a device of MIRACL's client has signed a hash.
     Certificate,
 }
@@ -109,6 +114,7 @@ impl IdTokenKey {
         let mut header = Header::new(self.algorithm.into());
         let typ = match kind {
             Kind::Identity => "JWT",
+            Kind::Access => ACCESS,
             Kind::Logout => "logout+jwt",
             Kind::Certificate => "dvs+jwt",
         };
@@ -186,6 +192,12 @@ impl IdTokenKeys {
                     .claims,
             )
         })
+    }
+
+    /// As [`Self::read`], but only for an access token.
+    pub(crate) fn read_access<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
+        let typ = jsonwebtoken::decode_header(token).ok()?.typ?;
+        (typ == ACCESS).then(|| self.read(token))?
     }
 
     /// The claims of a token that names a key which is none of these. Nothing vouches for them.

@@ -25,6 +25,7 @@ pub mod applications;
 mod apps;
 mod budgets;
 mod chores;
+mod claims;
 mod context;
 pub mod crew;
 mod directory;

@@ -237,6 +237,9 @@ pub(crate) struct Authorization {
     /// Only if the PIN was typed for this code alone.
     #[serde(default, rename = "occasion", skip_serializing_if = "Option::is_none")]
     pub(crate) via: Option<Via>,
+    /// The API that all its access tokens are for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) resource: Option<String>,
     /// The scopes of the access token, if its refresh has asked for fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) narrowed: Option<Vec<String>>,

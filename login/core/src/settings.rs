@@ -12,6 +12,7 @@ use url::{Host, Url};
 
 use crate::Seconds;
 pub use crate::apps::App;
+pub use crate::claims::ClaimRule;
 use crate::id_tokens::IdTokenKeys;
 use crate::ids::MasterId;
 use crate::names::folded;

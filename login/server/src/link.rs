@@ -69,6 +69,7 @@ pub(crate) enum Endpoint {
     Token,
     Userinfo,
     Revoke,
+    Introspect,
     Push,
     VerifySignature,
     Verification,
@@ -101,13 +102,14 @@ const fn route(
 }
 
 #[rustfmt::skip]
-const ROUTES: [Route; 9] = [
+const ROUTES: [Route; 10] = [
     route("/.well-known/openid-configuration", Endpoint::Discovery, "GET, HEAD", true),
     route("/jwks", Endpoint::Keys, "GET, HEAD", true),
     route("/token", Endpoint::Token, "POST", true),
     route("/userinfo", Endpoint::Userinfo, "GET, POST", true),
     route("/revoke", Endpoint::Revoke, "POST", true),
     route("/par", Endpoint::Push, "POST", true),
+    route("/introspect", Endpoint::Introspect, "POST", false),
     route("/dvs/verify", Endpoint::VerifySignature, "POST", false),
     route("/verification", Endpoint::Verification, "POST", false),
     route("/otp/radius", Endpoint::Radius, "POST", false),

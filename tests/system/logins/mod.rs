@@ -1,5 +1,6 @@
 //! The login service, with two D-TAs behind it. `packaging/scripts/relying-parties.sh` runs the tests that are ignored here.
 
+mod apis;
 mod applications;
 mod around;
 mod core;

@@ -5,6 +5,7 @@
 //! | [`Recognised`] | the device may log in, and its user is enabled |
 //! | [`Admitted`] | that, and the application may use this flow and lets the user in |
 //! | [`Member`] | that, for a member of the help desk at the console |
+//! | [`Service`] | the application may call this API in its own name. It has no user, and needs no lock |
 //! | [`Invitable`] | the maker may invite this user |
 //!
 //! `'tx` is the time of that lock, and `'s` that of the [`Login`].
@@ -14,12 +15,14 @@
 
 use std::collections::BTreeSet;
 
+use super::ApiToken;
+use super::grants::SERVICE;
 use crate::events::What;
 use crate::ids::{DeviceId, Maker, MasterId, UserId};
 use crate::records::{Device, SingleUse, State, User};
 use crate::secrets::Label;
 use crate::settings::{App, HelpDesk, Master};
-use crate::{Error, Login, Refusal, Result, budgets};
+use crate::{Error, Login, OAuth, Refusal, Result, budgets};
 
 /// A way in which an application learns who somebody is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,9 @@ pub enum Flow {
     Stock,
     /// A signature of MIRACL's client.
     StockSign,
+    /// Another application calls this one with a token for its `resource`.
+    Api,
+    Introspect,
 }
 
 /// A transaction that holds one user's lock.
@@ -59,6 +65,13 @@ pub struct Admitted<'tx, 's> {
 pub(crate) struct Member<'tx> {
     user: User,
     desk: &'tx HelpDesk,
+}
+
+/// An application that may call an API in its own name.
+pub(crate) struct Service<'l, 's> {
+    login: &'l Login<'s>,
+    client: &'l App,
+    api: &'l App,
 }
 
 /// Who wants to invite a user.
@@ -88,6 +101,8 @@ impl Flow {
             Self::Phone => (app.phone, Refusal::UnknownPhoneCode),
             Self::Sign => (app.may_sign, Refusal::StaleRequest),
             Self::Password => (app.radius, Refusal::NoPasswords),
+            Self::Api => (app.resource.is_some(), Refusal::NotFound),
+            Self::Introspect => (app.introspect, Refusal::NotFound),
             Self::Stock => (takes_stock(), Refusal::UnknownApplication),
             Self::StockSign => (takes_stock() && app.may_sign, Refusal::UnknownApplication),
         };
@@ -219,7 +234,9 @@ impl<'tx, 's> Recognised<'tx, 's> {
         login
             .key_of(flow.master(login)?, device.master)
             .ok_or(Refusal::Removed)?;
-        if !app.admits(user) {
+        // The tokens of MIRACL's client have the user's name as `sub`, and that must never be a service's.
+        let poses = flow == Flow::Stock && login.is_a_services_sub(&user.name);
+        if poses || !app.admits(user) {
             login.note_routine(
                 What::NotAllowed,
                 user.id,
@@ -296,6 +313,13 @@ impl Member<'_> {
             "{} {why}, so only an operator can change this user",
             user.name
         )))
+    }
+}
+
+impl<'l, 's> Service<'l, 's> {
+    /// The login, the client and the API.
+    pub(super) fn into_parts(self) -> (&'l Login<'s>, &'l App, &'l App) {
+        (self.login, self.client, self.api)
     }
 }
 
@@ -406,6 +430,54 @@ impl<'s> Login<'s> {
         checked
     }
 
+    /// The API with this `resource`, if `client` may call it.
+    pub(crate) fn check_call(&self, client: &App, resource: &str) -> Result<&'s App> {
+        if !client.may_call.iter().any(|one| one == resource) {
+            return Err(
+                OAuth::InvalidTarget.because("this resource is not in the application's may_call")
+            );
+        }
+        let mut apps = self.settings.apps.iter();
+        apps.find(|api| api.resource.as_deref() == Some(resource))
+            .ok_or(OAuth::InvalidTarget.because("no application has this resource"))
+    }
+
+    /// `client` must have shown its secret.
+    pub(crate) fn admit_service<'l>(
+        &'l self,
+        client: &'l App,
+        resource: Option<&str>,
+    ) -> Result<Service<'l, 's>> {
+        if !client.client_credentials || client.public {
+            return Err(
+                OAuth::GrantTypeOff.because("this application does not have client_credentials")
+            );
+        }
+        let api = match (resource, &client.may_call[..]) {
+            (Some(resource), _) => self.check_call(client, resource),
+            (None, [only]) => self.check_call(client, only),
+            (None, _) => Err(OAuth::InvalidTarget.because("resource is missing")),
+        }?;
+        Ok(Service {
+            login: self,
+            client,
+            api,
+        })
+    }
+
+    /// A service's token holds only while the same secret could get it again.
+    pub(crate) fn is_still_a_service(&self, client: &App, token: &ApiToken) -> bool {
+        self.admit_service(client, Some(&token.aud)).is_ok()
+            && token.owner() == self.name_of_secret(client)
+    }
+
+    fn is_a_services_sub(&self, name: &str) -> bool {
+        let app = name
+            .strip_prefix(SERVICE)
+            .and_then(|id| self.settings.app(id));
+        app.is_some_and(|app| app.client_credentials)
+    }
+
     /// A single-use code holds only while its maker could make it again.
     pub(super) fn holds(&self, code: &SingleUse, user: &User) -> Result<bool> {
         Ok(code.expires > self.now
@@ -514,7 +586,7 @@ impl<'s> Login<'s> {
             && matches!(maker, Maker::Member { app, .. } if admits(app))
     }
 
-    fn name_of_secret(&self, app: &App) -> String {
+    pub(super) fn name_of_secret(&self, app: &App) -> String {
         let hash = app.secret_sha256.map(|hash| hash.to_string());
         self.settings
             .key

@@ -5,15 +5,19 @@
 
 use std::ops::Deref;
 
+use serde::Deserialize;
+
 use super::mint::{RETRY_WITHIN, TOKEN_LIFE};
 use super::{Flow, Locked};
 use crate::ids::SessionId;
 use crate::records::{Authorization, Grant, SingleUse, Use, User, Via};
 use crate::secrets::{Label, same};
-use crate::{Login, Refusal, Result, Secret};
+use crate::{Login, Refusal, Result, Seconds, Secret};
 
 /// How many times one invitation can fetch shares.
 const MOST_ATTEMPTS: u32 = 5;
+/// What a service's `sub` begins with. A person's has only hexadecimal digits.
+pub(super) const SERVICE: &str = "service:";
 
 /// A PIN that was typed for one code, which has not been fetched yet.
 pub(crate) struct Approval(Grant);
@@ -23,6 +27,18 @@ pub(crate) struct Code(pub(super) Grant);
 
 /// An access token that has not expired.
 pub(crate) struct AccessToken(Grant);
+
+/// An access token for an API, with our signature. It may have expired.
+#[derive(Deserialize)]
+pub(crate) struct ApiToken {
+    iss: String,
+    pub(crate) sub: String,
+    pub(crate) aud: String,
+    pub(crate) client_id: String,
+    pub(crate) iat: Seconds,
+    pub(crate) exp: Seconds,
+    jti: String,
+}
 
 /// A chain of refresh tokens, and the one that was presented.
 pub(crate) struct Chain {
@@ -83,6 +99,25 @@ impl Code {
     }
 }
 
+impl AccessToken {
+    /// When it was issued, and when it expires.
+    pub(crate) fn lifetime(&self) -> (Seconds, Seconds) {
+        let until = self.token_until.unwrap_or(self.expires);
+        (until - TOKEN_LIFE, until)
+    }
+}
+
+impl ApiToken {
+    pub(crate) fn is_a_services(&self) -> bool {
+        self.sub.starts_with(SERVICE)
+    }
+
+    /// What it ends with: the `token_hash` of its grant, or the name of its service's secret.
+    pub(crate) fn owner(&self) -> &str {
+        self.jti.split('.').next().unwrap_or_default()
+    }
+}
+
 impl Chain {
     pub(crate) fn presented(&self, login: &Login<'_>) -> Presented {
         let is = |stored: &Option<String>, token: &Secret| {
@@ -120,6 +155,11 @@ impl Login<'_> {
             .map(AccessToken))
     }
 
+    pub(crate) fn api_token(&self, token: &str) -> Option<ApiToken> {
+        let token: ApiToken = self.settings.id_tokens.read_access(token)?;
+        (token.iss == self.settings.issuer.as_str()).then_some(token)
+    }
+
     /// A refresh token names its grant under our MAC. So we know an earlier one without having kept it.
     pub(crate) fn chain(&self, token: &str) -> Result<Option<Chain>> {
         let named = self.settings.key.unpack(Label::Refresh, token, self.now);
@@ -135,8 +175,11 @@ impl Login<'_> {
             }))
     }
 
-    /// The grant of a token of either kind. An access token that has expired still names its chain.
+    /// The grant of a token of any kind. An access token that has expired still names its chain.
     pub(crate) fn grant_of(&self, token: &str) -> Result<Option<Grant>> {
+        if let Some(token) = self.api_token(token) {
+            return self.store.grant_of_token(token.owner());
+        }
         match self.chain(token)? {
             Some(chain) => Ok(Some(chain.grant)),
             None => self.store.grant_of_token(&self.hash_of_token(token)),

@@ -6,13 +6,14 @@ use std::ops::Deref;
 
 use serde_json::{Value, json};
 
-use super::{Admitted, Chain, Code, Flow, Invitable, Presented, Recognised};
+use super::grants::SERVICE;
+use super::{Admitted, Chain, Code, Flow, Invitable, Presented, Recognised, Service};
 use crate::events::What;
 use crate::id_tokens::{Algorithm, Kind};
 use crate::ids::{Maker, SessionId};
 use crate::records::{Authorization, Grant, Session, SingleUse, Use, Via};
 use crate::secrets::Label;
-use crate::settings::Settings;
+use crate::settings::{App, Settings};
 use crate::store::{Codes, Sessions};
 use crate::{DAY, Error, HOUR, Login, MINUTE, Result, Seconds, Secret, budgets, random};
 
@@ -26,6 +27,8 @@ pub(crate) const SHORT_LIFE: Seconds = 5 * MINUTE;
 pub(crate) const TOKEN_LIFE: Seconds = HOUR;
 /// For so long a refresh token gives the same answer again, unless its successor has been used.
 pub(super) const RETRY_WITHIN: Seconds = MINUTE;
+/// Nothing can recall a token from an API that checks it offline.
+const API_TOKEN_LIFE: Seconds = 5 * MINUTE;
 const CODE_LIFE: Seconds = MINUTE;
 /// The screen has two minutes to confirm an approval, and the page then has ten to go on.
 const APPROVAL_LIFE: Seconds = 12 * MINUTE;
@@ -46,6 +49,8 @@ pub(crate) struct Unsigned {
 pub(crate) struct Issued {
     answer: Value,
     id_token: Unsigned,
+    grant: Minted<Grant>,
+    api_token: Option<Unsigned>,
 }
 
 /// What an application can add to its invitation.
@@ -73,7 +78,29 @@ impl Unsigned {
 }
 
 impl Issued {
+    /// Puts a JWT for the API in the place of the access token. Nobody gets that one, and the JWT ends when it does.
+    pub(crate) fn for_audience(mut self, api: Option<Admitted<'_, '_>>) -> Result<Self> {
+        let Some(api) = api else {
+            return Ok(self);
+        };
+        api.expect(&[Flow::Api])?;
+        let (login, grant) = (api.who().login(), &self.grant);
+        let client = login.settings.app(&grant.authorization.client);
+        let (Some(client), Some(owner), true) =
+            (client, &grant.token_hash, grant.device == api.device())
+        else {
+            return Err(mixed_up());
+        };
+        let claims = api.app().claims_of_a_call(client, api.user(), grant);
+        self.answer["expires_in"] = json!(API_TOKEN_LIFE);
+        self.api_token = Some(api_token(login, api.app(), owner, claims));
+        Ok(self)
+    }
+
     pub(crate) fn sign(mut self, settings: &Settings) -> Result<Value> {
+        if let Some(token) = self.api_token {
+            self.answer["access_token"] = json!(token.sign(settings)?);
+        }
         self.answer["id_token"] = json!(self.id_token.sign(settings)?);
         Ok(self.answer)
     }
@@ -331,6 +358,8 @@ impl Admitted<'_, '_> {
         Ok(Issued {
             answer,
             id_token: self.unsigned(Kind::Identity, claims),
+            grant,
+            api_token: None,
         })
     }
 
@@ -350,6 +379,17 @@ impl Admitted<'_, '_> {
             .contains(&self.flow())
             .then_some(())
             .ok_or_else(mixed_up)
+    }
+}
+
+impl Service<'_, '_> {
+    /// The answer of `/token`. Nothing is stored, so a busy service costs no commit.
+    pub(crate) fn token(self) -> Result<Value> {
+        let (login, client, api) = self.into_parts();
+        let claims = json!({ "sub": format!("{SERVICE}{}", client.id), "client_id": client.id });
+        let token = api_token(login, api, &login.name_of_secret(client), claims);
+        let token = token.sign(login.settings)?;
+        Ok(json!({ "token_type": "Bearer", "access_token": token, "expires_in": API_TOKEN_LIFE }))
     }
 }
 
@@ -417,6 +457,20 @@ impl Login<'_> {
             claims: Minted(claims),
         };
         unsigned.sign(self.settings)
+    }
+}
+
+/// RFC 9068, section 2.2. The `jti` names its `owner`, which is a keyed hash and opens nothing.
+fn api_token(login: &Login<'_>, api: &App, owner: &str, mut claims: Value) -> Unsigned {
+    claims["iss"] = json!(login.settings.issuer);
+    claims["aud"] = json!(api.resource);
+    claims["iat"] = json!(login.now);
+    claims["exp"] = json!(login.now + API_TOKEN_LIFE);
+    claims["jti"] = json!(format!("{owner}.{}", random::<16>()));
+    Unsigned {
+        algorithm: api.algorithm,
+        kind: Kind::Access,
+        claims: Minted(claims),
     }
 }
 

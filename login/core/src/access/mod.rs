@@ -61,7 +61,7 @@ mod grants;
 mod mint;
 
 pub use self::gate::{Admitted, Flow, Locked, Recognised};
-pub(crate) use self::gate::{Invitable, Inviter, Member};
-pub(crate) use self::grants::{Chain, Code, Open, Presented};
+pub(crate) use self::gate::{Invitable, Inviter, Member, Service};
+pub(crate) use self::grants::{ApiToken, Chain, Code, Open, Presented};
 pub use self::mint::{ACR, LONGEST_INVITATION};
 pub(crate) use self::mint::{Extras, Issued, Minted, OFFLINE, SHORT_LIFE};

@@ -59,6 +59,9 @@ impl Form {
     }
 
     pub(crate) fn refuse_doubles(&self) -> Result<()> {
+        if self.is_repeated("resource") {
+            return Err(OAuth::InvalidTarget.because("a token is for one resource"));
+        }
         match self.0.values().all(Option::is_some) {
             true => Ok(()),
             false => Err(OAuth::InvalidRequest.because("a parameter appears more than once")),

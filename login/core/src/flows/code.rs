@@ -320,6 +320,7 @@ impl Login<'_> {
                 scopes,
                 nonce: form.owned("nonce"),
                 challenge: form.owned("code_challenge"),
+                resource: self.checked_resource(app, form)?,
                 ..Authorization::default()
             },
             state: form.owned("state"),

@@ -6,10 +6,12 @@
 //! | `code`, `tokens` | an application, a code and then tokens |
 //! | `phone` | another screen, a code |
 //! | `pushed`, `sign` | an application, a signature |
+//! | `apis` | an application or a service, a token for an API; and that API, what the token stands for |
 //! | `password` | an application that knows only passwords, a verdict |
 //! | [`stock`] | MIRACL's browser client, its tokens |
 //! | [`help_desk`] | a member of the help desk, a change of another user |
 
+mod apis;
 mod code;
 pub mod help_desk;
 mod password;

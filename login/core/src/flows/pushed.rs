@@ -16,7 +16,7 @@ const LONGEST_FORM: usize = 48 << 10;
 /// Anybody can push under a public application's id. Such a request has no text to sign.
 const LONGEST_PUBLIC_FORM: usize = 10 << 10;
 /// What `/authorize` reads. The rest of a form is not stored.
-const PARAMETERS: [&str; 14] = [
+const PARAMETERS: [&str; 15] = [
     "authorization_details",
     "code_challenge",
     "code_challenge_method",
@@ -26,6 +26,7 @@ const PARAMETERS: [&str; 14] = [
     "nonce",
     "prompt",
     "redirect_uri",
+    "resource",
     "response_mode",
     "response_type",
     "scope",

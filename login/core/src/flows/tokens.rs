@@ -23,10 +23,12 @@ impl Login<'_> {
     pub fn token(&self, app: &App, form: &Form) -> Result<Value> {
         let issued = match form.required("grant_type", "grant_type is missing")? {
             "authorization_code" => self.redeem(app, form)?,
+            "client_credentials" => return self.service_token(app, form),
             "refresh_token" => self.refresh(app, form)?,
             _ => {
-                return Err(OAuth::UnsupportedGrantType
-                    .because("grant_type must be authorization_code or refresh_token"));
+                return Err(OAuth::UnsupportedGrantType.because(
+                    "grant_type must be authorization_code, refresh_token or client_credentials",
+                ));
             }
         };
         issued.sign(self.settings)
@@ -51,6 +53,13 @@ impl Login<'_> {
     /// Ends a token of either kind, with its grant. One that is unknown has ended already (RFC 7009).
     pub fn revoke_token(&self, app: &App, form: &Form) -> Result<()> {
         let token = form.required("token", "token is missing")?;
+        if self
+            .api_token(token)
+            .is_some_and(|token| token.is_a_services())
+        {
+            return Err(OAuth::UnsupportedTokenType
+                .because("a service's token cannot be revoked, and expires within minutes"));
+        }
         let end = |_: &Locked<'_, '_>, grant: Grant| {
             if grant.authorization.client != app.id {
                 return Err(OAuth::InvalidGrant.because("the token is another application's"));
@@ -74,8 +83,9 @@ impl Login<'_> {
                 }
                 checked => checked.and(Err(DEAD_CODE)),
             };
-            match admitted {
-                Ok(admitted) => admitted.tokens(code).map(Ok),
+            let with_audience = |admitted| Ok((admitted, self.audience(locked, app, &code, form)?));
+            match admitted.and_then(with_audience) {
+                Ok((admitted, api)) => admitted.tokens(code)?.for_audience(api).map(Ok),
                 Err(error) => self.store.end_grant(&code.hash).map(|()| Err(error)),
             }
         };
@@ -92,19 +102,23 @@ impl Login<'_> {
         let refresh = |locked: &Locked<'_, '_>, chain: Chain| {
             let admitted = locked.admit(chain.device, app, Flow::Refresh);
             let Some(admitted) = unless_refused(admitted)? else {
-                return Ok(None);
+                return Ok(Err(DEAD_REFRESH));
+            };
+            // The refresh token stays good after this refusal, whose event must be committed.
+            let api = match self.audience(locked, app, &chain, form) {
+                Err(error) if !error.is_failure() => return Ok(Err(error)),
+                api => api?,
             };
             let hash = chain.hash.clone();
-            let issued = admitted.refreshed(chain, &form.words("scope"))?;
-            if issued.is_none() {
+            let Some(issued) = admitted.refreshed(chain, &form.words("scope"))? else {
                 self.store.end_grant(&hash)?;
                 admitted.note(What::TokenReused)?;
-            }
-            Ok(issued)
+                return Ok(Err(DEAD_REFRESH));
+            };
+            issued.for_audience(api).map(Ok)
         };
         self.with_locked(find, |chain| chain.user, refresh)?
-            .flatten()
-            .ok_or(DEAD_REFRESH)
+            .unwrap_or(Err(DEAD_REFRESH))
     }
 }
 

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::Value;
 
+use super::apis::{make_apis, resource_of};
 use super::model::{self, DESK, Grant, Model, State};
 use super::site::{Approved, app, form, part, site, text};
 use super::world::{Phone, RIGHT, SIGN_IN, World, code_in};
@@ -86,6 +87,15 @@ enum Step {
     Refresh {
         tokens: Pick,
         times: usize,
+        /// For the API of the other application.
+        at_api: bool,
+    },
+    /// The application gets a token of its own for the other one's API.
+    Service {
+        app: usize,
+    },
+    NewSecret {
+        app: usize,
     },
     RevokeToken {
         tokens: Pick,
@@ -181,7 +191,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         8 => (pick(), app(), yes(), mostly()).prop_map(|(device, app, signs, goes_on)| Step::Approve { device, app, signs, goes_on }),
         2 => (pick(), app()).prop_map(|(device, app)| Step::Password { device, app }),
         4 => pick().prop_map(|thing| Step::Present { thing }),
-        6 => (pick(), 1..3_usize).prop_map(|(tokens, times)| Step::Refresh { tokens, times }),
+        9 => (pick(), 1..3_usize, yes()).prop_map(|(tokens, times, at_api)| Step::Refresh { tokens, times, at_api }),
+        2 => app().prop_map(|app| Step::Service { app }),
+        1 => app().prop_map(|app| Step::NewSecret { app }),
         1 => pick().prop_map(|tokens| Step::RevokeToken { tokens }),
         3 => (pick(), yes()).prop_map(|(browser, is_asked_to)| Step::SignOut { browser, is_asked_to }),
         4 => (pick(), prop::option::of(pick())).prop_map(|(tokens, browser)| Step::LogOutByHint { tokens, browser }),
@@ -257,6 +269,8 @@ struct Run {
     /// The cookie that each browser has.
     browsers: [Option<usize>; 3],
     things: Vec<Thing>,
+    /// The tokens of services, each with its application and its end.
+    services: Vec<(Value, usize, Seconds)>,
     /// With the device, the number of the try, and whether its PIN is right.
     counted: Vec<(Counted, usize, usize, bool)>,
     backup: Option<(Vec<u8>, Model)>,
@@ -274,7 +288,8 @@ impl Pick {
 
 impl Run {
     fn new() -> Self {
-        let world = site();
+        let mut world = site();
+        make_apis(&mut world);
         let mut run = Self {
             model: Model {
                 now: world.now.get(),
@@ -286,6 +301,7 @@ impl Run {
             cookies: Vec::new(),
             browsers: [None; 3],
             things: Vec::new(),
+            services: Vec::new(),
             counted: Vec::new(),
             backup: None,
             other_verifier: None,
@@ -347,12 +363,28 @@ impl Run {
                 };
                 self.present(self.thing(thing, is_once)?);
             }
-            Step::Refresh { tokens, times } => {
+            Step::Refresh {
+                tokens,
+                times,
+                at_api,
+            } => {
                 let has_chain = |kind: &Kind| matches!(kind, Kind::Tokens(tokens) if tokens["refresh_token"].is_string());
                 let thing = self.thing(tokens, has_chain)?;
                 for _ in 0..times {
-                    self.refresh(thing);
+                    self.refresh(thing, at_api);
                 }
+            }
+            Step::Service { app } => {
+                let tokens = self.world.login().serve(APPS[app], &[]).unwrap();
+                self.services
+                    .push((tokens, app, self.model.now + 5 * MINUTE));
+            }
+            Step::NewSecret { app } => {
+                let hash = base::sha256(Secret::long().0.as_bytes());
+                self.world
+                    .change_app(APPS[app], |app| app.secret_sha256 = Some(hash));
+                let own = self.services.iter_mut().filter(|(_, of, _)| *of == app);
+                own.for_each(|(_, _, end)| *end = 0);
             }
             Step::RevokeToken { tokens } => {
                 let (thing, tokens) = self.tokens(tokens)?;
@@ -516,9 +548,30 @@ impl Run {
                 "cookie {number} after {after:?}"
             );
         }
+        for (tokens, app, end) in &self.services {
+            let active = [*app, 1 - app].map(|at| login.is_active(APPS[at], tokens));
+            assert_eq!(
+                active,
+                [false, self.model.now < *end],
+                "a service's token after {after:?}"
+            );
+        }
         for (number, thing) in self.things.iter().enumerate() {
             let is_good = works(&|| self.ask(login, thing).map(drop));
-            assert_eq!(is_good, self.holds(thing), "thing {number} after {after:?}");
+            let is_for_an_api = matches!(&thing.kind, Kind::Tokens(tokens) if is_a_jwt(tokens));
+            let holds = self.holds(thing) && !is_for_an_api;
+            assert_eq!(is_good, holds, "thing {number} after {after:?}");
+            if let Kind::Tokens(tokens) = &thing.kind {
+                let Grant { user, app, .. } = self.model.grants[thing.grant];
+                let (own, api) = (app.unwrap(), 1 - app.unwrap());
+                let at_api = is_for_an_api && self.holds(thing) && self.model.may_enter(user, api);
+                let active = [own, api].map(|at| login.is_active(APPS[at], tokens));
+                assert_eq!(
+                    active,
+                    [holds, at_api],
+                    "introspection of thing {number} after {after:?}"
+                );
+            }
             if let Kind::Tokens(tokens) = &thing.kind
                 && tokens["refresh_token"].is_string()
             {
@@ -571,7 +624,7 @@ impl Run {
         Some(self.advance(grant, life, bought))
     }
 
-    fn refresh(&mut self, number: usize) -> Option<()> {
+    fn refresh(&mut self, number: usize, at_api: bool) -> Option<()> {
         let Thing {
             grant,
             stage,
@@ -581,21 +634,38 @@ impl Run {
         else {
             return None;
         };
-        let renewed = self.world.login().renew(self.app_of(grant), tokens, "");
+        let (user, api) = (
+            self.model.grants[grant].user,
+            1 - self.model.grants[grant].app?,
+        );
+        let resource = match at_api {
+            true => resource_of(APPS[api]),
+            false => String::new(),
+        };
+        let renewed = self
+            .world
+            .login()
+            .renew_for(self.app_of(grant), tokens, &resource);
+        if at_api && !self.model.may_enter(user, api) {
+            return expect(renewed, false).map(drop);
+        }
         let Some(renewed) = expect(renewed, self.model.refreshes(grant, stage)) else {
             self.model.grants[grant].has_ended |= self.model.chain_holds(grant);
             return None;
         };
         if stage == self.model.grants[grant].stage {
-            self.advance(grant, HOUR, Kind::Tokens(renewed));
+            assert_eq!(is_a_jwt(&renewed), at_api);
+            let life = if at_api { 5 * MINUTE } else { HOUR };
+            self.advance(grant, life, Kind::Tokens(renewed));
             return Some(());
         }
         let Kind::Tokens(first) = &self.things.iter().rfind(|thing| thing.grant == grant)?.kind
         else {
             return None;
         };
-        for token in ["access_token", "refresh_token"] {
-            assert_eq!(first[token], renewed[token]);
+        assert_eq!(first["refresh_token"], renewed["refresh_token"]);
+        if !at_api && !is_a_jwt(first) {
+            assert_eq!(first["access_token"], renewed["access_token"]);
         }
         Some(())
     }
@@ -1034,6 +1104,10 @@ impl Run {
             _ => None,
         }
     }
+}
+
+fn is_a_jwt(tokens: &Value) -> bool {
+    text(&tokens["access_token"]).contains('.')
 }
 
 /// The login agrees with the model on whether this succeeds, and does not fail.

@@ -6,6 +6,7 @@ use mpin::server::PermitPolicy;
 use mpin::{Challenge, Encoding, IdentityPoint, MasterSecret, Pin, Suite, Token};
 use serde_json::json;
 
+use super::apis::{make_apis, resource_of};
 use super::site::{app, new_browser, site};
 use super::world::{Phone, RIGHT, SIGN_IN, World, master_of};
 use crate::access::Flow;
@@ -28,7 +29,9 @@ fn after(flow: Flow) -> Option<Flow> {
         Flow::Sign => Some(Flow::Password),
         Flow::Password => Some(Flow::Stock),
         Flow::Stock => Some(Flow::StockSign),
-        Flow::StockSign => None,
+        Flow::StockSign => Some(Flow::Api),
+        Flow::Api => Some(Flow::Introspect),
+        Flow::Introspect => None,
     }
 }
 
@@ -48,6 +51,7 @@ impl Kim {
         let (mut world, secret) = (site(), MasterSecret::random().unwrap());
         world.settings.stock = Some(stock_master_of(&secret));
         world.change_app("shop", |shop| shop.groups = vec!["staff".to_owned()]);
+        make_apis(&mut world);
         let phone = world.person("kim", &["staff"]);
 
         // This client's own secret is 1, so its public key is the generator.
@@ -104,6 +108,21 @@ impl Kim {
                     world
                         .login()
                         .redeem_password(app("shop", world), "kim", &password)
+                })
+            }
+            // Here the shop is the API, and the wiki calls it.
+            Flow::Api => {
+                let mut browser = new_browser();
+                world.sign_in_at(&mut browser, &self.phone)?;
+                let tokens = world.tokens(&browser, "wiki", "openid");
+                let shop = resource_of("shop");
+                Box::new(move |world| world.login().renew_for("wiki", &tokens, &shop).map(drop))
+            }
+            Flow::Introspect => {
+                let tokens = world.login().buy("shop", &code()?)?;
+                Box::new(move |world| {
+                    let answer = world.login().ask_about("shop", &tokens["access_token"])?;
+                    Ok(answer.get("sub").map(drop).ok_or(Refusal::SignedOut)?)
                 })
             }
             Flow::Stock => {
@@ -251,7 +270,9 @@ fn no_flow_works_after_any_denial() {
 
 #[test]
 fn each_switch_of_an_application_stops_its_flows_and_no_other() {
-    let switches: [(Switch, &[Flow]); 5] = [
+    let switches: [(Switch, &[Flow]); 7] = [
+        (|shop| shop.resource = None, &[Flow::Api]),
+        (|shop| shop.introspect = false, &[Flow::Introspect]),
         (|shop| shop.refresh_tokens = false, &[Flow::Refresh]),
         (|shop| shop.phone = false, &[Flow::Phone]),
         (|shop| shop.may_sign = false, &[Flow::Sign, Flow::StockSign]),

@@ -69,6 +69,10 @@ async fn serve(call: &Call, endpoint: Endpoint, form: &Form) -> Result<Reply> {
             let app = applications::caller(settings, authorization, form)?;
             call.context.decide(|login| login.token(app, form))?
         }
+        Endpoint::Introspect => {
+            let app = applications::caller(settings, authorization, form)?;
+            call.context.decide(|login| login.introspect(app, form))?
+        }
         Endpoint::Revoke => {
             let app = applications::caller(settings, authorization, form)?;
             call.context.decide(|login| login.revoke_token(app, form))?;

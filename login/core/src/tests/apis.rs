@@ -1,0 +1,315 @@
+//! Tokens for APIs, and each application's own claims. `combining` has their endings.
+
+use serde_json::{Value, json};
+
+use super::site::{app, code_at, form, new_browser, part, request_form, site, text};
+use super::world::{World, refused, says};
+use crate::access::Flow;
+use crate::settings::{App, ClaimRule};
+use crate::users::Person;
+use crate::{Browser, Login, Refusal, Result};
+
+const WIKI: &str = "https://wiki.example/api";
+
+pub(super) fn resource_of(id: &str) -> String {
+    format!("https://{id}.example/api")
+}
+
+/// `shop` and `wiki` become APIs, and each may call the other, also as a service.
+pub(super) fn make_apis(world: &mut World) {
+    for (id, other) in [("shop", "wiki"), ("wiki", "shop")] {
+        world.change_app(id, |app| {
+            (app.resource, app.may_call) = (Some(resource_of(id)), vec![resource_of(other)]);
+            (app.introspect, app.client_credentials) = (true, true);
+        });
+    }
+}
+
+impl Login<'_> {
+    pub(super) fn serve(&self, app: &str, more: &[(&str, &str)]) -> Result<Value> {
+        let fields = [&[("grant_type", "client_credentials")], more].concat();
+        self.token(self.settings.app(app).unwrap(), &form(&fields))
+    }
+
+    pub(super) fn renew_for(&self, app: &str, tokens: &Value, resource: &str) -> Result<Value> {
+        let fields = [
+            ("grant_type", "refresh_token"),
+            ("refresh_token", text(&tokens["refresh_token"])),
+            ("resource", resource),
+        ];
+        self.token(self.settings.app(app).unwrap(), &form(&fields))
+    }
+
+    pub(super) fn is_active(&self, app: &str, tokens: &Value) -> bool {
+        let answer = self.ask_about(app, &tokens["access_token"]).unwrap();
+        assert!(answer["active"] == true || answer == json!({ "active": false }));
+        answer["active"] == true
+    }
+
+    pub(super) fn ask_about(&self, app: &str, token: &Value) -> Result<Value> {
+        let asked = form(&[("token", text(token))]);
+        self.introspect(self.settings.app(app).unwrap(), &asked)
+    }
+}
+
+fn signed_in(groups: &[&str]) -> (World, Browser) {
+    let (mut world, mut browser) = (site(), new_browser());
+    make_apis(&mut world);
+    let phone = world.person("kim", groups);
+    world.sign_in_at(&mut browser, &phone).unwrap();
+    (world, browser)
+}
+
+fn rules(rows: &[[&str; 3]]) -> Vec<ClaimRule> {
+    let rows = rows.iter().map(|row| row.map(str::to_owned));
+    Vec::from_iter(rows.map(|[name, group, value]| ClaimRule { name, group, value }))
+}
+
+#[test]
+fn a_token_for_an_api_opens_nothing_else_and_no_other_token_passes_for_one() {
+    let (mut world, browser) = signed_in(&["staff"]);
+    let back = |world: &World, id, more: &[(&str, &str)]| {
+        let asked = request_form(id, more);
+        world.login().authorize(&asked, &browser).unwrap().url()
+    };
+    let code = code_at(&back(&world, "shop", &[("resource", WIKI)])).unwrap();
+    let tokens = world.login().buy("shop", &code).unwrap();
+    let (login, token) = (world.login(), text(&tokens["access_token"]));
+    let claims = part(token, 1);
+    assert_eq!(part(token, 0)["typ"], "at+jwt");
+    assert_eq!([&claims["aud"], &claims["client_id"]], [WIKI, "shop"]);
+    assert_eq!(tokens["expires_in"], 300);
+    assert!(login.is_active("wiki", &tokens));
+    says(login.claims_for(&tokens), "invalid_token");
+    let hinted = back(&world, "shop", &[("id_token_hint", token)]);
+    assert!(hinted.0.contains("is+not+an+ID+token"));
+    let owner = text(&claims["jti"]).split('.').next().unwrap();
+    let others = [
+        tokens["id_token"].clone(),
+        tokens["refresh_token"].clone(),
+        json!(owner),
+        json!(token[..token.len() - 4]),
+    ];
+    for other in others {
+        let other = json!({ "access_token": other });
+        assert!(!login.is_active("wiki", &other) && !login.is_active("shop", &other));
+    }
+    says(
+        login.ask_about("console", &json!(token)),
+        "does not have introspect",
+    );
+
+    // The chain stays with its resource, and a refusal does not spend it.
+    says(
+        login.renew_for("shop", &tokens, &resource_of("shop")),
+        "for another resource",
+    );
+    let next = login.renew("shop", &tokens, "").unwrap();
+    assert!(login.is_active("wiki", &next) && !login.is_active("wiki", &tokens));
+    let asked = form(&[("token", text(&next["access_token"]))]);
+    says(
+        login.revoke_token(app("wiki", &world), &asked),
+        "another application's",
+    );
+    login.revoke_token(app("shop", &world), &asked).unwrap();
+    assert!(!login.is_active("wiki", &next));
+    drop(login);
+
+    for more in [
+        &[("resource", "https://wiki.example/api/")][..],
+        &[("resource", WIKI); 2],
+    ] {
+        assert!(
+            back(&world, "shop", more)
+                .0
+                .contains("error=invalid_target")
+        );
+    }
+    // An application without `may_call` gets the token that it always got.
+    let code = code_at(&back(&world, "console", &[("resource", WIKI)])).unwrap();
+    let plain = world.login().buy("console", &code).unwrap();
+    world.login().claims_for(&plain).unwrap();
+
+    world.change_app("wiki", |app| app.groups = vec!["admins".to_owned()]);
+    let code = code_at(&back(&world, "shop", &[("resource", WIKI)])).unwrap();
+    says(
+        world.login().buy("shop", &code),
+        "none of this resource's groups",
+    );
+    let events = world.login().events(None, 1).unwrap();
+    assert_eq!(
+        (&*events[0].what, events[0].client.as_deref()),
+        ("not-allowed", Some("wiki"))
+    );
+}
+
+#[test]
+fn a_service_gets_a_token_only_for_its_apis_and_no_person_has_its_sub() {
+    let mut world = site();
+    make_apis(&mut world);
+    let tokens = world.login().serve("shop", &[]).unwrap();
+    let told = world
+        .login()
+        .ask_about("wiki", &tokens["access_token"])
+        .unwrap();
+    assert_eq!([&told["sub"], &told["aud"]], ["service:shop", WIKI]);
+    assert!(
+        tokens
+            .get("id_token")
+            .or(tokens.get("refresh_token"))
+            .is_none()
+    );
+    let login = world.login();
+    says(login.serve("console", &[]), "unauthorized_client");
+    says(login.serve("shop", &[("scope", "openid")]), "invalid_scope");
+    says(
+        login.serve("wiki", &[("resource", WIKI)]),
+        "not in the application's may_call",
+    );
+    let asked = form(&[("token", text(&tokens["access_token"]))]);
+    says(
+        login.revoke_token(app("shop", &world), &asked),
+        "unsupported_token_type",
+    );
+    drop(login);
+
+    let (phone, renamed) = (world.person("kim", &[]), Person::named("service:shop"));
+    world.login().update(phone.name.user(), &renamed).unwrap();
+    world.settings.stock = Some(world.settings.master.clone());
+    let (login, name) = (world.login(), &phone.name);
+    let admit = |flow| {
+        let wiki = app("wiki", &world);
+        login.as_user(name.user(), |locked| {
+            locked.admit(name.id(), wiki, flow).map(drop)
+        })
+    };
+    admit(Flow::Code).unwrap();
+    refused(admit(Flow::Stock), Refusal::NotAllowed);
+    drop(login);
+
+    world.change_app("shop", |app| app.may_call.push("urn:gone".to_owned()));
+    says(world.login().serve("shop", &[]), "resource is missing");
+    says(
+        world.login().serve("shop", &[("resource", "urn:gone")]),
+        "no application has",
+    );
+    world.change_app("shop", |app| app.client_credentials = false);
+    assert!(!world.login().is_active("wiki", &tokens));
+}
+
+#[test]
+fn an_application_gets_its_own_claims_and_only_the_groups_that_concern_it() {
+    let (mut world, browser) = signed_in(&["staff", "admins", "union"]);
+    world.change_app("shop", |app| {
+        app.visible_groups = Some(vec!["staff".to_owned(), "sales".to_owned()]);
+        app.claims = rules(&[
+            ["role", "sales", "Seller"],
+            ["role", "admins", "Admin"],
+            ["role", "staff", "Viewer"],
+            ["till", "sales", "open"],
+        ]);
+    });
+    world.change_app("wiki", |app| {
+        app.scopes = Some(vec!["groups".to_owned()]);
+        app.list_claims = rules(&[
+            ["policy", "staff", "read"],
+            ["policy", "sales", "sell"],
+            ["policy", "admins", "read"],
+            ["policy", "admins", "write"],
+        ]);
+    });
+    let shown = |claims: &Value| {
+        let names = ["groups", "role", "till", "policy", "preferred_username"];
+        json!(names.map(|name| &claims[name]))
+    };
+    let (tokens, login) = (
+        world.tokens(&browser, "shop", "openid groups profile"),
+        world.login(),
+    );
+    for claims in [
+        part(text(&tokens["id_token"]), 1),
+        login.claims_for(&tokens).unwrap(),
+        login.ask_about("shop", &tokens["access_token"]).unwrap(),
+    ] {
+        assert_eq!(
+            shown(&claims),
+            json!([["staff"], "Admin", null, null, "kim"])
+        );
+    }
+    let token = &login.renew_for("shop", &tokens, WIKI).unwrap()["access_token"];
+    for claims in [
+        part(text(token), 1),
+        login.ask_about("wiki", token).unwrap(),
+    ] {
+        assert_eq!(
+            shown(&claims),
+            json!([["staff"], null, null, ["read", "write"], null])
+        );
+        assert_eq!(claims["scope"], "openid groups");
+    }
+
+    // No claim that the login sets anywhere can come from a table.
+    let all = [
+        part(text(&tokens["id_token"]), 1),
+        part(text(token), 1),
+        login.ask_about("wiki", token).unwrap(),
+    ];
+    let names = all
+        .iter()
+        .flat_map(|claims| claims.as_object().unwrap().keys());
+    let names = names
+        .map(String::as_str)
+        .filter(|name| !["role", "policy"].contains(name));
+    for name in names.chain([
+        "Sub", "EMAIL", "nonce", "azp", "cnf", "nbf", "gender", "username",
+    ]) {
+        for key in ["claims", "list_claims"] {
+            let said = mistake(&json!({ key: [{ "name": name, "group": "g", "value": "v" }] }));
+            assert!(said.contains("is a registered claim"), "{name}: {said}");
+        }
+    }
+}
+
+/// What is wrong with a public application that has these keys, beside an API.
+fn mistake(keys: &Value) -> String {
+    let mut table = keys.clone();
+    (table["id"], table["public"]) = (json!("app"), json!(true));
+    let api = json!({ "id": "api", "public": true, "resource": WIKI });
+    let apps: Vec<App> = serde_json::from_value(json!([api, table])).unwrap();
+    App::check_all(&apps).unwrap_err()
+}
+
+#[test]
+fn a_table_with_a_mistake_about_apis_or_claims_is_refused_with_the_reason() {
+    let rule = |name, value| json!([{ "name": name, "group": "staff", "value": value }]);
+    for (keys, reason) in [
+        (json!({ "resource": WIKI }), "already the resource of api"),
+        (json!({ "resource": "shop" }), "must be a full URI"),
+        (
+            json!({ "may_call": ["https://a.example/#b"] }),
+            "must be a full URI",
+        ),
+        (json!({ "introspect": true }), "need a secret"),
+        (
+            json!({ "client_credentials": true, "may_call": [WIKI] }),
+            "need a secret",
+        ),
+        (json!({ "visible_groups": [" staff"] }), "not a valid name"),
+        (
+            json!({ "claims": rule("_claim_names", "v") }),
+            "must begin with a letter",
+        ),
+        (
+            json!({ "claims": rule("name#de", "v") }),
+            "must begin with a letter",
+        ),
+        (json!({ "claims": rule("role", "") }), "visible text"),
+        (
+            json!({ "claims": rule("role", "v"), "list_claims": rule("role", "v") }),
+            "in both",
+        ),
+    ] {
+        let said = mistake(&keys);
+        assert!(said.contains(reason), "{keys}: {said}");
+    }
+}

@@ -1,0 +1,76 @@
+//! Tokens for APIs, as other people's libraries get and check them.
+
+use std::process::Command;
+
+use crate::common::login_site::{ETC, LoginSite};
+use crate::common::process::{Ran, dta};
+use crate::common::visitor::Visitor;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const ORDERS: &str = "https://orders.example";
+
+/// Runs a program beside two APIs, a service and an application, to which Alice has just come back at `CALLBACK`.
+fn runs(site: &LoginSite, mut program: Command) {
+    let apps = [
+        format!("orders --resource {ORDERS} --introspect --list-claim policy staff read"),
+        "stock --resource https://stock.example --introspect --es256".to_owned(),
+        format!("nightly --client-credentials --may-call {ORDERS}"),
+        format!(
+            "shop --redirect https://shop.example/cb --may-call {ORDERS} --visible-group staff \
+             --claim role admins Admin --claim role staff Viewer"
+        ),
+    ];
+    for app in apps {
+        let id = app.split(' ').next().unwrap();
+        site.write(&format!("{id}.secret"), &site.app(&app));
+    }
+    site.enrolled("alice");
+    site.run("user set alice --group staff --group union").ok();
+    let mut browser = Visitor::of(site);
+    browser.sign_in("alice");
+    let back = browser.get(&format!(
+        "/authorize?client_id=shop&response_type=code&scope=openid+groups\
+         &redirect_uri=https://shop.example/cb&resource={ORDERS}"
+    ));
+    let ca = site.path(ETC).join("ca.pem");
+    program
+        .env("DTA", dta())
+        .env("ISSUER", &site.issuer)
+        .env("CALLBACK", back.header("location").unwrap())
+        .envs(["NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"].map(|name| (name, &ca)));
+    Ran::from(program.output().unwrap()).ok();
+}
+
+#[test]
+fn openid_client_gets_tokens_for_an_api_and_jose_checks_them() {
+    let site = LoginSite::start();
+    let mut node = site.command("node", "");
+    node.arg(format!("{ROOT}/login/page/tests/apis.js"));
+    runs(&site, node);
+
+    let file = format!("{ETC}/verifier.toml");
+    let before = site.read(&file);
+    for (change, reason) in [
+        (
+            &*format!("stock --resource {ORDERS}"),
+            "already the resource of orders",
+        ),
+        ("shop --claim sub staff root", "is a registered claim"),
+        ("stock --client-credentials", "needs `may_call`"),
+    ] {
+        let ran = site.run(&format!("app set {change}"));
+        assert!(ran.code != 0 && ran.stderr.contains(reason), "{ran:?}");
+    }
+    assert_eq!(site.read(&file), before);
+    site.run("app set shop --no-claims").ok();
+    assert!(before.contains("Viewer") && !site.read(&file).contains("Viewer"));
+}
+
+#[test]
+#[ignore = "needs Authlib"]
+fn authlib_guards_an_api_by_introspection_and_offline() {
+    let site = LoginSite::start();
+    let mut python = site.command(format!("{ROOT}/target/authlib/bin/python"), "");
+    python.arg(format!("{ROOT}/tests/system/logins/flask_api.py"));
+    runs(&site, python);
+}
