@@ -379,8 +379,8 @@ CONSOLE_PORT=$(free_port)
 CONSOLE=http://localhost:$CONSOLE_PORT/
 printf 'listen = "127.0.0.1:%s"\nurl = "%s"\nissuer = "%s"\nverifier_socket = "console.sock"\n' \
   "$CONSOLE_PORT" "$CONSOLE" "$ISSUER" >"$ETC/console.toml"
-sed -i '1i help_desk.group = "helpdesk"' "$ETC/verifier.toml"
-run dta app add console --public --name Console --group helpdesk --redirect "$CONSOLE"
+sed -i '1i help_desk = { group = "helpdesk", admin_group = "admins" }' "$ETC/verifier.toml"
+run dta app add console --public --name Console --group helpdesk --group admins --redirect "$CONSOLE"
 start console dta console --config "$ETC/console.toml"
 await console listening port_is_open "$CONSOLE_PORT"
 refused 4 groups dta device login --device "$DEMO/login/bob.device" --at "$CONSOLE" --pin-file "$DEMO/login/pin"
@@ -434,7 +434,7 @@ run dta request key --config "$DEMO/shop/customer.toml"
 chapter "Every step passed ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
 
-INVITATION=$(dta user add alice --group helpdesk 2>/dev/null)
+INVITATION=$(dta user add alice --group admins 2>/dev/null)
 cat <<TEXT
 
 Everything stays up until Ctrl-C. In another terminal, from this directory:

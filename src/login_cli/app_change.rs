@@ -67,7 +67,7 @@ pub(super) fn change(
     let is_reload_owed = is_running(&config) && reload(&config).is_err();
     let (way, site) = reach(common, &config)?;
     let old = site.apps.iter().find(|app| app.id == id).cloned();
-    let new = decide(old.clone())?;
+    let (new, old_groups) = (decide(old.clone())?, old.clone().unwrap_or_default().groups);
     App::check_all(new.as_slice()).map_err(refused)?;
     let clash = |apps: &Vec<App>| new.as_ref()?.clash_with(apps);
     if let Some(clash) = [&site.apps, &config.app].into_iter().find_map(clash) {
@@ -127,6 +127,9 @@ pub(super) fn change(
     let mut outcome = sent.map(warn_of_earlier_releases);
     if is_reload_owed {
         outcome = outcome.and_then(|()| reload(&config));
+    }
+    if let Some(new) = new.as_ref().filter(|new| new.groups != old_groups) {
+        common.doubts(&new.groups).warn();
     }
     Ok(Changed {
         issuer: config.issuer,

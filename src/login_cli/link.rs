@@ -31,6 +31,18 @@ pub(crate) struct Common {
     json: bool,
 }
 
+/// The verifier's warnings about a change.
+#[must_use]
+pub(super) struct Doubts(Vec<String>);
+
+impl Doubts {
+    pub(super) fn warn(self) {
+        self.0
+            .iter()
+            .for_each(|doubt| eprintln!("warning: {doubt}"));
+    }
+}
+
 impl Common {
     pub(super) fn path(&self) -> Result<PathBuf> {
         let only_one = || match &logins(Path::new("/"))[..] {
@@ -52,6 +64,25 @@ impl Common {
 
     pub(super) fn config(&self) -> Result<Config> {
         Ok(Config::read(&self.path()?)?)
+    }
+
+    /// About those of these groups that no user has.
+    pub(super) fn doubts(&self, groups: &[String]) -> Doubts {
+        match groups {
+            [] => Doubts(Vec::new()),
+            _ => self.doubts_by(&Order::Doubts(groups.to_vec())),
+        }
+    }
+
+    /// After a change that may have shut out the last one. An operator may have to, so it is not refused.
+    pub(super) fn check_administrators(&self) {
+        self.doubts_by(&Order::CheckAdministrators).warn();
+    }
+
+    /// A verifier that is stopped, or of an earlier release, has none.
+    fn doubts_by(&self, order: &Order) -> Doubts {
+        let asked = self.config().and_then(|config| ask(&config, order));
+        Doubts(asked.unwrap_or_default())
     }
 
     /// Sends the command and prints its result.

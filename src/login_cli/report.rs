@@ -40,6 +40,19 @@ pub(super) fn list(owners: &[Owner]) {
     }
 }
 
+pub(super) fn changes(old: &login::User, new: &login::User) {
+    let changes = old.changes_to(new);
+    if changes.is_empty() {
+        eprintln!("nothing has changed");
+    }
+    changes
+        .iter()
+        .for_each(|change| eprintln!("changed {change}"));
+    for group in old.groups.iter().filter(|group| !new.is_in(group)) {
+        eprintln!("{} is no longer in the group {group}", new.name);
+    }
+}
+
 pub(super) fn owner(
     Owner {
         user,

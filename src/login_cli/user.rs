@@ -12,7 +12,7 @@ use login::settings::Origin;
 use login::users::Person;
 use login::{HOUR, Seconds, Trust, roster};
 use login_server::portal::files::{FILES, POLICY, epoch_of, page};
-use login_server::verifier::operator::{Delivery, Order, Outcome};
+use login_server::verifier::operator::{Delivery, Order, Outcome, Owner};
 use login_server::verifier::{Loaded, database};
 use serde_json::json;
 use time::OffsetDateTime;
@@ -85,8 +85,19 @@ enum Command {
         name: String,
     },
     /// Change a user's mail address, groups, language or real name. An empty value clears the field.
-    #[command(after_help = "Example: dta user set alice --group staff --group admins")]
-    Set(PersonArgs),
+    ///
+    /// --group replaces all of the user's groups. --add-group and --remove-group leave the others as they are.
+    #[command(after_help = "Example: dta user set alice --add-group admins")]
+    Set {
+        #[command(flatten)]
+        person: PersonArgs,
+        /// Put the user into this group too; repeat for several.
+        #[arg(long, value_name = "GROUP", conflicts_with = "groups")]
+        add_group: Vec<String>,
+        /// Take the user out of this group; repeat for several.
+        #[arg(long, value_name = "GROUP", conflicts_with = "groups")]
+        remove_group: Vec<String>,
+    },
     /// Give a user another name. Their `sub` and their devices stay.
     #[command(after_help = "Example: dta user rename alice alice.smith")]
     Rename {
@@ -278,12 +289,29 @@ impl DeliveryArgs {
 }
 
 pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
+    let may_shut_out = matches!(
+        command,
+        Command::Import { .. }
+            | Command::Set { .. }
+            | Command::Remove { .. }
+            | Command::Disable { .. }
+    );
+    let done = carry_out(&common, command);
+    if may_shut_out && done.is_ok() {
+        common.check_administrators();
+    }
+    done
+}
+
+fn carry_out(common: &Common, command: Command) -> Result {
     let about_one = |order| common.order(&order, report::owner).map(drop);
     match command {
-        Command::Add { person, how } => invite(&common, &how, |delivery| {
-            Order::Add(person.into(), delivery)
-        }),
-        Command::Invite { name, how, sms } => invite(&common, &how, |delivery| match sms {
+        Command::Add { person, how } => {
+            let person = Person::from(person);
+            let doubts = common.doubts(person.groups.as_deref().unwrap_or_default());
+            invite(common, &how, |delivery| Order::Add(person, delivery)).map(|()| doubts.warn())
+        }
+        Command::Invite { name, how, sms } => invite(common, &how, |delivery| match sms {
             Some(number) => Order::InviteBySms {
                 name,
                 life: delivery.life,
@@ -321,7 +349,11 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             .order(&Order::List, |all: &Vec<_>| report::list(all))
             .map(drop),
         Command::Show { name } => about_one(Order::Show(name)),
-        Command::Set(person) => about_one(Order::Change(person.into())),
+        Command::Set {
+            person,
+            add_group,
+            remove_group,
+        } => set(common, person.into(), add_group, remove_group),
         Command::Rename { name, to } => about_one(Order::Rename { name, to }),
         Command::Remove { name } => common
             .order(&Order::Remove(name), report::removed)
@@ -386,9 +418,31 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             })
         }
         Command::CheckPage { url, ca_file } => {
-            check_page(&common, &url, Agent::new(ca_file.as_deref())?)
+            check_page(common, &url, Agent::new(ca_file.as_deref())?)
         }
     }
+}
+
+fn set(common: &Common, person: Person, join: Vec<String>, leave: Vec<String>) -> Result {
+    if let Some(group) = join.iter().find(|group| leave.contains(group)) {
+        let both = format!("{group:?} is given to both --add-group and --remove-group");
+        return Err(Error::new(Exit::Usage, both));
+    }
+    let before: Owner = ask(&common.config()?, &Order::Show(person.name.clone()))?;
+    let doubts = common.doubts(person.groups.as_ref().unwrap_or(&join));
+    // A verifier of an earlier release knows only the first.
+    let order = match join.is_empty() && leave.is_empty() {
+        true => Order::Change(person),
+        false => Order::Regroup {
+            person,
+            join,
+            leave,
+        },
+    };
+    let after = common.order(&order, report::owner)?;
+    report::changes(&before.user, &after.user);
+    doubts.warn();
+    Ok(())
 }
 
 fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Order) -> Result {

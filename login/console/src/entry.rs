@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use login::applications::Form;
 use login::help_desk::SESSION_LIFE;
 use login::{MINUTE, Secret};
-use login_server::verifier::help_desk::{Membership, Order};
+use login_server::verifier::help_desk::{Membership, NEEDS_PIN, Order};
 use login_server::verifier::now;
 use service::http::{Reply, read_body, see_other};
 use service::listener::{Host, Visitor};
@@ -28,6 +28,9 @@ use crate::routes::Visit;
 use crate::verifier::{Declined, Verifier};
 
 const SESSION: &str = "session";
+/// Where an administrator sets out to type the PIN for a form, and where they come back.
+const CONFIRM: &str = "/confirm";
+const CONFIRMED: &str = "/confirmed";
 const LONGEST_FORM: usize = 16 << 10;
 const FORM_WITHIN: Duration = Duration::from_secs(15);
 const ALWAYS: [(&str, &str); 4] = [
@@ -51,11 +54,26 @@ struct Session {
     entered: Entered,
     /// Each form carries it, and no other site can know it.
     token: Secret,
+    /// The path and the form that wait for a fresh PIN. Any other page drops them.
+    waiting: Mutex<Option<(String, Form)>>,
 }
 
 impl Session {
     fn is_fresh(&self) -> bool {
         now() < self.entered.claims.auth_time + SESSION_LIFE
+    }
+
+    async fn form_in(&self, body: Incoming) -> Result<Form> {
+        let body = tokio::time::timeout(FORM_WITHIN, read_body(body, LONGEST_FORM)).await;
+        let body = body.ok().and_then(Result::ok);
+        let form = Form::parse(&body.ok_or_else(|| failed("the form did not arrive whole"))?);
+        let token = form.get("token").unwrap_or_default();
+        match token.as_bytes().ct_eq(self.token.0.as_bytes()).into() {
+            true => Ok(form),
+            false => Err(refused(
+                "this form is from an earlier session or another site, so nothing was changed",
+            )),
+        }
     }
 }
 
@@ -110,7 +128,7 @@ impl Console {
         if let ("/", Some(state)) = (path, query.get("state")) {
             return self.admit(head, &query, state).await;
         }
-        let (session, Membership { name, desk }) = match self.session(head).await {
+        let (session, member) = match self.session(head).await {
             Err(Declined::SignedOut) if head.method == Method::GET => {
                 let recent = (SESSION_LIFE - MINUTE).to_string();
                 let wanted = head
@@ -124,50 +142,57 @@ impl Console {
             }
             found => found?,
         };
+        if path == CONFIRM {
+            return self
+                .party
+                .send_to_login(&[("prompt", "login")], CONFIRMED)
+                .await;
+        }
         let logout = self.party.logout(&session.entered).await?;
         let visit = Visit {
             verifier: &self.verifier,
             access_token: &session.entered.access_token,
-            desk: &desk,
+            desk: &member.desk,
             frame: Frame {
-                name: &name,
+                name: &member.name,
+                administers: member.administers,
+                apps: &member.apps,
                 token: &session.token,
                 logout: logout.as_str(),
             },
         };
-        if head.method != Method::POST {
-            return Ok(visit.show(path, &query).await);
-        }
-        let body = tokio::time::timeout(FORM_WITHIN, read_body(body, LONGEST_FORM)).await;
-        let form = Form::parse(
-            &body
-                .ok()
-                .and_then(Result::ok)
-                .ok_or_else(|| failed("the form did not arrive whole"))?,
-        );
-        if !bool::from(
-            form.get("token")
-                .unwrap_or_default()
-                .as_bytes()
-                .ct_eq(session.token.0.as_bytes()),
-        ) {
-            return Err(refused(
-                "this form is from an earlier session or another site, so nothing was changed",
-            ));
-        }
+        let waiting = lock(&session.waiting).take();
+        let (path, form) = match (path, waiting) {
+            _ if head.method == Method::POST => (path.to_owned(), session.form_in(body).await?),
+            (CONFIRMED, Some(waiting)) => waiting,
+            (CONFIRMED, None) => {
+                let none = "no change is waiting for your PIN. If it has not been made, send its form again";
+                return Ok(visit.frame.mistake(409, none));
+            }
+            _ => return Ok(visit.show(path, &query).await),
+        };
         // From here on, a shutdown waits for this request.
         visitor.activity.prove();
-        Ok(visit.act(path, &form).await)
+        let reply = visit.act(&path, &form).await;
+        if reply.status() == NEEDS_PIN {
+            *lock(&session.waiting) = Some((path, form));
+        }
+        Ok(reply)
     }
 
     async fn admit(&self, head: &Parts, query: &Form, state: &str) -> Result<Reply> {
         let Some(entered) = self.party.receive(head, query, state).await? else {
             return Ok(see_other("/"));
         };
+        // The PIN of another administrator at this browser does not confirm the first one's form.
+        let confirmed = self.session_of(head).filter(|old| {
+            entered.wanted == CONFIRMED && old.entered.claims.sub == entered.claims.sub
+        });
         let (session, cookie) = (
             Session {
                 entered,
                 token: Secret::long(),
+                waiting: Mutex::new(confirmed.and_then(|old| lock(&old.waiting).take())),
             },
             Secret::long(),
         );
@@ -185,11 +210,13 @@ impl Console {
             .set_cookie(wanted, SESSION, &cookie.0, SESSION_LIFE))
     }
 
+    fn session_of(&self, head: &Parts) -> Option<Arc<Session>> {
+        let hash = base::sha256(self.party.cookie(head, SESSION)?.as_bytes());
+        lock(&self.sessions).get(&hash).cloned()
+    }
+
     async fn session(&self, head: &Parts) -> Result<(Arc<Session>, Membership), Declined> {
-        let cookie = self.party.cookie(head, SESSION);
-        let hash = cookie.map(|cookie| base::sha256(cookie.as_bytes()));
-        let session = hash.and_then(|hash| lock(&self.sessions).get(&hash).cloned());
-        let session = session.ok_or(Declined::SignedOut)?;
+        let session = self.session_of(head).ok_or(Declined::SignedOut)?;
         let membership = self.membership(&session).await?;
         Ok((session, membership))
     }

@@ -1,4 +1,4 @@
-//! The process `dta console`: plain HTML forms, with which a help desk gives orders to the verifier.
+//! The process `dta console`: plain HTML forms, with which a help desk and administrators give orders to the verifier.
 //!
 //! The console holds no secret but its TLS key and its members' sessions, and decides nothing. It is an application of
 //! the login, and sends each order to the verifier with the access token of the member who gave it.
@@ -10,6 +10,7 @@ mod entry;
 mod pages;
 pub mod party;
 mod routes;
+mod terms;
 mod verifier;
 
 use std::net::SocketAddr;
@@ -93,6 +94,7 @@ impl Config {
             group,
             application: self.client_id().to_owned(),
             protected_groups: Vec::new(),
+            admin_group: None,
         });
         Ok(Verifier { socket, claimed })
     }

@@ -1,8 +1,13 @@
 //! The console's pages. Whatever a user, an application or the verifier has said goes through [`escape`].
 
+pub(crate) mod administration;
+
+use std::collections::BTreeMap;
+
 use base::html::escape;
 use login::api::DeviceView;
 use login::applications::Form;
+use login::ids::UserId;
 use login::mail::moment;
 use login::{Event, Secret, State, Tally};
 use login_server::link::HTML;
@@ -14,9 +19,14 @@ use qrcode::QrCode;
 use qrcode::render::svg;
 use service::http::{Reply, reply};
 
+const NO_EVENTS: &str = "Nothing has happened yet.";
+
 /// What every page of a session has.
 pub(crate) struct Frame<'a> {
     pub(crate) name: &'a str,
+    pub(crate) administers: bool,
+    /// The names of the applications, by their ids.
+    pub(crate) apps: &'a BTreeMap<String, String>,
     pub(crate) token: &'a Secret,
     pub(crate) logout: &'a str,
 }
@@ -113,7 +123,7 @@ impl Frame<'_> {
             "{}<dl class=\"figures\">{figures}</dl><h2>Health</h2><ul>{parts}</ul><h2>Logins by day</h2>{}<h2>Latest events</h2>{}",
             search(""),
             chart(days),
-            event_table(events, true)
+            self.event_table(events, NO_EVENTS)
         );
         self.page(200, "Overview", &content)
     }
@@ -172,7 +182,14 @@ impl Frame<'_> {
             ("Name", user.display_name().unwrap_or_default()),
             ("Mail address", user.email.clone().unwrap_or_default()),
             ("Same address", shares_address_with.join(", ")),
-            ("Groups", user.groups.join(", ")),
+            (
+                "Groups",
+                if self.administers {
+                    String::new()
+                } else {
+                    user.groups.join(", ")
+                },
+            ),
         ];
         let facts = each(
             facts.iter().filter(|(_, text)| !text.is_empty()),
@@ -181,7 +198,7 @@ impl Frame<'_> {
         let form = |path, content: &str| self.form(path, &(hidden("name", &user.name) + content));
         let actions = match (shield, user.is_disabled()) {
             (Some(group), _) => format!(
-                "<p>Only an operator can change a member of the group {}.</p>",
+                "<p>Only an administrator or an operator can change a member of the group {}.</p>",
                 escape(group)
             ),
             (_, true) => form("/enable", "<button class=\"main\">Enable</button>"),
@@ -219,14 +236,16 @@ impl Frame<'_> {
             ]
         };
         let content = format!(
-            "<dl class=\"facts\"><dt>State</dt><dd>{state}</dd>{facts}</dl><div class=\"actions\">{actions}</div><h2>Devices</h2>{}<h2>Events</h2>{}",
+            "<dl class=\"facts\"><dt>State</dt><dd>{state}</dd>{facts}</dl><div class=\"actions\">{actions}</div>{}<h2>Devices</h2>{}<h2>Events</h2>{}",
+            each(self.administers.then_some(user), |user| self
+                .administration_of(user)),
             table(
                 "Devices",
                 &["Device", "State", "Added", "Last used", "Action"],
                 devices.iter().rev().map(row),
                 "This user has not set up a device yet."
             ),
-            event_table(events, false)
+            self.event_table(events, NO_EVENTS)
         );
         self.page(200, &user.name, &content)
     }
@@ -234,7 +253,8 @@ impl Frame<'_> {
     pub(crate) fn revoking(&self, owner: &Owner, device: &DeviceView) -> Reply {
         let fields = hidden("name", &owner.user.name)
             + &hidden("device", &device.identity.to_string())
-            + "<label class=\"tick\"><input type=\"checkbox\" name=\"lost\" checked>It is lost or stolen</label><button class=\"main\">Revoke for good</button>";
+            + &tick("lost", "It is lost or stolen", true)
+            + "<button class=\"main\">Revoke for good</button>";
         let content = format!(
             "<p>This device of {} is signed out at once, and can never sign in again.</p>{}",
             link(&owner.user.name),
@@ -245,24 +265,18 @@ impl Frame<'_> {
 
     /// `typed` fills the form again after a `mistake`.
     pub(crate) fn adding(&self, typed: &Form, mistake: Option<&str>) -> Reply {
-        let fields = [
-            ("name", "User name", "required"),
-            ("full_name", "Full name", ""),
-            ("email", "Mail address", ""),
-        ];
-        let fields = each(fields, |(name, label, rule)| {
-            let value = escape(typed.get(name).unwrap_or_default());
-            format!(
-                "<label>{label}<input name=\"{name}\" value=\"{value}\" autocomplete=\"off\" {rule}></label>"
+        let values = ["name", "full_name", "email"].map(|name| typed.get(name).unwrap_or_default());
+        let fields = person_fields(values)
+            + &alert(mistake)
+            + &tick(
+                "mail",
+                "Send the invitation by mail",
+                typed.get("mail").is_some(),
             )
-        });
-        let said = each(mistake, |mistake| {
-            format!("<p id=\"message\" role=\"alert\">{}</p>", sentence(mistake))
-        });
-        let rest = "<label class=\"tick\"><input type=\"checkbox\" name=\"mail\">Send the invitation by mail</label><button class=\"main\">Add and invite</button>";
+            + "<button class=\"main\">Add and invite</button>";
         let content = format!(
             "<p>Applications take the mail address as verified. If an import keeps the users, add this person to its list too, or it disables them.</p>{}",
-            self.form("/add", &[&fields, &said, rest].concat())
+            self.form("/add", &fields)
         );
         self.page(mistake.map_or(200, |_| 409), "Add a user", &content)
     }
@@ -302,6 +316,39 @@ impl Frame<'_> {
         )
     }
 
+    /// Newest first.
+    fn event_table(&self, events: &[Event], if_empty: &str) -> String {
+        let row = |event: &Event| {
+            let detail = each(&event.detail, |text| {
+                format!("<small>{}</small>", escape(text))
+            });
+            vec![
+                moment(event.at),
+                self.told(event) + &detail,
+                escape(&event.address),
+            ]
+        };
+        let rows = events.iter().rev().map(row);
+        table("Events", &["Time", "Event", "From"], rows, if_empty)
+    }
+
+    fn told(&self, event: &Event) -> String {
+        let app = (event.client.as_ref()).map(|id| escape(self.apps.get(id).unwrap_or(id)));
+        let user = match event.user.parse::<UserId>() {
+            Ok(_) => "<em>(removed user)</em>".to_owned(),
+            Err(_) => link(&event.user),
+        };
+        let Some(sentence) = event.sentence() else {
+            return escape(&[&*event.what, &event.user].join(" "));
+        };
+        // A name may contain a placeholder, so no text is searched twice.
+        let app = app.as_deref().unwrap_or("<em>(unknown application)</em>");
+        let parts = sentence
+            .split("{user}")
+            .map(|part| part.replace("{app}", app));
+        Vec::from_iter(parts).join(&user) + "."
+    }
+
     fn form(&self, path: &str, content: &str) -> String {
         format!(
             "<form method=\"post\" action=\"{path}\">{}{content}</form>",
@@ -311,8 +358,12 @@ impl Frame<'_> {
 
     fn page(&self, status: u16, title: &str, content: &str) -> Reply {
         let [name, logout] = [self.name, self.logout].map(escape);
+        let more = match self.administers {
+            true => "<a href=\"/groups\">Groups</a><a href=\"/apps\">Applications</a>",
+            false => "",
+        };
         let links = format!(
-            "<nav><a href=\"/\">Overview</a><a href=\"/users\">Users</a><a href=\"/add\">Add a user</a><a href=\"{logout}\">Sign out {name}</a></nav>"
+            "<nav><a href=\"/\">Overview</a><a href=\"/users\">Users</a><a href=\"/add\">Add a user</a>{more}<a href=\"{logout}\">Sign out {name}</a></nav>"
         );
         page(status, title, &links, content)
     }
@@ -322,9 +373,9 @@ fn page(status: u16, title: &str, links: &str, content: &str) -> Reply {
     let title = escape(title);
     let text = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
-         <meta name=\"color-scheme\" content=\"light dark\"><title>{title} · Help desk</title>\
+         <meta name=\"color-scheme\" content=\"light dark\"><title>{title} · Console</title>\
          <link rel=\"icon\" href=\"/icon.svg\"><link rel=\"stylesheet\" href=\"/console.css\">\
-         <header><span><img src=\"/icon.svg\" alt=\"\" width=\"28\" height=\"28\">Help desk</span>{links}</header>\
+         <header><span><img src=\"/icon.svg\" alt=\"\" width=\"28\" height=\"28\">Console</span>{links}</header>\
          <main><h1>{title}</h1>{content}</main></html>"
     );
     reply(status, HTML, text.into(), None)
@@ -364,30 +415,6 @@ fn chart(days: &[Tally]) -> String {
         "<ol class=\"chart\">{bars}</ol><p class=\"legend\">{}{}Days end at midnight UTC.</p>",
         badge(true, "logins"),
         badge(false, "wrong PINs")
-    )
-}
-
-/// Newest first.
-fn event_table(events: &[Event], with_users: bool) -> String {
-    let row = |event: &Event| {
-        let user = (with_users && !event.user.is_empty()).then(|| link(&event.user));
-        let about = [&event.client, &event.detail]
-            .into_iter()
-            .flatten()
-            .map(|text| escape(text));
-        let about = Vec::from_iter(user.into_iter().chain(about)).join(" · ");
-        vec![
-            moment(event.at),
-            escape(&event.what),
-            about,
-            escape(&event.address),
-        ]
-    };
-    table(
-        "Events",
-        &["Time", "Event", "About", "From"],
-        events.iter().rev().map(row),
-        "Nothing has happened yet.",
     )
 }
 
@@ -433,6 +460,33 @@ fn link(name: &str) -> String {
     format!("<a href=\"{}\">{}</a>", address_of(name), escape(name))
 }
 
+/// With the values of the name, the full name and the address.
+fn person_fields([name, full_name, email]: [&str; 3]) -> String {
+    input("name", "User name", name, "required")
+        + &input("full_name", "Full name", full_name, "")
+        + &input("email", "Mail address", email, "")
+}
+
+fn input(name: &str, label: &str, value: &str, rule: &str) -> String {
+    let value = escape(value);
+    format!(
+        "<label>{label}<input name=\"{name}\" value=\"{value}\" autocomplete=\"off\" {rule}></label>"
+    )
+}
+
+fn tick(name: &str, label: &str, is_set: bool) -> String {
+    let checked = if is_set { " checked" } else { "" };
+    format!(
+        "<label class=\"tick\"><input type=\"checkbox\" name=\"{name}\"{checked}>{label}</label>"
+    )
+}
+
+fn alert(mistake: Option<&str>) -> String {
+    each(mistake, |mistake| {
+        format!("<p id=\"message\" role=\"alert\">{}</p>", sentence(mistake))
+    })
+}
+
 fn hidden(name: &str, value: &str) -> String {
     format!(
         "<input type=\"hidden\" name=\"{name}\" value=\"{}\">",
@@ -446,7 +500,8 @@ fn sentence(message: &str) -> String {
         .split_once("; ")
         .filter(|(_, advice)| advice.contains("`dta "))
         .map_or(message, |(what, _)| what);
-    format!("Reason: {}.", escape(plain))
+    let stop = if plain.ends_with('?') { "" } else { "." };
+    format!("Reason: {}{stop}", escape(plain))
 }
 
 fn in_query(text: &str) -> String {

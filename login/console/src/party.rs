@@ -45,6 +45,7 @@ pub struct Entered {
 
 #[derive(Deserialize)]
 pub struct Claims {
+    pub sub: String,
     pub preferred_username: String,
     pub auth_time: Seconds,
     pub dtas: Vec<String>,

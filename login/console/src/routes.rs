@@ -1,7 +1,9 @@
 //! Which order each address and each form of the console stands for.
 
+mod administration;
+
+use base::Exit;
 use base::error::refused;
-use base::{Exit, Result};
 use login::Secret;
 use login::applications::Form;
 use login::help_desk::{Change, Newcomer};
@@ -12,10 +14,13 @@ use serde::de::DeserializeOwned;
 use service::http::{Reply, see_other};
 
 use crate::pages::{self, Frame};
-use crate::verifier::Verifier;
+use crate::verifier::{Declined, Verifier};
 
 const MOST_FOUND: u32 = 50;
 const DAYS: u16 = 14;
+const NOTHING_HERE: &str = "there is nothing at this address";
+
+type Page = Result<Reply, Declined>;
 
 /// One request of a member.
 pub(crate) struct Visit<'a> {
@@ -58,7 +63,8 @@ impl Visit<'_> {
                             most: 50,
                         })
                         .await?;
-                    frame.user(&owner, &events, self.desk.shield_of(&owner.user))
+                    let shield = self.desk.shield_of(&owner.user);
+                    frame.user(&owner, &events, shield.filter(|_| !frame.administers))
                 }
                 "/revoke" => {
                     let owner = self.owner(field("name")).await?;
@@ -68,11 +74,13 @@ impl Visit<'_> {
                         .find(|device| device.identity.to_string() == field("device"));
                     frame.revoking(
                         &owner,
-                        device.ok_or_else(|| refused("this user has no such device"))?,
+                        device.ok_or_else(|| {
+                            Declined::Other(refused("this user has no such device"))
+                        })?,
                     )
                 }
                 "/add" => frame.adding(query, None),
-                _ => frame.mistake(404, "there is nothing at this address"),
+                _ => self.show_to_administrator(path, query).await?,
             })
         };
         self.explained(page.await)
@@ -83,13 +91,9 @@ impl Visit<'_> {
         let by_mail = form.get("mail").is_some();
         let change = match (path, form.get("device")) {
             ("/add", _) => {
-                let user = Newcomer {
-                    name: field("name"),
-                    full_name: field("full_name"),
-                    email: field("email"),
-                };
+                let user = newcomer(form);
                 return match self.order(Order::Add { user, by_mail }).await {
-                    Err(error) if error.exit() == Exit::Refused => {
+                    Err(Declined::Other(error)) if error.exit() == Exit::Refused => {
                         self.frame.adding(form, Some(&error.to_string()))
                     }
                     added => self.explained(added.map(|added| self.frame.invited(&added))),
@@ -102,7 +106,7 @@ impl Visit<'_> {
                 device: device.to_owned(),
                 lost: form.get("lost").is_some(),
             },
-            _ => return self.frame.mistake(404, "there is nothing at this address"),
+            _ => return self.explained(self.act_for_administrator(path, form).await),
         };
         let is_invitation = matches!(change, Change::Invite { .. });
         let order = Order::Change {
@@ -116,24 +120,35 @@ impl Visit<'_> {
         })
     }
 
-    fn explained(&self, page: Result<Reply>) -> Reply {
-        page.unwrap_or_else(|error| {
-            self.frame.mistake(
-                if error.exit() == Exit::Refused {
-                    409
-                } else {
-                    503
-                },
-                &error.to_string(),
-            )
-        })
+    fn explained(&self, page: Page) -> Reply {
+        match page {
+            Ok(page) => page,
+            Err(Declined::NeedsPin) => self.frame.asking_for_pin(),
+            Err(declined) => {
+                let error = base::Error::from(declined);
+                let status = match error.exit() {
+                    Exit::Refused => 409,
+                    _ => 503,
+                };
+                self.frame.mistake(status, &error.to_string())
+            }
+        }
     }
 
-    async fn owner(&self, name: &str) -> Result<Owner> {
+    async fn owner(&self, name: &str) -> Result<Owner, Declined> {
         self.order(Order::Show(name.to_owned())).await
     }
 
-    async fn order<T: DeserializeOwned>(&self, order: Order) -> Result<T> {
-        Ok(self.verifier.order(self.access_token, order).await?)
+    async fn order<T: DeserializeOwned>(&self, order: Order) -> Result<T, Declined> {
+        self.verifier.order(self.access_token, order).await
+    }
+}
+
+fn newcomer(form: &Form) -> Newcomer {
+    let field = |name| form.get(name).unwrap_or_default().trim().to_owned();
+    Newcomer {
+        name: field("name"),
+        full_name: field("full_name"),
+        email: field("email"),
     }
 }

@@ -9,7 +9,7 @@ use http::Request;
 use http::header::AUTHORIZATION;
 use login::Secret;
 use login::settings::HelpDesk;
-use login_server::verifier::help_desk::{Order, Sent};
+use login_server::verifier::help_desk::{NEEDS_PIN, Order, Sent};
 use serde::de::DeserializeOwned;
 use service::http::exchange;
 use tokio::net::UnixStream;
@@ -28,6 +28,8 @@ pub(crate) struct Verifier {
 pub(crate) enum Declined {
     /// The token is of no use any more, so the person needs to log in again.
     SignedOut,
+    /// The order grants something, and the administrator's PIN is not fresh.
+    NeedsPin,
     /// The person is no member, the order has a mistake, or the verifier has failed.
     Other(Error),
 }
@@ -36,6 +38,7 @@ impl From<Declined> for Error {
     fn from(declined: Declined) -> Self {
         match declined {
             Declined::SignedOut => refused("your session has ended, so nothing was changed"),
+            Declined::NeedsPin => refused("this needs your PIN again, so nothing was changed"),
             Declined::Other(error) => error,
         }
     }
@@ -76,6 +79,7 @@ impl Verifier {
         match reply.status().as_u16() {
             200 => serde_json::from_slice(reply.body()).map_err(|error| broken(&error)),
             401 => Err(Declined::SignedOut),
+            NEEDS_PIN => Err(Declined::NeedsPin),
             403 | 409 => Err(Declined::Other(refused(text()))),
             _ => Err(Declined::Other(failed(text()))),
         }

@@ -1,6 +1,8 @@
 //! The kinds of event. Operators' programs read their names, which `docs/formats/login.md` explains.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+use crate::records::Event;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumString)]
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum What {
     UserAdded,
@@ -8,6 +10,11 @@ pub(crate) enum What {
     UserDisabled,
     UserEnabled,
     UserRemoved,
+
+    /// The user of these is the administrator.
+    AppAdded,
+    AppChanged,
+    AppRemoved,
 
     Invited,
     Enrolled,
@@ -53,5 +60,63 @@ pub(crate) enum What {
 impl What {
     pub(crate) fn name(self) -> &'static str {
         self.into()
+    }
+
+    fn sentence(self) -> &'static str {
+        match self {
+            Self::UserAdded => "{user} was added",
+            Self::UserChanged => "{user} was changed",
+            Self::UserDisabled => "{user} was disabled",
+            Self::UserEnabled => "{user} was enabled",
+            Self::UserRemoved => "A user was removed",
+            Self::AppAdded => "{user} added the application {app}",
+            Self::AppChanged => "{user} changed the application {app}",
+            Self::AppRemoved => "{user} removed the application {app}",
+            Self::Invited => "{user} was invited to set up a device",
+            Self::Enrolled => "{user} set up a device",
+            Self::Moved => "A device of {user} got a new key",
+            Self::Removed => "A device of {user} was removed",
+            Self::Revoked => "A device of {user} was revoked",
+            Self::RevokedHere => "A device of {user} was revoked here, and the D-TAs were not told",
+            Self::Blocked => "The D-TA {app} blocked a device of {user}",
+            Self::Unblocked => "The D-TA {app} no longer blocks a device of {user}",
+            Self::Login => "{user} typed the right PIN",
+            Self::WrongPin => "A wrong PIN was typed on a device of {user}",
+            Self::Locked => "A device of {user} was locked after too many wrong PINs",
+            Self::BadProof => "Somebody tried to sign in as {user} without the device",
+            Self::ProofRequired => "A device of {user} was refused, because it sent no proof",
+            Self::UnprovenLimit => "{user} has no more tries on devices that send no proof",
+            Self::Token => "{user} signed in to {app}",
+            Self::TokenRevoked => "{app} gave up its tokens for {user}",
+            Self::TokenReused => {
+                "A token of {user} at {app} was used twice, so that access has ended"
+            }
+            Self::PasswordUsed => "{user} signed in to {app} with a one-time password",
+            Self::Approved => "{user} let another screen sign in to {app}",
+            Self::Signed => "{user} signed a text for {app}",
+            Self::NotAllowed => "{user} is in no group that {app} lets in",
+            Self::Logout => "{user} signed out",
+            Self::LogoutSent => "{app} was told that {user} has signed out",
+            Self::LogoutDropped => "{app} could not be told that {user} has signed out",
+            Self::UnknownApplication => "An unknown application called",
+            Self::WrongSecret => "{app} called with a wrong secret",
+            Self::UnknownRedirect => "{app} named an address to return to that is not registered",
+            Self::RequestRefused => "A request of {app} to sign somebody in was refused",
+            Self::CallRefused => "A call of {app} was refused",
+            Self::LogoutRefused => "A request of {app} to sign somebody out was refused",
+            Self::LogoutFailed => "{app} did not take a logout",
+            Self::WrongHost => "The portal was asked for another site",
+            Self::MailDropped => "A mail to {user} could not be sent",
+            Self::EventsDropped => {
+                "{user} caused so many events that the rest of this day's are missing"
+            }
+        }
+    }
+}
+
+impl Event {
+    /// What has happened, with `{user}` and `{app}` in the place of those names. `None` for a later release's event.
+    pub fn sentence(&self) -> Option<&'static str> {
+        self.what.parse().ok().map(What::sentence)
     }
 }

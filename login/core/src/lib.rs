@@ -53,7 +53,7 @@ pub use directory::{devices, imports, invitations, roster, users};
 pub(crate) use error::unless_refused;
 pub use error::{Error, OAuth, Refusal, Result};
 pub use flows::pin::{Counted, Tested};
-pub use flows::{help_desk, stock};
+pub use flows::{administration, help_desk, stock};
 pub use proof::sessions::Browser;
 pub use proof::tries::Finished;
 pub use records::{Event, State, Tally, User};

@@ -105,14 +105,22 @@ pub struct HelpDesk {
     pub application: String,
     #[serde(default)]
     pub protected_groups: Vec<String>,
+    /// The administrators. They can touch everybody, and change groups and applications.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin_group: Option<String>,
 }
 
 impl HelpDesk {
+    /// The groups whose members are out of the help desk's reach.
+    pub fn shields(&self) -> impl Iterator<Item = &String> {
+        let protected = self.protected_groups.iter().chain(&self.admin_group);
+        [&self.group].into_iter().chain(protected)
+    }
+
     /// The group that puts this user out of the help desk's reach. A slip in its case must not lift that.
     pub fn shield_of(&self, user: &User) -> Option<&String> {
-        let mut shields = [&self.group].into_iter().chain(&self.protected_groups);
         let own = Vec::from_iter(user.groups.iter().map(|group| folded(group)));
-        shields.find(|group| own.contains(&folded(group)))
+        self.shields().find(|group| own.contains(&folded(group)))
     }
 }
 

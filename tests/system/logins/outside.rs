@@ -4,6 +4,7 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use super::rotation;
+use crate::common::clock::{Clock, Monotonic};
 use crate::common::login_site::{ETC, LoginSite};
 use crate::common::process::{Ran, Server, chromium, dta, free_port};
 
@@ -140,6 +141,20 @@ fn an_old_form_logs_in_through_slapd_by_the_guide() {
 #[test]
 fn a_help_desk_works_in_the_console() {
     in_chromium(&LoginSite::start(), "console");
+}
+
+#[test]
+fn an_administrator_does_a_weeks_work_in_the_console() {
+    let mut site = LoginSite::start();
+    site.clock = Some(Clock::new(&site.path("clock"), Monotonic::Stays));
+    site.configure(
+        "verifier",
+        "help_desk = { group = 'desk', admin_group = 'root' }",
+    );
+    site.start_verifier();
+    let mut story = story(&site, "administrator");
+    // Only the verifier goes by that clock.
+    Ran::from(story.env_remove("LD_PRELOAD").output().unwrap()).ok();
 }
 
 #[test]

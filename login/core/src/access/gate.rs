@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Recognised`] | the device may log in, and its user is enabled |
 //! | [`Admitted`] | that, and the application may use this flow and lets the user in |
-//! | [`Member`] | that, for a member of the help desk at the console |
+//! | [`Member`] | that, for a member of the help desk or an administrator, at the console |
 //! | [`Service`] | the application may call this API in its own name. It has no user, and needs no lock |
 //! | [`Invitable`] | the maker may invite this user |
 //!
@@ -22,7 +22,10 @@ use crate::ids::{DeviceId, Maker, MasterId, UserId};
 use crate::records::{Device, SingleUse, State, User};
 use crate::secrets::Label;
 use crate::settings::{App, HelpDesk, Master};
-use crate::{Error, Login, OAuth, Refusal, Result, budgets};
+use crate::{Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, budgets};
+
+/// An administrator can grant something for this long after typing the PIN.
+pub const PIN_IS_FRESH: Seconds = 5 * MINUTE;
 
 /// A way in which an application learns who somebody is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,10 +64,14 @@ pub struct Admitted<'tx, 's> {
     flow: Flow,
 }
 
-/// A member of the help desk, at the console.
+/// A member of the help desk or an administrator, at the console.
 pub(crate) struct Member<'tx> {
     user: User,
+    device: DeviceId,
     desk: &'tx HelpDesk,
+    /// The group that lets them in.
+    group: &'tx String,
+    has_fresh_pin: bool,
 }
 
 /// An application that may call an API in its own name.
@@ -163,21 +170,24 @@ impl<'s> Locked<'_, 's> {
         })
     }
 
-    /// The locked user as a member of the help desk, at the console's application.
+    /// The locked user as an administrator, or else as a member of the help desk, at the console's application.
     pub(crate) fn member<'tx>(
         &'tx self,
         device: DeviceId,
         desk: &'tx HelpDesk,
+        typed_pin_at: Seconds,
     ) -> Result<Member<'tx>> {
         let app = self.login.settings.app(&desk.application);
         let admitted = self.admit(device, app.ok_or(Refusal::SignedOut)?, Flow::Code)?;
-        match admitted.user().is_in(&desk.group) {
-            true => Ok(Member {
-                user: admitted.who.user,
-                desk,
-            }),
-            false => Err(Refusal::NotAllowed.into()),
-        }
+        let mut groups = desk.admin_group.iter().chain([&desk.group]);
+        let group = groups.find(|group| admitted.user().is_in(group));
+        Ok(Member {
+            group: group.ok_or(Refusal::NotAllowed)?,
+            user: admitted.who.user,
+            device,
+            desk,
+            has_fresh_pin: self.login.now < typed_pin_at + PIN_IS_FRESH,
+        })
     }
 
     /// The locked user, if `inviter` may invite them.
@@ -194,7 +204,7 @@ impl<'s> Locked<'_, 's> {
                     id: own.id,
                     name: own.name.clone(),
                 };
-                (maker, Some(member.desk.group.clone()))
+                (maker, Some(member.group.clone()))
             }
         };
         if user.is_disabled() {
@@ -300,9 +310,46 @@ impl Member<'_> {
         &self.user
     }
 
-    /// Refuses a user whom the help desk cannot change.
+    pub(crate) fn administers(&self) -> bool {
+        self.desk.admin_group.as_ref() == Some(self.group)
+    }
+
+    pub(crate) fn expect_to_administer(&self) -> Result<()> {
+        let only = || Error::Mistake("only an administrator can do this".to_owned());
+        self.administers().then_some(()).ok_or_else(only)
+    }
+
+    /// Refuses an administrator whose PIN is not fresh, with [`Refusal::StaleRequest`].
+    pub(crate) fn expect_to_grant(&self) -> Result<()> {
+        match self.administers() && !self.has_fresh_pin {
+            true => Err(Refusal::StaleRequest.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Before a change that shuts `user` out.
+    pub(crate) fn expect_another(&self, user: &User) -> Result<()> {
+        match user.id == self.user.id {
+            true => Err(locks_out()),
+            false => Ok(()),
+        }
+    }
+
+    /// After a change, in its transaction: refuses it if this member no longer gets in, by the same device and group.
+    pub(crate) fn expect_to_stay(&self, login: &Login<'_>) -> Result<()> {
+        let app = login.settings.app(&self.desk.application);
+        let app = app.ok_or(Refusal::SignedOut)?;
+        match login.check_entry(self.device, self.user.id, app, Flow::Code) {
+            Ok(user) if user.is_in(self.group) => Ok(()),
+            Ok(_) | Err(Error::Refused(_)) => Err(locks_out()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Refuses a user whom the help desk cannot change. An administrator reaches everybody.
     pub(crate) fn expect_to_reach(&self, user: &User) -> Result<()> {
-        let Some(group) = self.desk.shield_of(user) else {
+        let shield = self.desk.shield_of(user);
+        let Some(group) = shield.filter(|_| !self.administers()) else {
             return Ok(());
         };
         let why = match *group == self.desk.group {
@@ -310,10 +357,15 @@ impl Member<'_> {
             false => format!("is in the protected group {group}"),
         };
         Err(Error::Mistake(format!(
-            "{} {why}, so only an operator can change this user",
+            "{} {why}, so only an administrator or an operator can change this user",
             user.name
         )))
     }
+}
+
+fn locks_out() -> Error {
+    let why = "this would lock you out, so only another administrator or an operator can do it";
+    Error::Mistake(why.to_owned())
 }
 
 impl<'l, 's> Service<'l, 's> {
@@ -555,13 +607,12 @@ impl<'s> Login<'s> {
                 let is_member = |member: User| self.is_still_a_member(&member, maker, made_with);
                 // A console that runs as the verifier's user may have named the group, so the settings can lack it.
                 let desk = self.settings.help_desk.as_ref();
-                self.store.find_user(*id)?.is_some_and(is_member)
-                    && !user.is_in(group)
-                    && desk.is_none_or(|desk| {
-                        desk.group == group
-                            && desk.application == *app
-                            && desk.shield_of(user).is_none()
-                    })
+                let reaches = desk.map_or(!user.is_in(group), |desk| {
+                    desk.application == *app
+                        && (desk.admin_group.as_deref() == Some(group)
+                            || (desk.group == group && desk.shield_of(user).is_none()))
+                });
+                reaches && self.store.find_user(*id)?.is_some_and(is_member)
             }
             Maker::Device(maker) => self.store.device(*maker)?.is_some_and(|device| {
                 let mut masters = [&self.settings.master]
@@ -571,6 +622,18 @@ impl<'s> Login<'s> {
                     && masters.any(|master| self.key_of(master, device.master).is_some())
             }),
         })
+    }
+
+    /// Whether the console has administrators, and none of them is enabled and let in by its application.
+    pub fn lacks_an_administrator(&self) -> Result<bool> {
+        let desk = self.settings.help_desk.as_ref();
+        let Some((desk, group)) = desk.and_then(|desk| Some((desk, desk.admin_group.as_ref()?)))
+        else {
+            return Ok(false);
+        };
+        let app = self.settings.app(&desk.application);
+        let gets_in = |user: &User| !user.is_disabled() && app.is_some_and(|app| app.admits(user));
+        Ok(!self.store.users_in(group, 0, u32::MAX)?.iter().any(gets_in))
     }
 
     /// Whether the user whom `maker` names would still get into the console, as a member of the group `made_with`.

@@ -60,7 +60,7 @@ mod gate;
 mod grants;
 mod mint;
 
-pub use self::gate::{Admitted, Flow, Locked, Recognised};
+pub use self::gate::{Admitted, Flow, Locked, PIN_IS_FRESH, Recognised};
 pub(crate) use self::gate::{Invitable, Inviter, Member, Service};
 pub(crate) use self::grants::{ApiToken, Chain, Code, Open, Presented};
 pub use self::mint::{ACR, LONGEST_INVITATION};

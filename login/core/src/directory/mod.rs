@@ -1,6 +1,7 @@
 //! Who the users are, and which devices they have.
 
 pub mod devices;
+mod groups;
 pub mod imports;
 pub mod invitations;
 mod moves;

@@ -100,7 +100,7 @@ impl Person {
 
 impl User {
     /// What differs in `new`, such as `email "a@b" to "c@d"`.
-    pub(crate) fn changes_to(&self, new: &Self) -> Vec<String> {
+    pub fn changes_to(&self, new: &Self) -> Vec<String> {
         let fields = |user: &Self| {
             [
                 ("name", Some(user.name.clone())),
@@ -280,7 +280,7 @@ impl Login<'_> {
         })
     }
 
-    fn replace(&self, before: Option<&User>, user: User) -> Result<User> {
+    pub(super) fn replace(&self, before: Option<&User>, user: User) -> Result<User> {
         match before {
             None => self.note(What::UserAdded, user.id, None, None)?,
             Some(old) if *old == user => return Ok(user),

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::access::PIN_IS_FRESH;
 use crate::access::{Inviter, Locked, Member};
 use crate::ids::UserId;
 use crate::invitations::Invitation;
@@ -31,6 +32,16 @@ pub struct Newcomer {
     pub email: String,
 }
 
+impl Newcomer {
+    pub(super) fn person(&self) -> Person {
+        Person {
+            email: Some(self.email.clone()),
+            full_name: Some(self.full_name.clone()),
+            ..Person::named(&self.name)
+        }
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Change {
@@ -41,7 +52,7 @@ pub enum Change {
 }
 
 impl Login<'_> {
-    /// The member whose token this is. A member may read everything.
+    /// The member whose token this is. A member may read all about users.
     ///
     /// # Errors
     /// [`Refusal::NotAllowed`] for somebody outside the group, and another refusal if the token is of no use any more.
@@ -52,18 +63,15 @@ impl Login<'_> {
     /// Adds a user and invites them. With another's name or address, the new user would be that person wherever an
     /// application goes by one of those.
     pub fn add_for(&self, badge: Badge<'_>, new: &Newcomer, by_mail: bool) -> Result<Invitation> {
-        let person = Person {
-            email: Some(new.email.clone()),
-            full_name: Some(new.full_name.clone()),
-            ..Person::named(&new.name)
-        };
+        let person = new.person();
         person.check().map_err(Error::Mistake)?;
         // This reads every user, so it holds no lock. Whoever slips in meanwhile is no older than the new user.
         self.member(badge)?;
-        self.refuse_look_alikes(new)?;
+        self.refuse_look_alikes(new, None)?;
         self.atomically(|| {
             self.lock_for_name(&person.name)?;
             self.as_member(badge, None, |member| {
+                member.expect_to_grant()?;
                 let user = self.add(&person)?;
                 self.invite_as(&Inviter::Member(member), user.id, INVITATION_LIFE, by_mail)
             })
@@ -82,13 +90,17 @@ impl Login<'_> {
             member.expect_to_reach(&user)?;
             match change {
                 Change::Invite { by_mail } => {
+                    member.expect_to_grant()?;
                     let inviter = Inviter::Member(member);
                     return self
                         .invite_as(&inviter, user.id, INVITATION_LIFE, *by_mail)
                         .map(Some);
                 }
                 Change::Disable => self.disable(user.id)?,
-                Change::Enable => self.enable(user.id)?,
+                Change::Enable => {
+                    member.expect_to_grant()?;
+                    self.enable(user.id)?
+                }
                 Change::Revoke { device, lost } => {
                     let ending = if *lost {
                         Ending::Lost
@@ -98,12 +110,12 @@ impl Login<'_> {
                     self.revoke(&user, std::slice::from_ref(device), ending)?
                 }
             }
-            Ok(None)
+            member.expect_to_stay(self).map(|()| None)
         })
     }
 
     /// Runs `work` in one transaction with the check of the token, and with the locks of the member and of `other`.
-    fn as_member<T>(
+    pub(super) fn as_member<T>(
         &self,
         Badge { desk, token }: Badge<'_>,
         other: Option<UserId>,
@@ -123,14 +135,29 @@ impl Login<'_> {
             }
         };
         self.as_user_with(find()?.user, other, |locked: &Locked<'_, '_>| {
-            work(&locked.member(find()?.device, desk)?)
+            let token = find()?;
+            work(&locked.member(token.device, desk, token.began)?)
         })
     }
 
-    fn refuse_look_alikes(&self, new: &Newcomer) -> Result<()> {
-        let wanted = [("name", &new.name), ("mail address", &new.email)];
-        let wanted = wanted.map(|(kind, text)| (kind, could_pass_for(text)));
+    /// `own` is the user who shall have this name and address. What they have already is not in question.
+    pub(super) fn refuse_look_alikes(&self, new: &Newcomer, own: Option<&User>) -> Result<()> {
+        let (name, email) = (
+            own.map(|own| &own.name),
+            own.and_then(|own| own.email.as_ref()),
+        );
+        let wanted = [
+            ("name", &new.name, name),
+            ("mail address", &new.email, email),
+        ];
+        let wanted = wanted
+            .into_iter()
+            .filter(|(_, text, old)| Some(*text) != *old);
+        let wanted = Vec::from_iter(wanted.map(|(kind, text, _)| (kind, could_pass_for(text))));
         self.store.each_name(|name, email| {
+            if own.is_some_and(|own| own.name == name) {
+                return Ok(());
+            }
             let taken = wanted
                 .iter()
                 .find(|(_, passes)| passes(name) || email.is_some_and(passes));

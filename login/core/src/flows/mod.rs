@@ -10,7 +10,9 @@
 //! | `password` | an application that knows only passwords, a verdict |
 //! | [`stock`] | MIRACL's browser client, its tokens |
 //! | [`help_desk`] | a member of the help desk, a change of another user |
+//! | [`administration`] | an administrator, a change of groups or applications |
 
+pub mod administration;
 mod apis;
 mod code;
 pub mod help_desk;

@@ -59,10 +59,19 @@ impl Store<'_> {
 
     /// The last `most` events, for all users or for this one, oldest first.
     pub(crate) fn events(&self, user: Option<UserId>, most: u32) -> Result<Vec<Event>> {
-        let (filter, values): (_, Values<'_>) = match &user {
-            Some(user) => ("WHERE user = ?2", &[&most, user]),
-            None => ("", &[&most]),
-        };
+        match &user {
+            Some(user) => self.last_events("WHERE user = ?2", &[&most, user]),
+            None => self.last_events("", &[&most]),
+        }
+    }
+
+    /// The same for the events that are about this application and no user.
+    pub(crate) fn complaints(&self, app: &str, most: u32) -> Result<Vec<Event>> {
+        self.last_events("WHERE user = '' AND client = ?2", &[&most, &app])
+    }
+
+    /// The first of `values` is how many.
+    fn last_events(&self, filter: &str, values: Values<'_>) -> Result<Vec<Event>> {
         let sql = format!(
             "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail
              FROM event {filter} ORDER BY at DESC, rowid DESC LIMIT ?1"

@@ -97,6 +97,21 @@ impl Store<'_> {
         self.select(&filter, &[&folded, &typed, &as_a_name, &most])
     }
 
+    /// By name. Unlike `LIKE`, `replace` heeds the case on both databases.
+    pub(crate) fn users_in(&self, group: &str, skip: u32, most: u32) -> Result<Vec<User>> {
+        let quoted = serde_json::json!(group).to_string();
+        let filter = "WHERE replace(groups, ?1, '') != groups ORDER BY folded LIMIT ?2 OFFSET ?3";
+        let mut found: Vec<User> = self.select(filter, &[&quoted, &most, &skip])?;
+        found.retain(|user| user.is_in(group));
+        Ok(found)
+    }
+
+    /// Each list of groups, with the number of users who have it. No MAC is checked, so nothing is decided by it.
+    pub(crate) fn count_by_groups(&self) -> Result<Vec<(Vec<String>, u32)>> {
+        let sql = "SELECT groups, count(*) FROM user GROUP BY groups";
+        self.rows(sql, &[], |row| Ok((column(row, 0)?, column(row, 1)?)))
+    }
+
     /// By name.
     pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<UserId>> {
         self.column(&format!("{NEWCOMERS} ORDER BY folded"), &[&now])

@@ -8,9 +8,10 @@ use proptest::sample::select;
 use serde_json::Value;
 
 use super::apis::{make_apis, resource_of};
-use super::model::{self, DESK, Grant, Model, State};
+use super::model::{self, DESK, Grant, Model, ROOT, State};
 use super::site::{Approved, app, form, part, site, text};
 use super::world::{Phone, RIGHT, SIGN_IN, World, code_in};
+use crate::administration::UserOrder;
 use crate::api::Purpose;
 use crate::help_desk::Change;
 use crate::ids::{SessionId, UserId};
@@ -22,12 +23,14 @@ use crate::{
 };
 
 const APPS: [&str; 3] = ["shop", "wiki", "console"];
-const GROUPS: [&[&str]; 5] = [
+const GROUPS: [&[&str]; 7] = [
     &[],
     &["staff"],
     &["staff", DESK],
     &[DESK],
     &["staff", "admins"],
+    &[ROOT],
+    &[DESK, ROOT],
 ];
 
 /// Picks one of whatever there is by then, counting back from the newest.
@@ -153,6 +156,13 @@ enum Step {
         user: Pick,
         invites: bool,
     },
+    /// At the console, somebody puts a user into one group or takes them out of it.
+    Administer {
+        member: Pick,
+        user: Pick,
+        group: &'static str,
+        joins: bool,
+    },
     Import {
         without: Pick,
     },
@@ -209,6 +219,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         4 => (pick(), select(&GROUPS[..])).prop_map(|(user, groups)| Step::Groups { user, groups }),
         2 => (app(), select(&GROUPS[..3])).prop_map(|(app, groups)| Step::AppGroups { app, groups }),
         6 => (pick(), pick(), mostly()).prop_map(|(member, user, invites)| Step::HelpDesk { member, user, invites }),
+        5 => (pick(), pick(), select(&["staff", DESK, ROOT][..]), yes()).prop_map(|(member, user, group, joins)| Step::Administer { member, user, group, joins }),
         1 => pick().prop_map(|without| Step::Import { without }),
         1 => Just(Step::NewKey),
         1 => Just(Step::Backup),
@@ -307,7 +318,7 @@ impl Run {
             other_verifier: None,
             numbers: 0..,
         };
-        for groups in [GROUPS[0], GROUPS[1], GROUPS[2]] {
+        for groups in [GROUPS[5], GROUPS[1], GROUPS[2]] {
             run.add_user(groups);
         }
         (0..3).for_each(|number| run.sign_in(number, number));
@@ -495,6 +506,12 @@ impl Run {
                 user,
                 invites,
             } => self.help(member, self.user(user)?, invites)?,
+            Step::Administer {
+                member,
+                user,
+                group,
+                joins,
+            } => self.administer(member, self.user(user)?, group, joins)?,
             Step::Import { without } => self.import(self.user(without)?),
             Step::NewKey if self.model.old_key_until.is_none() => {
                 self.world.rotate();
@@ -889,12 +906,11 @@ impl Run {
             .unwrap();
     }
 
-    /// Somebody, if possible a member, opens the console and gives an order.
-    fn help(&mut self, member: Pick, user: usize, invites: bool) -> Option<()> {
+    /// Somebody, if possible a member, opens the console. Returns that user and their token.
+    fn open_console(&mut self, member: Pick) -> Option<(usize, Secret)> {
         let is_members = |one: &usize| {
-            self.model.users[self.model.devices[*one].user]
-                .groups
-                .contains(&DESK)
+            let groups = &self.model.users[self.model.devices[*one].user].groups;
+            groups.contains(&DESK) || groups.contains(&ROOT)
         };
         let of_members = self
             .known_devices()
@@ -907,6 +923,36 @@ impl Run {
             session,
             ..Browser::default()
         });
+        Some((self.model.devices[device].user, token))
+    }
+
+    fn administer(
+        &mut self,
+        member: Pick,
+        user: usize,
+        group: &'static str,
+        joins: bool,
+    ) -> Option<()> {
+        let (member, token) = self.open_console(member)?;
+        let order = match joins {
+            true => UserOrder::Join(group.to_owned()),
+            false => UserOrder::Leave(group.to_owned()),
+        };
+        let done =
+            self.world
+                .login()
+                .administer(self.world.badge(&token), self.users[user], &order);
+        let locks_out = member == user && group == ROOT && !joins;
+        expect(done, self.model.may_help(member, user, true) && !locks_out)?;
+        let groups = &mut self.model.users[user].groups;
+        groups.retain(|one| *one != group);
+        groups.extend(joins.then_some(group));
+        self.model.follow_groups();
+        Some(())
+    }
+
+    fn help(&mut self, member: Pick, user: usize, invites: bool) -> Option<()> {
+        let (member, token) = self.open_console(member)?;
         let change = if invites {
             Change::Invite { by_mail: false }
         } else {
@@ -916,8 +962,14 @@ impl Run {
             self.world
                 .login()
                 .change_for(self.world.badge(&token), self.users[user], &change);
-        let member = self.model.devices[device].user;
-        let may = self.model.may_help(member, user) && (!invites || self.model.is_enabled(user));
+        let may = self
+            .model
+            .may_help(member, user, self.model.is_root(member))
+            && if invites {
+                self.model.is_enabled(user)
+            } else {
+                member != user
+            };
         match expect(done, may)? {
             Some(made) => self.invited(user, Some(member), &made.url, made.expires),
             None => self.model.disable(user, false),
@@ -1021,6 +1073,7 @@ impl Run {
         let grant = Grant {
             user,
             member,
+            is_by_root: member.is_some_and(|member| self.model.is_root(member)),
             is_invitation: true,
             ..Grant::default()
         };

@@ -7,7 +7,8 @@ use crate::{DAY, MINUTE, Seconds};
 
 pub(super) const DESK: &str = "desk";
 const CONSOLE: usize = 2;
-const PROTECTED: [&str; 2] = [DESK, "admins"];
+pub(super) const ROOT: &str = "root";
+const PROTECTED: [&str; 3] = [DESK, "admins", ROOT];
 
 #[derive(Clone, Default)]
 pub(super) struct Model {
@@ -77,6 +78,8 @@ pub(super) struct Grant {
     pub(super) is_invitation: bool,
     /// The member of the help desk who made it.
     pub(super) member: Option<usize>,
+    /// Whether that member made it as an administrator.
+    pub(super) is_by_root: bool,
     /// When the PIN was typed.
     pub(super) began: Seconds,
     /// Grows with each secret that takes the place of the one before: approval, code, tokens, and each refresh.
@@ -109,7 +112,14 @@ impl Model {
         wanted.is_empty() || wanted.iter().any(|group| own.contains(group))
     }
 
-    pub(super) fn may_help(&self, member: usize, user: usize) -> bool {
+    pub(super) fn is_root(&self, user: usize) -> bool {
+        self.users[user].groups.contains(&ROOT)
+    }
+
+    pub(super) fn may_help(&self, member: usize, user: usize, as_root: bool) -> bool {
+        if as_root {
+            return self.is_root(member) && self.may_enter(member, CONSOLE);
+        }
         let is_protected = |group| PROTECTED.contains(group);
         self.users[member].groups.contains(&DESK)
             && self.may_enter(member, CONSOLE)
@@ -268,7 +278,7 @@ impl Model {
             grant.app.is_some_and(|app| !now.may_enter(grant.user, app))
                 || grant
                     .member
-                    .is_some_and(|member| !now.may_help(member, grant.user))
+                    .is_some_and(|member| !now.may_help(member, grant.user, grant.is_by_root))
         });
     }
 

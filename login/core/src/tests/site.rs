@@ -16,6 +16,7 @@ use crate::users::Person;
 use crate::{Browser, Login, Result, Secret};
 
 /// The applications `shop` and `wiki` have every flow. The group `desk` works in `console`, and cannot touch `admins`.
+/// The group `root` administers.
 pub(super) fn site() -> World {
     let mut world = World::new();
     let plain = |id: &str| App {
@@ -39,6 +40,7 @@ pub(super) fn site() -> World {
         group: "desk".to_owned(),
         application: "console".to_owned(),
         protected_groups: vec!["admins".to_owned()],
+        admin_group: Some("root".to_owned()),
     });
     world
 }

@@ -98,6 +98,7 @@ pub struct HelpDeskTable {
     application: Option<String>,
     #[serde(default)]
     protected_groups: Vec<String>,
+    admin_group: Option<String>,
     users: Option<Vec<base::User>>,
 }
 
@@ -107,6 +108,7 @@ impl HelpDeskTable {
             group: self.group.clone(),
             application: self.application.as_deref().unwrap_or("console").to_owned(),
             protected_groups: self.protected_groups.clone(),
+            admin_group: self.admin_group.clone(),
         }
     }
 }
@@ -340,9 +342,12 @@ impl Config {
             ),
             (
                 !(self.help_desk.iter())
-                    .flat_map(|desk| desk.protected_groups.iter().chain([&desk.group]))
-                    .all(|text| is_name(text)),
+                    .all(|desk| desk.settings().shields().all(|text| is_name(text))),
                 "each group of `[help_desk]` must be a name of visible text, without blanks around it",
+            ),
+            (
+                (self.help_desk.iter()).any(|desk| desk.admin_group.as_ref() == Some(&desk.group)),
+                "`help_desk.admin_group` must be another group than `help_desk.group`",
             ),
             (
                 self.stock_clients && self.stock_files().is_none(),

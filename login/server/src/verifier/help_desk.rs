@@ -1,6 +1,7 @@
 //! The console's socket: what a member of the help desk can order through it. [`login::help_desk`] decides each order,
 //! by the member's own access token.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,12 +11,15 @@ use login::settings::HelpDesk;
 use login::{Error, Refusal, Result, Secret};
 use serde::{Deserialize, Serialize};
 
+use super::administration;
 use super::operator::{self, Answer, deliver};
 use super::state::Verifier;
 
 pub(super) const LONGEST_ORDER: usize = 64 << 10;
 /// Of users or events in one answer, and of days.
-const MOST_ROWS: u16 = 500;
+pub(super) const MOST_ROWS: u16 = 500;
+/// The status of an order that needs a fresh PIN.
+pub const NEEDS_PIN: u16 = 428;
 
 /// A request's body.
 #[derive(Serialize, Deserialize)]
@@ -53,12 +57,19 @@ pub enum Order {
         name: String,
         change: Change,
     },
+    Administer(administration::Order),
 }
 
 #[derive(Serialize, Deserialize)]
 pub struct Membership {
     pub name: String,
+    /// Without `admin_group`, which a console of an earlier release does not know. That group is among the protected ones.
     pub desk: HelpDesk,
+    #[serde(default)]
+    pub administers: bool,
+    /// The names of the applications, by their ids.
+    #[serde(default)]
+    pub apps: BTreeMap<String, String>,
 }
 
 /// Beside the operator socket: `console.sock` for `operator.sock`.
@@ -102,6 +113,7 @@ pub(super) async fn answer(
                 );
                 (403, only)
             }
+            Error::Refused(Refusal::StaleRequest) => (NEEDS_PIN, String::new()),
             Error::Refused(refusal) if refusal.status() < 500 => (401, refusal.to_string()),
             Error::Mistake(text) => (409, text),
             other => (500, other.to_string()),
@@ -116,10 +128,21 @@ async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> 
     let context = &verifier.context(&format!("console {}", member.name));
     let reading = match order {
         Order::Enter => {
+            let mut desk = badge.desk.clone();
+            let admin_group = desk.admin_group.take();
+            let administers = admin_group.iter().any(|group| member.is_in(group));
+            desk.protected_groups.extend(admin_group);
+            let apps = context.settings.apps.iter();
+            let apps = apps.filter_map(|app| Some((app.id.clone(), app.name.clone()?)));
             return Ok(Answer::Membership(Membership {
                 name: member.name,
-                desk: badge.desk.clone(),
+                desk,
+                administers,
+                apps: apps.collect(),
             }));
+        }
+        Order::Administer(order) => {
+            return administration::carry_out(context, badge, order).map(Answer::Administration);
         }
         Order::Status => operator::Order::Status,
         Order::Days(count) => operator::Order::Days(count.min(MOST_ROWS)),

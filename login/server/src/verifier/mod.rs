@@ -3,6 +3,7 @@
 //! It holds the server share, the keys that sign ID tokens, and the database. Portals, the console and operators reach
 //! it over Unix sockets. The crate `login` makes the decisions. This module speaks HTTP, calls the D-TAs and sends mail.
 
+pub mod administration;
 mod applications;
 mod call;
 mod chores;

@@ -27,6 +27,7 @@ pub(crate) const LONGEST_ORDER: usize = 64 << 20;
 /// What every release answers to an order that it does not know.
 pub const UNKNOWN_ORDER: &str =
     "the verifier does not recognise this command; restart it after an upgrade";
+const NO_ADMINISTRATOR: &str = "no administrator gets into the console; give an enabled user the group `help_desk.admin_group` with `dta user set NAME --add-group`";
 /// After this many failures in a row, the remaining invitations are printed instead.
 const MAIL_PATIENCE: u32 = 3;
 
@@ -54,6 +55,12 @@ pub enum Order {
     /// Returns the user as they were.
     Remove(String),
     Change(Person),
+    /// The same, and then adds and removes single groups.
+    Regroup {
+        person: Person,
+        join: Vec<String>,
+        leave: Vec<String>,
+    },
     Disable(String),
     Enable(String),
     Revoke {
@@ -87,6 +94,10 @@ pub enum Order {
     },
     /// Returns a [`Tally`] for each of the last days.
     Days(u16),
+    /// Returns a warning for each of these groups that no user has.
+    Doubts(Vec<String>),
+    /// Returns a warning if no administrator gets into the console.
+    CheckAdministrators,
     /// These return [`Apps`].
     Apps,
     ChangeApp(Box<AppCommand>),
@@ -174,6 +185,8 @@ pub(super) enum Answer {
     Days(Vec<Tally>),
     Apps(Apps),
     Membership(Membership),
+    Warnings(Vec<String>),
+    Administration(super::administration::Answer),
     /// With its length.
     #[serde(skip)]
     Backup(File, u64),
@@ -218,6 +231,21 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             login.check_language(&person)?;
             login.save(&person).map(drop)
         })?,
+        Order::Regroup {
+            person,
+            join,
+            leave,
+        } => change(context, &person.name, |login, user| {
+            login.check_language(&person)?;
+            login.regroup(user.id, &person, &join, &leave).map(drop)
+        })?,
+        Order::Doubts(groups) => {
+            Answer::Warnings(context.on_store(|login| login.doubts_about(&groups))?)
+        }
+        Order::CheckAdministrators => {
+            let lacks = context.on_store(|login| login.lacks_an_administrator())?;
+            Answer::Warnings(Vec::from_iter(lacks.then(|| NO_ADMINISTRATOR.to_owned())))
+        }
         Order::Search { text, most } => {
             let found = context.on_store(|login| login.search(&text, most))?;
             Answer::Owners(found.into_iter().map(Owner::from).collect())
@@ -332,7 +360,7 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
     })
 }
 
-fn change_apps(context: &Context, change: AppChange<'_>) -> Result<Answer> {
+pub(super) fn change_apps(context: &Context, change: AppChange<'_>) -> Result<Answer> {
     block_in_place(|| {
         context.noting(context.verifier.step(Occasion::Change(change)))?;
         let standing = lock(&context.verifier.standing);

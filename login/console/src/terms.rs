@@ -1,0 +1,75 @@
+//! The keys of an application that its form shows, and how a filled form becomes their values.
+
+use login::administration::Terms;
+use login::applications::Form;
+use serde_json::json;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Text,
+    /// One value in each line.
+    List,
+    Switch,
+}
+
+pub(crate) struct Field {
+    /// As in an `[[app]]` table.
+    pub(crate) key: &'static str,
+    pub(crate) kind: Kind,
+    pub(crate) label: &'static str,
+}
+
+const fn field(key: &'static str, kind: Kind, label: &'static str) -> Field {
+    Field { key, kind, label }
+}
+
+/// The keys that are not here keep what an operator has given them.
+pub(crate) const FIELDS: &[Field] = &[
+    field("name", Kind::Text, "Name that people see"),
+    field(
+        "redirect",
+        Kind::List,
+        "Addresses to return to after signing in, one in each line",
+    ),
+    field(
+        "logout_redirect",
+        Kind::List,
+        "Addresses to return to after signing out, one in each line",
+    ),
+    field(
+        "backchannel_logout",
+        Kind::Text,
+        "Address at which it hears of a logout",
+    ),
+    field(
+        "groups",
+        Kind::List,
+        "Groups that may enter, one in each line. Without any, everybody may",
+    ),
+    field(
+        "refresh_tokens",
+        Kind::Switch,
+        "People stay signed in, with refresh tokens",
+    ),
+    field(
+        "phone",
+        Kind::Switch,
+        "A phone may sign somebody in on another screen",
+    ),
+];
+
+pub(crate) fn of(form: &Form) -> Terms {
+    let value = |Field { key, kind, .. }: &Field| {
+        let text = form.get(key).map(str::trim).filter(|text| !text.is_empty());
+        match kind {
+            Kind::Text => json!(text),
+            Kind::Switch => json!(text.is_some()),
+            Kind::List => {
+                let lines = text.unwrap_or_default().lines().map(str::trim);
+                lines.filter(|line| !line.is_empty()).collect()
+            }
+        }
+    };
+    let entry = |field: &Field| (field.key.to_owned(), value(field));
+    FIELDS.iter().map(entry).collect()
+}

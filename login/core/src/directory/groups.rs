@@ -1,0 +1,118 @@
+//! Groups of users. A group is only a name that some users have, so a slip in that name makes another group.
+
+use std::collections::BTreeMap;
+
+use crate::ids::UserId;
+use crate::names::{folded, shortened};
+use crate::records::{Person, User};
+use crate::{Error, Login, Result};
+
+/// Of the groups in one warning.
+const MOST_SUGGESTED: usize = 3;
+
+impl Login<'_> {
+    /// Each group that somebody has, with the number of its members.
+    pub fn groups(&self) -> Result<BTreeMap<String, u32>> {
+        let mut sizes = BTreeMap::new();
+        for (groups, users) in self.store.count_by_groups()? {
+            for group in groups {
+                *sizes.entry(group).or_default() += users;
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// By name: `most` members, after the first `skip`.
+    pub fn members(&self, group: &str, skip: u32, most: u32) -> Result<Vec<User>> {
+        self.store.users_in(group, skip, most)
+    }
+
+    /// Updates the user, who keeps their name, and then adds and removes single groups. The other groups stay.
+    pub fn regroup(
+        &self,
+        user: UserId,
+        person: &Person,
+        join: &[String],
+        leave: &[String],
+    ) -> Result<User> {
+        self.as_user(user, |_| {
+            let before = self.store.user(user)?;
+            let user = person.applied_to(before.clone());
+            let mut groups = user.groups.clone();
+            for group in leave.iter().filter(|group| !user.is_in(group)) {
+                // Whoever mistypes this believes that they have taken a right away.
+                if let Some(advice) = did_you_mean(group, &groups) {
+                    return Err(Error::Mistake(format!(
+                        "{} is not in the group {:?}; {advice}",
+                        user.name,
+                        shortened(group)
+                    )));
+                }
+            }
+            groups.retain(|group| !leave.contains(group));
+            for group in join {
+                if !groups.contains(group) {
+                    groups.push(group.clone());
+                }
+            }
+            let person = Person {
+                groups: Some(groups),
+                ..person.clone()
+            };
+            person.check().map_err(Error::Mistake)?;
+            self.replace(Some(&before), person.applied_to(user))
+        })
+    }
+
+    /// A warning for each of these groups that no user has. It names the groups that may have been meant.
+    pub fn doubts_about(&self, groups: &[String]) -> Result<Vec<String>> {
+        let mut empty = Vec::new();
+        for group in groups {
+            if self.store.users_in(group, 0, 1)?.is_empty() {
+                empty.push(group);
+            }
+        }
+        if empty.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut known = Vec::from_iter(self.groups()?.into_keys());
+        let of_apps = self.settings.apps.iter().flat_map(|app| &app.groups);
+        let of_the_desk = self
+            .settings
+            .help_desk
+            .iter()
+            .flat_map(|desk| desk.shields());
+        known.extend(of_apps.chain(of_the_desk).cloned());
+        known.sort();
+        known.dedup();
+        let doubt = |group: &String| {
+            let advice = did_you_mean(group, &known).map(|advice| format!("; {advice}"));
+            format!(
+                "no user has the group {:?} so far{}",
+                shortened(group),
+                advice.unwrap_or_default()
+            )
+        };
+        Ok(empty.into_iter().map(doubt).collect())
+    }
+}
+
+fn did_you_mean(typed: &str, known: &[String]) -> Option<String> {
+    let own = gist(typed);
+    let is_near = |other: &&String| {
+        let other = gist(other);
+        // `team1` and `team2` are two groups, and so are `hr` and `pr`.
+        let digits = |text: &str| String::from_iter(text.chars().filter(char::is_ascii_digit));
+        let may_be_a_slip = own.chars().count() >= 5 && digits(&own) == digits(&other);
+        own == other || (may_be_a_slip && strsim::osa_distance(&own, &other) == 1)
+    };
+    let near = known.iter().filter(|other| *other != typed).filter(is_near);
+    let near = Vec::from_iter(near.take(MOST_SUGGESTED).map(|one| format!("{one:?}")));
+    (!near.is_empty()).then(|| format!("did you mean {}?", near.join(" or ")))
+}
+
+/// A group's name without case, separators, and the path or the domain that some directories put before it.
+fn gist(group: &str) -> String {
+    let last = group.rsplit(['/', '\\']).find(|part| !part.is_empty());
+    folded(last.unwrap_or(group)).replace([' ', '-', '_', '.'], "")
+}

@@ -1,0 +1,229 @@
+//! What an administrator may order at the console, beyond all that the help desk may.
+//!
+//! No administrator can end their own access: not by their account, their group, their device, or the console's
+//! application. An order holds the locks of the one who gives it and of the one whom it concerns, so two administrators
+//! cannot remove each other at once either. One of them always remains.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::help_desk::{Badge, Newcomer};
+use crate::crew::digest;
+use crate::events::What;
+use crate::ids::UserId;
+use crate::names::folded;
+use crate::records::{Person, User};
+use crate::registry::AppCommand;
+use crate::settings::App;
+use crate::store::Note;
+use crate::{Error, Event, Login, Result, Secret};
+
+/// Only the verifier sets these keys of an application.
+const NOT_TERMS: [&str; 3] = ["id", "public", "secret_sha256"];
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum UserOrder {
+    /// Gives the user this name, full name and address.
+    Describe(Newcomer),
+    Join(String),
+    Leave(String),
+    Remove,
+}
+
+/// Keys of an `[[app]]` table, with their new values. The other keys stay as they are.
+pub type Terms = Map<String, Value>;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum AppOrder {
+    Add {
+        public: bool,
+        terms: Terms,
+    },
+    /// `seen` is the [`App::version`] that the form showed. So a stale form brings back nothing.
+    Change {
+        seen: String,
+        terms: Terms,
+    },
+    NewSecret,
+    Remove,
+}
+
+/// An order about an application that the gate has let through. [`Login::note_app_order`] records it once it is in force.
+pub struct Allowed {
+    pub command: AppCommand,
+    pub secret: Option<Secret>,
+    by: UserId,
+}
+
+impl App {
+    /// As the console may know it.
+    pub fn without_secret(&self) -> Self {
+        Self {
+            secret_sha256: None,
+            ..self.clone()
+        }
+    }
+
+    /// Changes with each setting but the secret.
+    pub fn version(&self) -> String {
+        digest(&self.without_secret())
+    }
+
+    fn with(&self, terms: &Terms) -> Result<Self> {
+        let mut table = json!(self);
+        for (key, value) in terms {
+            if NOT_TERMS.contains(&key.as_str()) {
+                return Err(Error::Mistake(format!("`{key}` cannot be changed")));
+            }
+            table[key] = value.clone();
+        }
+        Self::deserialize(table).map_err(|error| Error::Mistake(error.to_string()))
+    }
+}
+
+impl Login<'_> {
+    /// Refuses everybody but an administrator.
+    pub fn expect_administrator(&self, badge: Badge<'_>) -> Result<()> {
+        self.as_member(badge, None, |member| member.expect_to_administer())
+    }
+
+    /// Returns the user as they are then, or as they were before their removal.
+    pub fn administer(&self, badge: Badge<'_>, user: UserId, order: &UserOrder) -> Result<User> {
+        if let UserOrder::Describe(new) = order {
+            // This reads every user, so it holds no lock.
+            self.expect_administrator(badge)?;
+            new.person().check().map_err(Error::Mistake)?;
+            self.refuse_look_alikes(new, Some(&self.store.user(user)?))?;
+        }
+        self.atomically(|| {
+            if let UserOrder::Describe(new) = order {
+                self.lock_for_name(&new.name)?;
+            }
+            self.as_member(badge, Some(user), |member| {
+                member.expect_to_administer()?;
+                let before = self.store.user(user)?;
+                let same = Person::named(&before.name);
+                match order {
+                    UserOrder::Describe(new) => {
+                        member.expect_to_grant()?;
+                        let mut person = new.person();
+                        // The form shows the given and the family name as the full one.
+                        person
+                            .full_name
+                            .take_if(|name| Some(&*name) == before.display_name().as_ref());
+                        self.update(user, &person)
+                    }
+                    UserOrder::Join(group) => {
+                        member.expect_to_grant()?;
+                        self.regroup(user, &same, std::slice::from_ref(group), &[])
+                    }
+                    UserOrder::Leave(group) => {
+                        // That would give the user to the help desk.
+                        if badge.desk.shields().any(|one| folded(one) == folded(group)) {
+                            member.expect_to_grant()?;
+                        }
+                        let after = self.regroup(user, &same, &[], std::slice::from_ref(group))?;
+                        member.expect_to_stay(self).map(|()| after)
+                    }
+                    UserOrder::Remove => {
+                        member.expect_another(&before)?;
+                        member.expect_to_grant()?;
+                        self.remove(user).map(|()| before)
+                    }
+                }
+            })
+        })
+    }
+
+    /// The command that carries out an administrator's order about the application `id`.
+    pub fn allow_app_order(&self, badge: Badge<'_>, id: &str, order: &AppOrder) -> Result<Allowed> {
+        self.as_member(badge, None, |member| {
+            member.expect_to_administer()?;
+            let mistake = |what: &str| Error::Mistake(format!("application {id:?}: {what}"));
+            if id == badge.desk.application {
+                return Err(mistake(
+                    "it stands for this console, so only an operator can change it",
+                ));
+            }
+            let (old, secret) = (self.settings.app(id), Secret::long());
+            let secret_sha256 = Some(base::sha256(secret.0.as_bytes()));
+            let new = match (order, old) {
+                (AppOrder::Add { .. }, Some(_)) => {
+                    return Err(mistake("this id is already in use"));
+                }
+                (AppOrder::Add { public, terms }, None) => Some(App {
+                    id: id.to_owned(),
+                    public: *public,
+                    secret_sha256: secret_sha256.filter(|_| !public),
+                    ..App::default().with(terms)?
+                }),
+                (_, None) => return Err(mistake("there is none with this id")),
+                (AppOrder::Change { seen, .. }, Some(old)) if *seen != old.version() => {
+                    return Err(mistake(
+                        "somebody has changed it since this form was opened; open it again",
+                    ));
+                }
+                (AppOrder::Change { terms, .. }, Some(old)) => Some(old.with(terms)?),
+                (AppOrder::NewSecret, Some(old)) if old.public => {
+                    return Err(mistake("it is public, and has no secret"));
+                }
+                (AppOrder::NewSecret, Some(old)) => Some(App {
+                    secret_sha256,
+                    ..old.clone()
+                }),
+                (AppOrder::Remove, Some(_)) => None,
+            };
+            App::check_all(new.as_slice()).map_err(Error::Mistake)?;
+            let algorithms = self.settings.id_tokens.algorithms();
+            if new.iter().any(|new| !algorithms.contains(&new.algorithm)) {
+                return Err(mistake("`id_token_keys` has no key for its algorithm"));
+            }
+            member.expect_to_grant()?;
+            let has_it = new.iter().any(|new| new.secret_sha256 == secret_sha256);
+            Ok(Allowed {
+                secret: has_it.then_some(secret),
+                by: member.user().id,
+                command: AppCommand {
+                    id: id.to_owned(),
+                    old: old.cloned(),
+                    new,
+                    in_file: false,
+                },
+            })
+        })
+    }
+
+    pub fn note_app_order(&self, Allowed { command, by, .. }: &Allowed) -> Result<()> {
+        let (what, changed) = match (&command.old, &command.new) {
+            (_, None) => (What::AppRemoved, None),
+            (None, _) => (What::AppAdded, None),
+            (Some(old), Some(new)) => (What::AppChanged, Some(changed_keys(old, new))),
+        };
+        if changed.as_ref().is_some_and(String::is_empty) {
+            return Ok(());
+        }
+        self.record(&Note {
+            user: Some(*by),
+            client: Some(&command.id),
+            detail: changed.as_deref(),
+            ..Note::of(what)
+        })
+    }
+
+    /// The last `most` events that say why this application's calls have failed, oldest first.
+    pub fn failed_calls(&self, app: &App, most: u32) -> Result<Vec<Event>> {
+        self.store.complaints(&app.id, most)
+    }
+}
+
+fn changed_keys(old: &App, new: &App) -> String {
+    let [old, new] = [old, new].map(|app| json!(app));
+    let tables = [&old, &new].into_iter().filter_map(Value::as_object);
+    let keys = BTreeSet::from_iter(tables.flat_map(Map::keys).map(String::as_str));
+    let changed = Vec::from_iter(keys.into_iter().filter(|key| old[key] != new[key]));
+    changed.join(", ").replace("secret_sha256", "secret")
+}

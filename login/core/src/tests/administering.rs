@@ -1,0 +1,263 @@
+//! What an administrator may order, and what nobody may.
+
+use serde_json::{Value, json};
+
+use super::site::{app, site};
+use super::world::{World, code_in, refused, says};
+use crate::administration::{AppOrder, Terms, UserOrder};
+use crate::help_desk::{Change, Newcomer, PIN_IS_FRESH};
+use crate::ids::UserId;
+use crate::users::Person;
+use crate::{Refusal, Result, Secret, User};
+
+const INVITE: Change = Change::Invite { by_mail: false };
+
+/// A new user with these groups, and their token for the console.
+fn enter(world: &World, name: &str, groups: &[&str]) -> (UserId, Secret) {
+    let phone = world.person(name, groups);
+    (
+        phone.name.user(),
+        world.console_token(&world.sign_in(&phone)),
+    )
+}
+
+fn order(world: &World, token: &Secret, user: UserId, order: &UserOrder) -> Result<User> {
+    world.login().administer(world.badge(token), user, order)
+}
+
+fn join(group: &str) -> UserOrder {
+    UserOrder::Join(group.to_owned())
+}
+
+fn leave(group: &str) -> UserOrder {
+    UserOrder::Leave(group.to_owned())
+}
+
+fn described(name: &str, email: &str) -> Newcomer {
+    let [name, full_name, email] = [name, "", email].map(str::to_owned);
+    Newcomer {
+        name,
+        full_name,
+        email,
+    }
+}
+
+fn terms(table: Value) -> Terms {
+    serde_json::from_value(table).unwrap()
+}
+
+#[test]
+fn the_help_desk_gives_no_administrators_order_and_cannot_touch_one() {
+    let world = site();
+    let ((_, desk), (ada, _)) = (
+        enter(&world, "hedy", &["desk"]),
+        enter(&world, "ada", &["root"]),
+    );
+    let (kim, only) = (world.user("kim").id, "only an administrator can");
+    let describe = UserOrder::Describe(described("kim", ""));
+    for one in [join("staff"), leave("staff"), UserOrder::Remove, describe] {
+        says(order(&world, &desk, kim, &one), only);
+    }
+    let (login, badge) = (world.login(), world.badge(&desk));
+    says(
+        login
+            .allow_app_order(badge, "shop", &AppOrder::NewSecret)
+            .map(drop),
+        only,
+    );
+    for change in [INVITE, Change::Disable] {
+        says(
+            login.change_for(badge, ada, &change),
+            "protected group root",
+        );
+    }
+}
+
+#[test]
+fn granting_needs_a_fresh_pin_and_taking_away_does_not() {
+    let world = site();
+    let (_, token) = enter(&world, "ada", &["root"]);
+    let kim = world.person("kim", &["admins"]).name.user();
+    world.wait(PIN_IS_FRESH - 1);
+    order(&world, &token, kim, &join("staff")).unwrap();
+    world.wait(1);
+    let describe = UserOrder::Describe(described("kim", "new@example.com"));
+    for one in [join("root"), leave("admins"), UserOrder::Remove, describe] {
+        refused(order(&world, &token, kim, &one), Refusal::StaleRequest);
+    }
+    assert_eq!(
+        order(&world, &token, kim, &leave("staff")).unwrap().groups,
+        ["admins"]
+    );
+    let (login, badge) = (world.login(), world.badge(&token));
+    for change in [INVITE, Change::Enable] {
+        refused(login.change_for(badge, kim, &change), Refusal::StaleRequest);
+    }
+    refused(
+        login.add_for(badge, &described("new", ""), false),
+        Refusal::StaleRequest,
+    );
+    for one in [AppOrder::NewSecret, AppOrder::Remove] {
+        refused(
+            login.allow_app_order(badge, "shop", &one).map(drop),
+            Refusal::StaleRequest,
+        );
+    }
+    login.change_for(badge, kim, &Change::Disable).unwrap();
+}
+
+#[test]
+fn one_administrator_always_remains() {
+    let mut world = site();
+    world.settings.apps[2].groups = vec!["insiders".to_owned()];
+    let [(ada, token), (bob, bobs)] =
+        ["ada", "bob"].map(|name| enter(&world, name, &["root", "insiders"]));
+    for one in [leave("root"), leave("insiders"), UserOrder::Remove] {
+        says(order(&world, &token, ada, &one), "would lock you out");
+    }
+    let revoke = Change::Revoke {
+        device: "phone".to_owned(),
+        lost: true,
+    };
+    for change in [Change::Disable, revoke] {
+        says(
+            world.login().change_for(world.badge(&token), ada, &change),
+            "would lock you out",
+        );
+    }
+    let removed = world
+        .login()
+        .allow_app_order(world.badge(&token), "console", &AppOrder::Remove);
+    says(removed.map(drop), "only an operator");
+
+    // None of that has left a trace, and whoever comes first stays.
+    order(&world, &token, bob, &leave("root")).unwrap();
+    refused(
+        order(&world, &bobs, ada, &leave("root")),
+        Refusal::NotAllowed,
+    );
+}
+
+#[test]
+fn an_administrators_invitation_reaches_everybody_and_ends_with_that_right() {
+    let world = site();
+    let (ada, token) = enter(&world, "ada", &["root", "desk"]);
+    let bob = world.person("bob", &["root"]).name.user();
+    let made = world.login().change_for(world.badge(&token), bob, &INVITE);
+    let code = code_in(&made.unwrap().unwrap().url);
+    world.login().invited(&code).unwrap();
+    world.put_into(ada, &["desk"]);
+    world.put_into(ada, &["root"]);
+    refused(world.login().invited(&code), Refusal::UnknownCode);
+}
+
+#[test]
+fn a_new_name_or_address_passes_for_nobody_elses() {
+    let world = site();
+    let (_, token) = enter(&world, "ada", &["root"]);
+    let kim = world.user("kim").id;
+    let describe = |name, email| {
+        order(
+            &world,
+            &token,
+            kim,
+            &UserOrder::Describe(described(name, email)),
+        )
+    };
+    says(describe("\u{430}da", ""), "ada has this name");
+    says(
+        describe("kim", "ADA@example.com"),
+        "ada has this mail address",
+    );
+    let changed = describe("Kim", "kim@other.example").unwrap();
+    assert_eq!((changed.id, &*changed.name), (kim, "Kim"));
+}
+
+#[test]
+fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
+    let mut world = site();
+    world.settings.apps[0].secret_sha256 = Some(base::sha256(b"the shop's secret"));
+    let (_, token) = enter(&world, "ada", &["root"]);
+    let allow = |id, order| {
+        world
+            .login()
+            .allow_app_order(world.badge(&token), id, &order)
+    };
+    let shop = app("shop", &world);
+    let change = |seen: &str, table| {
+        allow(
+            "shop",
+            AppOrder::Change {
+                seen: seen.to_owned(),
+                terms: terms(table),
+            },
+        )
+    };
+    let allowed = change(&shop.version(), json!({ "name": "Store" })).unwrap();
+    let mut expected = json!(shop);
+    expected["name"] = json!("Store");
+    assert_eq!(json!(allowed.command.new), expected);
+    assert!(allowed.secret.is_none());
+    for (table, why) in [
+        (json!({ "secret_sha256": null }), "cannot be changed"),
+        (
+            json!({ "redirect": ["javascript:alert(1)"] }),
+            "full https URL",
+        ),
+        (json!({ "colour": "red" }), "unknown field"),
+    ] {
+        says(change(&shop.version(), table).map(drop), why);
+    }
+    says(
+        change("stale", json!({})).map(drop),
+        "somebody has changed it",
+    );
+
+    let renewed = allow("shop", AppOrder::NewSecret).unwrap();
+    assert!(
+        renewed
+            .command
+            .new
+            .unwrap()
+            .has_secret(&renewed.secret.unwrap().0)
+    );
+    let add = |public| AppOrder::Add {
+        public,
+        terms: Terms::new(),
+    };
+    says(allow("shop", add(false)).map(drop), "already in use");
+    assert!(allow("new", add(true)).unwrap().secret.is_none());
+}
+
+#[test]
+fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
+    let world = site();
+    let kim = world.user("kim").id;
+    world.put_into(kim, &["staff", "team1", "a\"sales"]);
+    let login = world.login();
+    let doubts = |group: &str| login.doubts_about(&[group.to_owned()]).unwrap().concat();
+    assert_eq!(doubts("staff"), "");
+    for slip in ["Staff", "/staff", "CORP\\staff", "stafff", "satff"] {
+        assert!(doubts(slip).ends_with("did you mean \"staff\"?"), "{slip}");
+    }
+    for other in ["team2", "sales", "%"] {
+        assert!(doubts(other).ends_with("so far"), "{other}");
+    }
+    let regroup = |join: &str, leave: &str| {
+        login.regroup(
+            kim,
+            &Person::named("kim"),
+            &[join.to_owned()],
+            &[leave.to_owned()],
+        )
+    };
+    says(regroup("ops", "Staff"), "did you mean \"staff\"?");
+    says(regroup("", "team1"), "not a valid name");
+    assert_eq!(
+        regroup("staff", "team1").unwrap().groups,
+        ["staff", "a\"sales"]
+    );
+    assert_eq!(login.groups().unwrap()["staff"], 1);
+    assert_eq!(login.members("staff", 0, 9).unwrap()[0].id, kim);
+    assert!(login.members("staff", 1, 9).unwrap().is_empty());
+}
