@@ -56,6 +56,26 @@ pub(crate) const FIELDS: &[Field] = &[
         Kind::Switch,
         "A phone may sign somebody in on another screen",
     ),
+    field(
+        "may_call",
+        Kind::List,
+        "Resources of the APIs that it may call, one in each line",
+    ),
+    field(
+        "client_credentials",
+        Kind::Switch,
+        "It may call those APIs in its own name",
+    ),
+    field(
+        "resource",
+        Kind::Text,
+        "If it is an API: its resource, such as https://api.example",
+    ),
+    field(
+        "introspect",
+        Kind::Switch,
+        "It may ask whether a token for it is active",
+    ),
 ];
 
 pub(crate) fn of(form: &Form) -> Terms {

@@ -148,18 +148,17 @@ impl Frame<'_> {
     /// `members` has one more than [`MEMBERS_AT_ONCE`] if there are more.
     pub(crate) fn group(&self, group: &str, skip: u32, members: &[User]) -> Reply {
         let row = |user: &User| {
-            let state = user.is_disabled().then(|| badge(false, "disabled"));
-            vec![
-                link(&user.name),
-                escape(&user.display_name().unwrap_or_default()),
-                state.unwrap_or_else(|| badge(true, "enabled")),
-                self.leaving(user, group, "group"),
-            ]
+            let state = each(user.is_disabled().then_some("disabled"), |text| {
+                badge(false, text)
+            });
+            let real = escape(&user.display_name().unwrap_or_default());
+            let who = format!("{}<small>{real} {state}</small>", link(&user.name));
+            vec![who, self.leaving(user, group, "group")]
         };
         let (shown, more) = members.split_at(members.len().min(MEMBERS_AT_ONCE as usize));
         let list = table(
             "Members",
-            &["User", "Name", "State", "Action"],
+            &["User", "Action"],
             shown.iter().map(row),
             "Nobody is in this group.",
         );
