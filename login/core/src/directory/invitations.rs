@@ -314,6 +314,13 @@ impl Login<'_> {
                 "userId resembles an existing name without being it; send that exact name, or sub"
                     .to_owned(),
             )),
+            // Applications that go by the address would take a second user for the first.
+            None if is_address(name) && !self.store.users_at_any_form_of(name)?.is_empty() => {
+                Err(Error::Mistake(
+                    "userId is the mail address of an existing user; send that user's name as userId, or their sub"
+                        .to_owned(),
+                ))
+            }
             None => self.save(&Person {
                 name: name.to_owned(),
                 email: is_address(name).then(|| name.to_owned()),

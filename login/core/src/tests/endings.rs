@@ -176,6 +176,10 @@ fn a_program_names_a_user_exactly_or_by_sub_and_no_name_is_a_sub() {
         refused(redeem(name), Refusal::UnknownCode);
     }
     redeem("KATE").unwrap();
+    says(
+        verified(&world, Who::Name("Kate@Example.com")),
+        "send that user's name as userId, or their sub",
+    );
     let sub = phone.name.user();
     for name in [sub.to_string(), sub.to_string().to_uppercase()] {
         says(verified(&world, Who::Name(&name)), "another user's `sub`");
