@@ -208,6 +208,14 @@ groups:
           summary: "The login's verifiers differ in their release or their settings."
           remedy: "Run dta user status. Finish the upgrade, or copy the changed files to every machine and reload."
 
+      - alert: DtaLoginImportFailed
+        expr: dta_login_import_failed == 1 or dta_login_import_overdue == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The import of users failed, skipped an entry or is overdue. People who have left may still log in."
+          remedy: "Run dta user status, and read the journal of dta-login-export and dta-login-import."
+
       - alert: DtaLoginAuthorityAway
         expr: dta_login_dta_up == 0 or dta_login_revocations_owed > 0
         for: 15m

@@ -28,6 +28,8 @@ tests:
       - {series: 'dta_login_permits_left_seconds', values: '90000x39 60000x80'}
       - {series: 'dta_login_dta_up', values: '1x39 0x80'}
       - {series: 'dta_login_verifiers_differ', values: '0x39 1x80'}
+      - {series: 'dta_login_import_failed', values: '0x39 1x80'}
+      - {series: 'dta_login_import_overdue{instance="other"}', values: '0x39 1x80'}
       - {series: 'dta_split_unfinished_seconds', values: '600000x39 610000x80'}
       - {series: 'dta_login_dtas_spare', values: '0x119'}
       - {series: 'dta_login_dtas_spare{instance="other"}', values: '1x39 -1x80'}
@@ -60,6 +62,7 @@ tests:
           - {labels: '{alertname="DtaLoginDown"}', value: 1}
           - {labels: '{alertname="DtaLoginPermitsLow"}', value: 1}
           - {labels: '{alertname="DtaLoginAuthorityAway"}', value: 1}
+          - {labels: '{alertname="DtaLoginImportFailed"}', value: 2}
           - {labels: '{alertname="DtaSplitUnfinished"}', value: 1}
           - {labels: '{alertname="DtaLoginVerifiersDiffer"}', value: 1}
           - {labels: '{alertname="DtaLoginTooFewAuthorities"}', value: 1}

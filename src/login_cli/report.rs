@@ -11,7 +11,9 @@ use login::{Event, Restored, State};
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
 use login_server::verifier::standing::{KEEPS_OUT, OTHER_KEY, OTHER_KEY_REMEDY, not_in_force};
-use login_server::verifier::summary::{FEW_LISTS, NO_LOSS, VERIFIERS_DIFFER, oddity, risk, room};
+use login_server::verifier::summary::{
+    FEW_LISTS, NO_LOSS, VERIFIERS_DIFFER, import_trouble, oddity, risk, room,
+};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 
@@ -217,6 +219,7 @@ pub(super) fn import(
             &changes.still_disabled,
         ),
         ("warning", &changes.warnings),
+        ("skipped", &changes.skipped),
     ] {
         lines.iter().for_each(|line| eprintln!("{what}: {line}"));
     }
@@ -294,6 +297,11 @@ pub(super) fn status(
             "old key   {} devices of {} users; {outlook}",
             counts.devices_to_move, counts.users_to_move
         );
+    }
+    if let Some(last) = &counts.last_import {
+        let state = import_trouble(last).unwrap_or_else(|| format!("done at {}", moment(last.at)));
+        let cause = String::from_iter(last.failure.iter().map(|why| format!(": {why}")));
+        println!("import    {state}{cause}");
     }
     if let Some(time) = counts.restored_at {
         println!("restored  {}", moment(time));

@@ -1,6 +1,6 @@
 //! `dta user`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base::error::failed;
 use base::files::{self, Draft, Privacy};
@@ -59,22 +59,8 @@ enum Command {
     /// Import a list of users: invite new users, and disable those who are not listed.
     ///
     /// The first line names the columns: name, email, groups, language. The exports of common directories work as they are. Invitations that are not mailed are printed as CSV.
-    #[command(after_help = "Example: dta user import users.csv > invitations.csv")]
-    Import {
-        /// The list, as CSV or JSON.
-        file: PathBuf,
-        #[command(flatten)]
-        how: DeliveryArgs,
-        /// The column with ids that stay when a name changes [default: a directory's own, such as objectId].
-        #[arg(long, value_name = "TITLE")]
-        id_column: Option<String>,
-        /// Continue even if most users would be disabled.
-        #[arg(long)]
-        force: bool,
-        /// Show what would happen, without changing anything.
-        #[arg(long)]
-        dry_run: bool,
-    },
+    #[command(after_help = "Example: dta user import users.csv --keep-going > invitations.csv")]
+    Import(ImportArgs),
     /// List all users.
     #[command(after_help = "Example: dta user list")]
     List,
@@ -232,6 +218,29 @@ struct PersonArgs {
 }
 
 #[derive(Debug, clap::Args)]
+struct ImportArgs {
+    /// The list, as CSV, JSON, SCIM or LDIF.
+    file: PathBuf,
+    #[command(flatten)]
+    how: DeliveryArgs,
+    /// The column with ids that stay when a name changes [default: a directory's own, such as objectId].
+    #[arg(long, value_name = "TITLE")]
+    id_column: Option<String>,
+    /// Skip an entry with a mistake, leave its user as they are, and import the rest. The exit code is then 4.
+    #[arg(long)]
+    keep_going: bool,
+    /// Report the next import as overdue unless it comes within this time. 0 says that none will come.
+    #[arg(long, value_name = "HOURS")]
+    next_within: Option<u16>,
+    /// Continue even if most users would be disabled.
+    #[arg(long)]
+    force: bool,
+    /// Show what would happen, without changing anything.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, clap::Args)]
 struct DeliveryArgs {
     /// How many hours an invitation is valid.
     #[arg(long, default_value_t = 72, value_parser = clap::value_parser!(i64).range(1..=720))]
@@ -319,31 +328,18 @@ fn carry_out(common: &Common, command: Command) -> Result {
             },
             None => Order::Invite(name, delivery),
         }),
-        Command::Import {
-            file,
-            how,
-            id_column,
-            force,
-            dry_run,
-        } => {
-            let mut list = read_list(&file, id_column.as_deref())?;
-            report::columns(&list, dry_run);
-            let (people, delivery) = (std::mem::take(&mut list.people), how.delivery());
-            let outcome = ask(
-                &common.config()?,
-                &Order::Import {
-                    people,
-                    delivery,
-                    force,
-                    dry_run,
-                },
-            )?;
-            let imported = Imported { outcome, list };
-            common.print(&imported, |imported| report::import(&imported.outcome))?;
-            if dry_run {
-                eprintln!("That was a dry run: nothing was changed.");
-            }
-            all_mailed(&imported.outcome)
+        Command::Import(args) if args.dry_run => import(common, &args),
+        Command::Import(args) => {
+            let done = import(common, &args);
+            let ended = Order::ImportEnded {
+                failure: done.as_ref().err().map(ToString::to_string),
+                next_within: args.next_within.map(|hours| Seconds::from(hours) * HOUR),
+            };
+            let told = common
+                .config()
+                .and_then(|config| ask::<()>(&config, &ended));
+            // A verifier of an earlier release keeps no such record, which matters only to whoever relies on it.
+            done.and(told.or_else(|error| args.next_within.map_or(Ok(()), |_| Err(error))))
         }
         Command::List => common
             .order(&Order::List, |all: &Vec<_>| report::list(all))
@@ -463,10 +459,43 @@ fn all_mailed(outcome: &Outcome) -> Result {
     }
 }
 
-fn read_list(file: &Path, id_column: Option<&str>) -> Result<Roster> {
+fn import(common: &Common, args: &ImportArgs) -> Result {
+    let mut list = read_list(args)?;
+    report::columns(&list, args.dry_run);
+    let order = Order::Import {
+        people: std::mem::take(&mut list.people),
+        delivery: args.how.delivery(),
+        force: args.force,
+        dry_run: args.dry_run,
+        spared: args.keep_going.then(|| std::mem::take(&mut list.spared)),
+    };
+    let mut outcome: Outcome = ask(&common.config()?, &order)?;
+    outcome.changes.skipped.splice(..0, list.skipped.drain(..));
+    let imported = Imported { outcome, list };
+    common.print(&imported, |imported| report::import(&imported.outcome))?;
+    if args.dry_run {
+        eprintln!("That was a dry run: nothing was changed.");
+    }
+    match &imported.outcome.changes.skipped[..] {
+        [] => all_mailed(&imported.outcome),
+        all @ [first, ..] => Err(Error::new(
+            Exit::Refused,
+            format!("skipped {} of the entries; the first: {first}", all.len()),
+        )
+        .remedy_is("correct them, and import again; until then their users stay as they were")),
+    }
+}
+
+fn read_list(args: &ImportArgs) -> Result<Roster> {
+    let (file, now) = (&args.file, login_server::verifier::now());
     let bytes = files::read(file, LONGEST_LIST)?;
     files::decode(file, &bytes)?;
-    roster::read(&bytes, id_column).map_err(|mistakes| {
+    let options = roster::Options {
+        id_column: args.id_column.as_deref(),
+        keep_going: args.keep_going,
+        now,
+    };
+    roster::read(&bytes, options).map_err(|mistakes| {
         for mistake in mistakes {
             eprintln!("{}: {mistake}", file.display());
         }

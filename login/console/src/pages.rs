@@ -14,7 +14,7 @@ use login_server::link::HTML;
 use login_server::portal::files::FILES;
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
-use login_server::verifier::summary::{FEW_LISTS, VERIFIERS_DIFFER, risk, room};
+use login_server::verifier::summary::{FEW_LISTS, VERIFIERS_DIFFER, import_trouble, risk, room};
 use qrcode::QrCode;
 use qrcode::render::svg;
 use service::http::{Reply, reply};
@@ -94,6 +94,9 @@ impl Frame<'_> {
             .lacks_lists
             .filter(|lacks| *lacks)
             .inspect(|_| add("Revocations", false, FEW_LISTS));
+        if let Some(trouble) = counts.last_import.as_ref().and_then(import_trouble) {
+            add("Import of users", false, &trouble);
+        }
         if let Some(cluster) = &status.cluster {
             let trouble =
                 risk(&cluster.durability).or((!cluster.agrees()).then_some(VERIFIERS_DIFFER));

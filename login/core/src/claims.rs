@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::names::is_name;
+use crate::names::{composed, is_name};
 use crate::records::User;
 use crate::settings::App;
 
@@ -77,7 +77,7 @@ impl App {
 
     pub(crate) fn sees_group(&self, group: &str) -> bool {
         let visible = self.visible_groups.as_ref();
-        visible.is_none_or(|visible| visible.iter().any(|one| one == group))
+        visible.is_none_or(|visible| visible.iter().any(|one| composed(one) == composed(group)))
     }
 
     /// In `claims` the first rule that fits gives the value. In `list_claims` each adds its own.

@@ -1,6 +1,8 @@
 //! The one rule for what is visible, and the one rule for which names and addresses are the same. Both rest on the
 //! properties that Unicode gives its characters.
 
+use std::borrow::Cow;
+
 use icu_properties::props::{
     CanonicalCombiningClass, DefaultIgnorableCodePoint, Emoji, ExtendedPictographic,
     GraphemeClusterBreak, Ideographic, JoinControl, JoiningType, Script, VariationSelector,
@@ -143,6 +145,13 @@ pub(crate) fn folded(name: &str) -> String {
     let plain = String::from_iter(drawn.nfkc()).to_lowercase();
     // Lower case has two forms of sigma, and chooses by the letters around it.
     plain.trim().replace('ς', "σ").nfkc().collect()
+}
+
+/// Groups are the same if they differ only in whether an accent is a character of its own (NFC). A sign that NFC would
+/// turn into ASCII, such as that for kelvin, stays.
+pub(crate) fn composed(group: &str) -> Cow<'_, str> {
+    let composed = (!group.is_ascii()).then(|| String::from_iter(group.nfc()));
+    (composed.filter(|text| !text.is_ascii())).map_or(Cow::Borrowed(group), Cow::Owned)
 }
 
 /// What releases up to `1edc691` stored as a user's `folded`. It differs only for rare characters.

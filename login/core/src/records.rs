@@ -55,7 +55,8 @@ impl User {
     }
 
     pub fn is_in(&self, group: &str) -> bool {
-        self.groups.iter().any(|own| own == group)
+        let group = crate::names::composed(group);
+        (self.groups.iter()).any(|own| crate::names::composed(own) == group)
     }
 }
 

@@ -330,6 +330,14 @@ impl Visit<'_> {
                 "correct the file, or run `dta app apply`",
             );
         }
+        if let Some(trouble) = counts
+            .last_import
+            .as_ref()
+            .and_then(summary::import_trouble)
+        {
+            let remedy = "read `journalctl -u 'dta-login-*port@*'`, and import the list again";
+            self.say(Level::Warn, "import", trouble, remedy);
+        }
         for trouble in dtas.values().flatten() {
             let finding = match spare {
                 Some(_) => trouble.clone(),

@@ -5,9 +5,19 @@ use libfuzzer_sys::fuzz_target;
 use login::api::{Begin, Enrol, Finish};
 
 fuzz_target!(|text: &str| {
-    match login::roster::read(text.as_bytes(), None) {
-        Ok(list) => assert!(list.people.iter().all(|person| person.check().is_ok())),
-        Err(mistakes) => assert!(!mistakes.is_empty()),
+    for keep_going in [false, true] {
+        let options = login::roster::Options {
+            keep_going,
+            ..Default::default()
+        };
+        match login::roster::read(text.as_bytes(), options) {
+            Ok(list) => {
+                assert!(list.people.iter().all(|person| person.check().is_ok()));
+                assert!(keep_going || list.skipped.is_empty());
+                assert!(list.spared.len() >= list.skipped.len());
+            }
+            Err(mistakes) => assert!(!mistakes.is_empty()),
+        }
     }
     let form = login::applications::Form::parse(text.as_bytes());
     assert_ne!(form.get("state"), Some(""));

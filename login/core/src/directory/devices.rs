@@ -40,6 +40,8 @@ pub struct Counts {
     /// The D-TAs whose lists of revocations it has been waiting for since.
     #[serde(default)]
     pub waiting_for: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_import: Option<super::imports::LastImport>,
 }
 
 impl Login<'_> {
@@ -102,6 +104,7 @@ impl Login<'_> {
             logouts: self.count_logouts()?,
             restored_at: self.store.restored_at()?,
             waiting_for: self.waiting_for()?,
+            last_import: self.last_import()?,
         })
     }
 

@@ -12,11 +12,14 @@ use serde::{Deserialize, Serialize};
 use sql::Access;
 
 use super::invitations::{Invitation, check_life};
-pub use super::plan::{Changes, shared_address};
-use crate::records::{Batch, Handout, Person, Step};
+pub use super::plan::{Changes, List, shared_address};
+use crate::names::visible;
+use crate::records::{Batch, Handout, Step};
 use crate::{Error, Lease, Login, Result, Seconds};
 
 const IMPORTING: &str = "import";
+const LAST_IMPORT: &str = "last-import";
+const LONGEST_FAILURE: usize = 300;
 const STEPS_IN_A_BATCH: usize = 10;
 /// After so many batches or invitations, the lease is prolonged.
 const BETWEEN_PROLONGINGS: usize = 500;
@@ -28,10 +31,48 @@ pub struct Delivery {
     pub by_mail: bool,
 }
 
+/// How the last import ended. The command reports that, since a list that it cannot read never reaches a verifier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastImport {
+    pub at: Seconds,
+    /// Why it failed, or why it did only a part.
+    pub failure: Option<String>,
+    /// When the next one should have ended, if a timer has announced one.
+    pub due: Option<Seconds>,
+    pub overdue: bool,
+}
+
 impl Login<'_> {
+    /// `next_within` announces the next import, and 0 says that none will come. Without it, the last announcement holds.
+    pub fn import_ended(&self, failure: Option<&str>, next_within: Option<Seconds>) -> Result<()> {
+        let kept = |text: &str| String::from_iter(visible(text).chars().take(LONGEST_FAILURE));
+        self.atomically(|| {
+            self.store.lock(LAST_IMPORT)?;
+            let due = match next_within {
+                Some(time) => (time > 0).then(|| self.now.saturating_add(time)),
+                None => self.last_import()?.and_then(|last| last.due),
+            };
+            let last = LastImport {
+                at: self.now,
+                failure: failure.map(kept),
+                due,
+                overdue: false,
+            };
+            self.store.put_site_value(LAST_IMPORT, &last)
+        })
+    }
+
+    pub(crate) fn last_import(&self) -> Result<Option<LastImport>> {
+        let stored = self.store.site_value::<LastImport>(LAST_IMPORT)?;
+        Ok(stored.map(|last| LastImport {
+            overdue: last.due.is_some_and(|due| due < self.now),
+            ..last
+        }))
+    }
+
     /// What [`Self::import`] would change, with the details.
-    pub fn changes_by(&self, people: &[Person], force: bool) -> Result<Changes> {
-        Ok(self.plan(people, force, true)?.0)
+    pub fn changes_by(&self, list: List<'_>) -> Result<Changes> {
+        Ok(self.plan(list, true)?.0)
     }
 
     /// One import runs at a time. The caller releases the lease, whatever happens.
@@ -43,18 +84,17 @@ impl Login<'_> {
         })
     }
 
-    /// Adds or updates `people`, disables all other users, and invites those who have never had a device and have no
-    /// invitation. Without `force`, refuses a list that looks truncated.
+    /// Adds or updates the list's people, disables the users that it neither has nor spares, and invites those who have
+    /// never had a device and have no invitation.
     pub fn import(
         &self,
         lease: &Lease,
-        people: &[Person],
-        force: bool,
+        list: List<'_>,
         Delivery { life, by_mail }: Delivery,
     ) -> Result<(Changes, Vec<Invitation>)> {
         check_life(life)?;
         self.finish_killed_import(lease)?;
-        let (changes, steps) = self.plan(people, force, false)?;
+        let (changes, steps) = self.plan(list, false)?;
         let handout = [Step::HandOut(Handout {
             made_at: self.now,
             expires: self.now + life,

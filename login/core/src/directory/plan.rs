@@ -1,15 +1,27 @@
 //! What an import has to change: who in its list is which user.
 //!
 //! A person is the user with their stable id, or else the one with their name. Where that could hand an account to
-//! somebody else, the list is refused.
+//! somebody else, the list is refused, or with `--keep-going` that person is skipped.
 
 use std::collections::{HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::UserId;
 use crate::names::{folded, folded_as_before, mailbox};
 use crate::records::{Person, Step, User};
 use crate::{Error, Login, Result};
+
+/// What an import is given.
+#[derive(Clone, Copy, Default)]
+pub struct List<'a> {
+    pub people: &'a [Person],
+    /// Whether to take a list that looks truncated.
+    pub force: bool,
+    /// With `--keep-going`: the names, addresses and ids of the entries that could not be read. Their users stay as they
+    /// are, and so does the user of a person whom the import cannot place.
+    pub spared: Option<&'a [Person]>,
+}
 
 /// The names of the users that an import changed.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -23,18 +35,16 @@ pub struct Changes {
     /// Listed, but disabled by an operator, whom an import does not overrule.
     pub still_disabled: Vec<String>,
     pub warnings: Vec<String>,
+    /// Why each skipped entry was skipped.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<String>,
     /// Only in a dry run: each change in words.
     pub details: Vec<String>,
 }
 
 impl Login<'_> {
     /// Compares the list with the users, and writes nothing.
-    pub(crate) fn plan(
-        &self,
-        people: &[Person],
-        force: bool,
-        explains: bool,
-    ) -> Result<(Changes, Vec<Step>)> {
+    pub(crate) fn plan(&self, list: List<'_>, explains: bool) -> Result<(Changes, Vec<Step>)> {
         let mut users = Vec::<User>::new();
         while let page = self
             .store
@@ -44,13 +54,20 @@ impl Login<'_> {
             users.extend(page);
         }
         let keys = Keys::of(&users);
-        let known = recognise(people, &users, &keys, force).map_err(Error::Mistake)?;
-        let listed: HashSet<_> = known.iter().flatten().map(|user| user.id).collect();
+        let Placed {
+            known,
+            held,
+            skipped,
+        } = place(list, &users, &keys).map_err(Error::Mistake)?;
+        let recognised = known
+            .iter()
+            .filter_map(|(_, user)| user.map(|user| user.id));
+        let listed: HashSet<_> = recognised.chain(held.iter().copied()).collect();
         let (stay, gone): (Vec<_>, Vec<_>) = users
             .iter()
             .filter(|user| !user.is_disabled())
             .partition(|user| listed.contains(&user.id));
-        if !force && gone.len() > stay.len() {
+        if !list.force && gone.len() > stay.len() {
             return Err(Error::Mistake(format!(
                 "this list would disable {} of {} users; if you intend that, pass --force",
                 gone.len(),
@@ -58,15 +75,18 @@ impl Login<'_> {
             )));
         }
 
-        let (mut changes, mut steps) = (Changes::default(), Vec::new());
+        let mut steps = Vec::new();
+        let mut changes = Changes {
+            skipped,
+            ..Changes::default()
+        };
         for user in gone {
             steps.push(Step::Disable(user.id));
             changes.disabled.push(user.name.clone());
         }
         // Names must be free before anybody takes them, also where two people swap theirs.
-        let takers: HashMap<_, _> = people
+        let takers: HashMap<_, _> = known
             .iter()
-            .zip(&known)
             .map(|(person, user)| (keys.key(&person.name), user.map(|user| user.id)))
             .collect();
         for user in users.iter().filter(|user| {
@@ -88,13 +108,14 @@ impl Login<'_> {
             steps.push(Step::Update(user.id, Person::named(&aside)));
         }
 
-        let mut addresses = Addresses::of(users.iter().filter(|user| !listed.contains(&user.id)));
+        let is_untouched = |user: &&User| !listed.contains(&user.id) || held.contains(&user.id);
+        let mut addresses = Addresses::of(users.iter().filter(is_untouched));
         let uninvited: HashSet<_> = if explains {
             self.store.newcomers(self.now)?.into_iter().collect()
         } else {
             HashSet::new()
         };
-        for (person, old) in people.iter().zip(known) {
+        for (person, old) in known {
             let mut new = person.applied_to(
                 old.cloned()
                     .map_or_else(|| self.newcomer(&person.name), Ok)?,
@@ -165,14 +186,126 @@ impl<'u> Keys<'u> {
     }
 }
 
+/// Who in a list is which user.
+struct Placed<'a> {
+    /// The people who are imported, each with their user unless they are new.
+    known: Vec<(&'a Person, Option<&'a User>)>,
+    /// The users who stay as they are.
+    held: HashSet<UserId>,
+    skipped: Vec<String>,
+}
+
+fn place<'a>(list: List<'a>, users: &'a [User], keys: &Keys<'_>) -> Result<Placed<'a>, String> {
+    let (mut known, mut skipped) = (Vec::new(), Vec::new());
+    let mut spared = Vec::from_iter(list.spared.unwrap_or_default());
+    for (person, found) in list.people.iter().zip(recognise(list, users, keys)?) {
+        match found {
+            Ok(user) => known.push((person, user)),
+            Err(mistake) if list.spared.is_none() => return Err(mistake),
+            Err(mistake) => {
+                skipped.push(mistake);
+                spared.push(person);
+            }
+        }
+    }
+    if skipped.len() > known.len().max(1) {
+        return Err(format!(
+            "most people in the list cannot be told from others, so it may be misread. The first: {}",
+            skipped[0]
+        ));
+    }
+
+    // Where each name and each id occurs, among the users and in the list.
+    let (mut holders, mut places) = (HashMap::<_, Vec<_>>::new(), HashMap::new());
+    if !spared.is_empty() {
+        let recognised: HashSet<_> = known
+            .iter()
+            .filter_map(|(_, user)| user.map(|user| user.id))
+            .collect();
+        for user in users {
+            let address = user
+                .email
+                .as_deref()
+                .filter(|_| !recognised.contains(&user.id));
+            let marks = [
+                Some(Mark::Name(user.folded.clone())),
+                user.stable_id.clone().map(Mark::Id),
+                address.map(mailbox).map(Mark::Address),
+            ];
+            for mark in marks.into_iter().flatten() {
+                holders.entry(mark).or_default().push(user);
+            }
+        }
+        for (at, (person, _)) in known.iter().enumerate() {
+            places.extend(Mark::of(person, keys).map(|mark| (mark, at)));
+        }
+    }
+    let mut marks = Vec::new();
+    for person in spared {
+        let own = Vec::from_iter(Mark::of(person, keys));
+        if let Some(address) = person.email.as_deref()
+            && !own.iter().any(|mark| holders.contains_key(mark))
+        {
+            marks.push(Mark::Address(mailbox(address)));
+        }
+        marks.extend(own);
+    }
+    // A user who stays keeps their name and id. Whoever would take either is skipped too, and their user stays in turn.
+    let (mut held, mut left_out) = (HashSet::new(), HashSet::new());
+    while let Some(mark) = marks.pop() {
+        let mut staying = holders.remove(&mark).unwrap_or_default();
+        if let Some(at) = places.remove(&mark).filter(|at| left_out.insert(*at)) {
+            let (person, user) = known[at];
+            skipped.push(format!(
+                "{} has the name or the id of a skipped entry or its user",
+                person.name
+            ));
+            staying.extend(user);
+        }
+        for user in staying.into_iter().filter(|user| held.insert(user.id)) {
+            marks.push(Mark::Name(user.folded.clone()));
+            marks.extend(user.stable_id.clone().map(Mark::Id));
+        }
+    }
+    let known = known
+        .into_iter()
+        .enumerate()
+        .filter(|(at, _)| !left_out.contains(at));
+    Ok(Placed {
+        known: known.map(|(_, pair)| pair).collect(),
+        held,
+        skipped,
+    })
+}
+
+/// Something by which an entry may mean a user.
+#[derive(PartialEq, Eq, Hash)]
+enum Mark {
+    Name(String),
+    Id(String),
+    Address(String),
+}
+
+impl Mark {
+    fn of(person: &Person, keys: &Keys<'_>) -> impl Iterator<Item = Self> + use<> {
+        let name = Self::Name(keys.key(&person.name));
+        std::iter::once(name).chain(id_of(person).map(Self::Id))
+    }
+}
+
+fn id_of(person: &Person) -> Option<String> {
+    person.stable_id.clone().filter(|id| !id.is_empty())
+}
+
+/// The user that a person is, or why that is in doubt.
+type Found<'u> = Result<Option<&'u User>, String>;
+
 /// For each person, the user that they are.
 fn recognise<'u>(
-    people: &[Person],
+    List { people, force, .. }: List<'_>,
     users: &'u [User],
     keys: &Keys<'_>,
-    force: bool,
-) -> Result<Vec<Option<&'u User>>, String> {
-    let id_of = |person: &Person| person.stable_id.clone().filter(|id| !id.is_empty());
+) -> Result<Vec<Found<'u>>, String> {
     let (mut names, mut ids) = (HashSet::new(), HashSet::new());
     for person in people {
         person.check()?;
@@ -187,33 +320,45 @@ fn recognise<'u>(
     let (mut by_id, mut by_name) = (HashMap::new(), HashMap::new());
     for user in users {
         match user.stable_id.as_deref().filter(|id| ids.contains(*id)) {
-            Some(id) => {
-                if let Some(other) = by_id.insert(id, user) {
-                    return Err(format!(
-                        "{} and {} have the same id; clear one with `dta user set NAME --id ''`",
-                        other.name, user.name
-                    ));
-                }
-            }
+            Some(id) => by_id.entry(id).or_insert_with(Vec::new).push(user),
             None => drop(by_name.insert(user.folded.as_str(), user)),
         }
     }
+    let subs: HashSet<_> = users.iter().map(|user| user.id).collect();
     let find = |person: &Person| {
         let id = id_of(person);
-        if let Some(user) = id.as_deref().and_then(|id| by_id.get(id)) {
-            return Ok(Some(*user));
+        let key = keys.key(&person.name);
+        if !keys.0.contains(&*key) && key.parse().is_ok_and(|sub: UserId| subs.contains(&sub)) {
+            return Err(format!(
+                "{:?} is another user's `sub`, so it cannot be a name",
+                person.name
+            ));
+        }
+        match id
+            .as_deref()
+            .and_then(|id| by_id.get(id))
+            .map(Vec::as_slice)
+        {
+            Some([user]) => return Ok(Some(*user)),
+            Some([one, other, ..]) => {
+                return Err(format!(
+                    "{} and {} have the same id; clear one with `dta user set NAME --id ''`",
+                    one.name, other.name
+                ));
+            }
+            _ => {}
         }
         // A list without a column of names has named people by their addresses.
         let address = person
             .email
             .as_ref()
             .filter(|address| !names.contains(&keys.key(address)));
-        let found = by_name.remove(keys.key(&person.name).as_str()).or_else(|| {
+        let found = by_name.remove(key.as_str()).or_else(|| {
             let user = by_name.remove(keys.key(address?).as_str())?;
             (user.has_address(address?) && !user.is_disabled()).then_some(user)
         });
         match found.filter(|user| id.is_none() || user.stable_id.is_none()) {
-            Some(user) if user.folded != keys.key(&person.name) && !force => Err(format!(
+            Some(user) if user.folded != key && !force => Err(format!(
                 "the list's {} has the address by which the user {} is named. If such users have only got new names, pass \
                  --force. If not, `dta user remove` that user",
                 person.name, user.name
@@ -227,7 +372,7 @@ fn recognise<'u>(
             found => Ok(found),
         }
     };
-    people.iter().map(find).collect()
+    Ok(people.iter().map(find).collect())
 }
 
 /// Whether the name may have passed to somebody else. People change their address or their name, but rarely both their

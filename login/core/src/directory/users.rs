@@ -10,7 +10,7 @@ use crate::records::User;
 use crate::words::is_language;
 use crate::{Error, Login, Result, budgets, random};
 
-const MOST_GROUPS: usize = 200;
+const MOST_GROUPS: usize = 1_000;
 
 impl Person {
     pub fn named(name: &str) -> Self {
@@ -33,6 +33,13 @@ impl Person {
             .iter()
             .chain([&self.name])
             .chain(optional.into_iter().flatten().filter(given));
+        let mut texts = names.clone().chain(&self.email);
+        if let Some(bad) = texts.find(|text| text.trim() != *text && hidden_in(text).is_none()) {
+            return Err(format!(
+                "{:?} begins or ends with a blank; remove the blank",
+                String::from_iter(bad.chars().take(LONGEST_TEXT))
+            ));
+        }
         if let Some(bad) = names.find(|text| !is_name(text)) {
             let why = match hidden_in(bad) {
                 Some(hidden) => {

@@ -990,7 +990,12 @@ impl Run {
             life: HOUR,
             by_mail: false,
         };
-        let (_, invitations) = login.import(&lease, &people, true, delivery).unwrap();
+        let list = crate::imports::List {
+            people: &people,
+            force: true,
+            spared: None,
+        };
+        let (_, invitations) = login.import(&lease, list, delivery).unwrap();
         login.handed_out(&lease).and(login.release(&lease)).unwrap();
         assert!(invitations.is_empty());
         if !self.model.users[without].is_disabled {

@@ -1,7 +1,7 @@
 //! An import is many transactions, and still all or nothing.
 
 use super::world::{RIGHT, SIGN_IN, World, code_in, refused, says};
-use crate::imports::{Changes, Delivery};
+use crate::imports::{Changes, Delivery, List};
 use crate::invitations::Invitation;
 use crate::records::{Batch, Handout, Step};
 use crate::users::Person;
@@ -20,10 +20,21 @@ fn people(count: usize) -> Vec<Person> {
     (0..count).map(person).collect()
 }
 
+fn of(people: &[Person]) -> List<'_> {
+    List {
+        people,
+        ..List::default()
+    }
+}
+
 fn import(world: &World, people: &[Person]) -> Result<(Changes, Vec<Invitation>)> {
+    import_list(world, of(people))
+}
+
+fn import_list(world: &World, list: List<'_>) -> Result<(Changes, Vec<Invitation>)> {
     let login = world.login();
     let lease = login.begin_import("one")?;
-    let made = login.import(&lease, people, false, PRINTED);
+    let made = login.import(&lease, list, PRINTED);
     login.handed_out(&lease)?;
     login.release(&lease)?;
     made
@@ -33,12 +44,9 @@ fn import(world: &World, people: &[Person]) -> Result<(Changes, Vec<Invitation>)
 fn it_does_what_its_dry_run_said_and_nothing_after_a_mistake() {
     let (world, mut list) = (World::new(), people(450));
     let gone = world.user("gone");
-    says(
-        world.login().changes_by(&list, false),
-        "would disable 1 of 1",
-    );
+    says(world.login().changes_by(of(&list)), "would disable 1 of 1");
     world.login().add(&list[0]).unwrap();
-    let mut foretold = world.login().changes_by(&list, false).unwrap();
+    let mut foretold = world.login().changes_by(of(&list)).unwrap();
     assert_eq!(
         std::mem::take(&mut foretold.details)[1],
         "u001: add and invite"
@@ -94,7 +102,7 @@ fn invitations_that_never_reached_the_operator_are_made_again() {
     let (world, list) = (World::new(), people(3));
     let login = world.login();
     let lease = login.begin_import("one").unwrap();
-    let (_, unseen) = login.import(&lease, &list, false, PRINTED).unwrap();
+    let (_, unseen) = login.import(&lease, of(&list), PRINTED).unwrap();
     login.dismiss("one").unwrap();
     world.wait(1);
     let (changes, again) = import(&world, &list).unwrap();
@@ -104,7 +112,11 @@ fn invitations_that_never_reached_the_operator_are_made_again() {
 }
 
 fn load(world: &World, list: &str) -> Result<Changes> {
-    let roster = roster::read(list.replace(' ', "\n").as_bytes(), None).unwrap();
+    let roster = roster::read(
+        list.replace(' ', "\n").as_bytes(),
+        roster::Options::default(),
+    )
+    .unwrap();
     import(world, &roster.people).map(|(changes, _)| changes)
 }
 
@@ -231,4 +243,99 @@ fn a_search_finds_a_real_name_in_any_case() {
     for typed in ["özlem", "ÖZLEM", "zle"] {
         assert_eq!(world.login().search(typed, 10).unwrap().len(), 1, "{typed}");
     }
+}
+
+/// Imports with `--keep-going`, and returns the changes with the reader's mistakes.
+fn keep_going(world: &World, list: &str) -> Changes {
+    let options = roster::Options {
+        keep_going: true,
+        ..roster::Options::default()
+    };
+    let roster = roster::read((list.replace(' ', "\n") + "\n").as_bytes(), options).unwrap();
+    let list = List {
+        spared: Some(&roster.spared),
+        ..of(&roster.people)
+    };
+    let (mut changes, _) = import_list(world, list).unwrap();
+    changes.skipped.extend(roster.skipped);
+    changes
+}
+
+#[test]
+fn a_bad_entry_leaves_its_user_as_they_were_and_keeps_no_leaver_in() {
+    const HEAD: &str = "groups,name,email,stable_id,given_name,enabled";
+    const OTHERS: &str = "a,cem,,3,,y a,dora,,4,,y a,eva,,5,,y";
+    let world = World::new();
+    let whole = format!("{HEAD} a,ann,ann@x,1,Ann,y a,ben,ben@x,,Ben,y a,leo,,9,,y {OTHERS}");
+    load(&world, &whole).unwrap();
+    let both = || ["ann", "ben"].map(|name| world.login().named(name).unwrap());
+    let before = both();
+    let (ann, ben) = ("a,ann,ann@x,1,Ann,y", "a,ben,ben@x,,Ben,y");
+    for (entries, why) in [
+        (format!("{ann} b,ben,nothing,,Ben,y"), "not a mail address"),
+        (format!("{ann} b,,ben@x,,Ben,y"), "is empty"),
+        (format!("{ann} b,c,ben,ben@x,,Ben,y"), "more cells"),
+        (format!("{ann} b,ben,ben@x,,Ben,maybe"), "true or false"),
+        (
+            format!("{ann} b,ben,ben@x,,Ben,y c,BEN,ben@x,,Ben,y"),
+            "also appears",
+        ),
+        (format!("{ann} b,ben,bo@x,,Bo,y"), "may be another person"),
+        (format!("{ann} b,ben,ben@x,1,Ben,y"), "the id of ben"),
+        // Ann has a new name and a mistake, and a newcomer wants her old name.
+        (
+            format!("{ben} b,anna,nothing,1,Ann,y b,ann,,7,,y"),
+            "ann has the name",
+        ),
+        // A mistake does not save somebody who is marked as disabled.
+        (
+            format!("{ann} {ben} b,new,nothing,,,y @{{x}},leo,nothing,9,,n"),
+            "not a mail address",
+        ),
+    ] {
+        let changes = keep_going(&world, &format!("{HEAD} {entries} {OTHERS}"));
+        assert!(
+            changes.skipped.concat().contains(why),
+            "{entries}: {changes:?}"
+        );
+        assert_eq!(changes.disabled, ["leo"], "{entries}");
+        assert!(changes.added.is_empty() && both() == before, "{entries}");
+        assert!(keep_going(&world, &whole).skipped.is_empty());
+    }
+}
+
+#[test]
+fn an_announced_import_is_overdue_until_the_timer_reports_or_is_given_up() {
+    let world = World::new();
+    let state = || {
+        let last = world.login().counts().unwrap().last_import.unwrap();
+        (last.failure.is_some(), last.overdue)
+    };
+    world
+        .login()
+        .import_ended(Some("no list"), Some(HOUR))
+        .unwrap();
+    assert_eq!(state(), (true, false));
+    world.wait(HOUR + MINUTE);
+    world.login().import_ended(None, None).unwrap();
+    assert_eq!(state(), (false, true));
+    world.login().import_ended(None, Some(0)).unwrap();
+    assert_eq!(state(), (false, false));
+}
+
+#[test]
+fn a_group_is_the_same_with_its_accent_apart_and_a_person_may_have_a_thousand() {
+    let world = World::new();
+    let teams = |count| String::from_iter((1..count).map(|number| format!(";team{number}")));
+    load(
+        &world,
+        &format!("name,groups ann,Bu\u{308}ro{}", teams(1_000)),
+    )
+    .unwrap();
+    let ann = world.login().named("ann").unwrap();
+    assert_eq!((&*ann.groups[0], ann.groups.len()), ("B\u{fc}ro", 1_000));
+    assert!(ann.is_in("Bu\u{308}ro") && !ann.is_in("Buro"));
+    let list = format!("name,groups\nann,a{}\n", teams(1_001));
+    let said = roster::read(list.as_bytes(), roster::Options::default()).unwrap_err();
+    assert!(said[0].contains("at most 1000 groups"));
 }

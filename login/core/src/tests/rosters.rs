@@ -1,6 +1,36 @@
 //! Lists of users, as people and directories write them.
 
-use crate::roster::read;
+use crate::roster::{self, Options, Roster};
+
+/// 2030-06-15 at noon.
+const NOW: crate::Seconds = 1_907_755_200;
+
+fn read(bytes: &[u8], id_column: Option<&str>) -> Result<Roster, Vec<String>> {
+    roster::read(
+        bytes,
+        Options {
+            id_column,
+            keep_going: false,
+            now: NOW,
+        },
+    )
+}
+
+/// The whole list is refused, even with `--keep-going`.
+#[track_caller]
+fn is_refused_whole(text: &str, mistake: &str) {
+    let options = Options {
+        keep_going: true,
+        ..Options::default()
+    };
+    let said = roster::read(text.as_bytes(), options)
+        .expect_err(text)
+        .concat();
+    assert!(
+        said.contains(mistake) && !said.contains("HASH"),
+        "{text}: {said}"
+    );
+}
 
 /// `name|email|groups|language|real name|id` for each person.
 fn people(text: &str) -> String {
@@ -363,5 +393,182 @@ fn a_bad_list_is_refused_by_the_editors_line() {
     ] {
         let said = read(text, None).unwrap_err().concat();
         assert!(said.contains(mistake), "{}: {said}", text.escape_ascii());
+    }
+}
+
+#[test]
+fn a_list_that_is_cut_off_or_misread_is_refused_even_when_told_to_keep_going() {
+    for (rest, mistake) in [
+        ("cem,cem@", "may be cut off"),
+        ("cem\n", "1 of 2 cells"),
+        ("cem;c@x\n", "not divided by"),
+        ("cem,\"c@x\ndora,d@x\n", "not closed"),
+        ("email,name\nc@x,cem\n", "second heading"),
+        ("zo\u{fffd},\n", "which user must stay"),
+        ("c,1\nd,2\ne,3\n", "most entries have a mistake"),
+    ] {
+        is_refused_whole(&format!("name,email\nann,a@x\nben,b@x\n{rest}"), mistake);
+    }
+    let page = |about| format!(r#"{{ "users": [{{ "name": "ann" }}], {about} }}"#);
+    for about in [
+        r#""total": 2"#,
+        r#""totalResults": "2""#,
+        r#""start": 50"#,
+        r#""has_more": true"#,
+        r#""next": "x""#,
+        r#""_links": { "next": { "href": "x" } }"#,
+        r#""links": [{ "rel": "next" }]"#,
+        r#""meta": { "pagination": { "total_pages": 2 } }"#,
+        r#""response_metadata": { "next_cursor": "x" }"#,
+    ] {
+        is_refused_whole(&page(about), "only one page");
+    }
+    let whole = r#""total": 1, "start": 0, "page": 1, "limit": 50, "next": null, "has_more": false, "nextPageToken": """#;
+    assert_eq!(people(&page(whole)), "ann");
+}
+
+#[test]
+fn no_piece_of_a_groups_name_becomes_a_group() {
+    let json = |groups: &str| format!(r#"[{{ "name": "ann", "groups": {groups} }}]"#);
+    let csv = |cell: &str| format!("name,groups\nann,\"{}\"\n", cell.replace('"', "\"\""));
+    for (text, wanted) in [
+        (json(r#"["{desk}"]"#), "{desk}"),
+        (json(r#"["[desk]"]"#), "[desk]"),
+        (json(r#"["'desk'"]"#), "'desk'"),
+        (json(r#"["[\"desk\"]"]"#), r#"["desk"]"#),
+        (json(r#"["\u212aeys", "a", "a"]"#), "\u{212a}eys+a"),
+        (csv(r#"{"sales, north",desk}"#), "sales, north+desk"),
+        (csv("['a;b', 'desk']"), "a;b+desk"),
+        (csv("[a] desk [b]"), "[a] desk [b]"),
+        (csv("{desk}|{b}"), "{desk}+{b}"),
+        (csv("desk';b"), "desk'+b"),
+        (csv(r"CN=a\;desk\, b,DC=x;c"), r"CN=a\;desk\, b,DC=x+c"),
+    ] {
+        assert_eq!(people(&text), format!("ann||{wanted}"), "{text}");
+    }
+    for (text, mistake) in [
+        (csv("sales, north|readers"), "two ways"),
+        (csv("R|D;staff"), "two ways"),
+        (csv("sales, north") + "ben,a|b\n", "two ways"),
+        (json(r#""{desk}""#), "two ways"),
+        (
+            json(r#""a, b" }, { "name": "ben", "groups": ["c", "d"]"#),
+            "two ways",
+        ),
+        (
+            json(r#"[" desk"]"#),
+            "\" desk\" begins or ends with a blank",
+        ),
+    ] {
+        let said = read(text.as_bytes(), None).expect_err(&text).concat();
+        assert!(said.contains(mistake), "{text}: {said}");
+    }
+}
+
+#[test]
+fn whoever_is_locked_or_has_expired_counts_as_not_listed() {
+    for (title, stays, left) in [
+        ("nsAccountLock", "", "TRUE"),
+        (
+            "Block sign in (Yes/No) [accountEnabled] Required",
+            "No",
+            "Yes",
+        ),
+        ("pwdAccountLockedTime", "20300101000000Z", "000001010000Z"),
+        ("sambaAcctFlags", "[U ]", "[DU ]"),
+        ("shadowExpire", "-1", "20000"),
+        (
+            "accountExpires",
+            "9223372036854775807",
+            "132249024000000000",
+        ),
+        ("accountExpires", "0", "/Date(1580428800000)/"),
+        (
+            "krbPrincipalExpiration",
+            "20300615130000Z",
+            "20300615110000Z",
+        ),
+        (
+            "AccountExpirationDate",
+            "6/15/2030 1:00:00 PM",
+            "6/15/2030 12:30:00 AM",
+        ),
+        ("AccountExpirationDate", "01.07.2030 00:00:00", "1/2/2030"),
+        (
+            "AccountExpirationDate",
+            "1/1/1601",
+            "2030-06-15T13:00:00+02:00",
+        ),
+    ] {
+        let text = format!("name,{title}\nann,{stays}\nleo,{left}\n");
+        assert_eq!(people(&text), "ann", "{text}");
+    }
+    for unclear in ["1/7/2030", "1/7/30", "soon", "20300101", "31/31/2030"] {
+        let text = format!("name,accountExpires\nann,{unclear}\n");
+        let said = read(text.as_bytes(), None).expect_err(&text).concat();
+        assert!(said.contains("expected a date such as"), "{said}");
+    }
+}
+
+#[test]
+fn a_list_response_of_scim_is_read_if_it_is_whole() {
+    let response = |total| {
+        format!(
+            r#"{{ "totalResults": {total}, "startIndex": 1, "itemsPerPage": 2, "Resources": [
+                {{ "userName": "ann", "active": true, "name": {{ "formatted": "Ann Abel" }},
+                   "emails": [{{ "value": "home@x" }}, {{ "value": "ann@x", "primary": true }}],
+                   "groups": [{{ "value": "7", "display": "sales, north" }}] }},
+                {{ "userName": "leo", "active": false }}] }}"#
+        )
+    };
+    assert_eq!(people(&response(2)), "ann|ann@x|sales, north||Ann Abel");
+    is_refused_whole(&response(3), "\"totalResults\" shows");
+    let joined = r#"[{ "schemas": ["urn:ietf:params:scim:schemas:core:2.0:User"], "userName": "ann", "emails": [{ "value": "ann@x" }] }]"#;
+    assert_eq!(people(joined), "ann|ann@x");
+}
+
+#[test]
+fn ldif_is_read_with_groups_from_either_side() {
+    let openldap = "version: 1\n\n# a comment\n  that goes on\ndn: ou=people,dc=x\nobjectClass: organizationalUnit\n\n\
+        dn: cn=Abel\\2C Ann,dc=x\nuid: 17\ncn:: QmrDtnJu\nmail: ann@x\nmail: other@x\njpegPhoto:< file:///photo\nmemberOf: cn=a,\n dc=x\n\n\
+        dn: uid=ben,dc=x\nuid: benjamin\nuid: ben\n\n\
+        dn: cn=A,dc=x\nmember: CN=abel\\, ann, DC=x\n\n\
+        dn: cn=b,dc=x\nuniqueMember: cn=Abel\\, Ann,dc=x#'01'B\nuniqueMember: uid=ben\\,dc=x\n\n\
+        dn: cn=c,dc=x\nmemberUid: ben\n";
+    assert_eq!(
+        people(openldap),
+        "17|ann@x|cn=a,dc=x+cn=b,dc=x||Björn ben||cn=c,dc=x"
+    );
+    let ldifde = "\r\ndn: CN=Ann,DC=x\r\nchangetype: add\r\nobjectClass: user\r\nname: Ann\r\nsAMAccountName: ann\r\n\
+        objectGUID:: \r\n AAECAwQFBgcICQoLDA0ODw==\r\nuserAccountControl: 512\r\naccountExpires: 0\r\n\r\n\
+        dn: CN=Leo,DC=x\r\nobjectClass: user\r\nsAMAccountName: leo\r\nuserAccountControl: 514\r\n\r\n\
+        dn: CN=PC,DC=x\r\nobjectClass: user\r\nobjectClass: computer\r\nsAMAccountName: PC$\r\n\r\n\
+        dn: CN=Empty,DC=x\r\nobjectClass: group\r\nsAMAccountName: empty\r\n\r\n";
+    assert_eq!(
+        people(ldifde),
+        "ann|||||03020100-0504-0706-0809-0a0b0c0d0e0f"
+    );
+
+    for (rest, mistake) in [
+        (
+            "\nsearch: 2\nresult: 4 Size limit exceeded\n",
+            "line 5: the search ended with",
+        ),
+        ("\nSize limit exceeded (4)\n", "size limit"),
+        ("\n# pagedresults: cookie=AQ==\n", "more pages"),
+        ("\n# extended LDIF\n", "cut off"),
+        ("mail: ann@exa", "cut off"),
+        (
+            "memberOf;range=0-1499: cn=a\n",
+            "cut off the values of `memberof`",
+        ),
+        ("changetype: delete\n", "describes changes"),
+        ("dn: uid=ben,dc=x\n", "line 3: expected an empty line"),
+        ("\nuserPassword: HASH\n", "must begin with `dn:`"),
+        ("userPassword:: HASH!\n", "expected base64"),
+        ("HASH\n", "line 3: expected `attribute: value`"),
+        ("mail:< file:///address\n", "expected one text"),
+    ] {
+        is_refused_whole(&format!("dn: uid=ann,dc=x\nuid: ann\n{rest}"), mistake);
     }
 }

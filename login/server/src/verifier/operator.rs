@@ -8,7 +8,7 @@ use futures_util::stream::{self, BoxStream};
 use login::api::DeviceView;
 use login::crew::Member;
 pub use login::imports::Delivery;
-use login::imports::{Changes, shared_address};
+use login::imports::{Changes, List, shared_address};
 use login::invitations::Invitation;
 use login::mail::{Mail, PhoneNumber};
 use login::registry::{AppChange, AppCommand, KnownApps};
@@ -86,6 +86,14 @@ pub enum Order {
         delivery: Delivery,
         force: bool,
         dry_run: bool,
+        /// See [`List::spared`]. An earlier release refuses the order, since it would disable these users.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        spared: Option<Vec<Person>>,
+    },
+    /// Returns nothing.
+    ImportEnded {
+        failure: Option<String>,
+        next_within: Option<Seconds>,
     },
     /// Returns [`Event`]s.
     Events {
@@ -324,25 +332,34 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                 invitations: vec![invited],
             })
         }
-        Order::Import {
-            people,
-            force,
-            dry_run: true,
-            ..
-        } => Answer::Outcome(Outcome {
-            changes: context.on_store(|login| login.changes_by(&people, force))?,
-            invitations: Vec::new(),
-        }),
+        Order::ImportEnded {
+            failure,
+            next_within,
+        } => {
+            context.on_store(|login| login.import_ended(failure.as_deref(), next_within))?;
+            Answer::Nothing
+        }
         Order::Import {
             people,
             delivery,
             force,
-            ..
+            dry_run,
+            spared,
         } => {
+            let list = List {
+                people: &people,
+                force,
+                spared: spared.as_deref(),
+            };
+            if dry_run {
+                return Ok(Answer::Outcome(Outcome {
+                    changes: context.on_store(|login| login.changes_by(list))?,
+                    invitations: Vec::new(),
+                }));
+            }
             let lease = context.on_store(|login| login.begin_import(&context.verifier.name))?;
             let importing = async {
-                let made =
-                    context.on_store(|login| login.import(&lease, &people, force, delivery))?;
+                let made = context.on_store(|login| login.import(&lease, list, delivery))?;
                 let answer = deliver(context, made, Some(&lease)).await?;
                 context
                     .on_store(|login| login.handed_out(&lease))

@@ -462,6 +462,17 @@ impl Monitored for Verifier {
             "Devices in use under an earlier master key.",
             counts.devices_to_move,
         );
+        let last_import = counts.last_import.as_ref();
+        scrape.gauge(
+            "dta_login_import_failed",
+            "Whether the last import of users failed, or skipped an entry.",
+            last_import.is_some_and(|last| last.failure.is_some()),
+        );
+        scrape.gauge(
+            "dta_login_import_overdue",
+            "Whether an import that was announced has not come.",
+            last_import.is_some_and(|last| last.overdue),
+        );
         if let Some(until) = counts.covered_until {
             scrape.gauge(
                 "dta_login_permits_left_seconds",

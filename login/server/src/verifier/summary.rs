@@ -2,6 +2,8 @@
 
 use login::Durability;
 use login::crew::Member;
+use login::imports::LastImport;
+use login::mail::moment;
 
 pub const FEW_LISTS: &str =
     "too few parties have sent their revocations since the start, so some may be unknown here";
@@ -19,6 +21,15 @@ pub fn oddity(member: &Member) -> Option<String> {
     });
     let all = Vec::from_iter(idle.chain(differs));
     (!all.is_empty()).then(|| format!("{} {}", member.name, all.join(", and ")))
+}
+
+/// Why people who have left may still be enabled, if they may.
+pub fn import_trouble(last: &LastImport) -> Option<String> {
+    match (last.due.filter(|_| last.overdue), &last.failure) {
+        (Some(due), _) => Some(format!("overdue since {}", moment(due))),
+        (None, Some(_)) => Some(format!("failed at {}", moment(last.at))),
+        (None, None) => None,
+    }
 }
 
 /// What PostgreSQL can lose with these settings, if anything.

@@ -1,8 +1,12 @@
 //! What the columns of a list are for, by the titles that people and directories give them.
 
+use std::collections::HashMap;
+
 use csv::StringRecord;
 
-use super::{Roster, Source, Table, cells};
+use super::groups::{self, Style};
+use super::{Roster, Source, Table, cells, expiry};
+use crate::Seconds;
 use crate::names::shortened;
 use crate::users::Person;
 
@@ -23,10 +27,18 @@ enum Use {
     Flags,
     /// Any value says that nobody may log in as this account.
     Excluded,
+    /// A time.
+    Expires,
+    /// A number of days.
+    ExpiresOnDay,
+    /// Since when a password policy has locked the account.
+    LockedSince,
+    /// Samba's letters.
+    Letters,
 }
 
 /// Titles in lower case, with only their letters and digits. Of those for one value, the first that a list has counts.
-const TITLES: [(Use, &str, &str); 14] = [
+const TITLES: [(Use, &str, &str); 18] = [
     (
         Use::Name,
         "name",
@@ -37,11 +49,7 @@ const TITLES: [(Use, &str, &str); 14] = [
         "email",
         "email mail emailaddress primaryemail mailaddress primarysmtpaddress emailadresse mailadresse proxyaddresses",
     ),
-    (
-        Use::Groups,
-        "groups",
-        "groups group memberof gruppen gruppe",
-    ),
+    (Use::Groups, "groups", GROUPS),
     (
         Use::Language,
         "language",
@@ -61,7 +69,7 @@ const TITLES: [(Use, &str, &str); 14] = [
     (
         Use::Id,
         "stable id",
-        "stableid objectid objectguid entryuuid id userid",
+        "stableid objectid objectguid entryuuid id userid ipauniqueid nsuniqueid",
     ),
     (
         Use::Enabled,
@@ -71,7 +79,8 @@ const TITLES: [(Use, &str, &str); 14] = [
     (
         Use::Disabled,
         "disabled",
-        "disabled accountdisabled isdisabled suspended archived blocked blockcredential signinblocked",
+        "disabled accountdisabled isdisabled suspended archived blocked blockcredential signinblocked blocksignin \
+         nsaccountlock logindisabled dspwpaccountdisabled msdsuseraccountdisabled isdeleted deactivated",
     ),
     (Use::Status, "status", "status accountstatus"),
     (Use::Flags, "enabled", "useraccountcontrol"),
@@ -81,7 +90,19 @@ const TITLES: [(Use, &str, &str); 14] = [
         "serviceaccountclientid serviceaccountclientlink",
     ),
     (Use::Excluded, "deleted", "deleteddatetime deletiontime"),
+    (
+        Use::Expires,
+        "expiry",
+        "accountexpires accountexpirationdate accountexpiration accountexpiry accountexpirydate krbprincipalexpiration \
+         loginexpirationtime pwdendtime dspwpaccountexpirationtime employeeleavedatetime",
+    ),
+    (Use::ExpiresOnDay, "expiry", "shadowexpire"),
+    (Use::LockedSince, "locked", "pwdaccountlockedtime"),
+    (Use::Letters, "enabled", "sambaacctflags"),
 ];
+const GROUPS: &str = "groups group memberof gruppen gruppe";
+/// An administrator's lock. Any other time comes from wrong passwords, which a stranger can type.
+const LOCKED_FOR_GOOD: &str = "000001010000";
 /// A column `id` may hold the numbers of the lines, which would pass accounts from one person to the next.
 const SHORTEST_ID: usize = 16;
 /// Active Directory exports about 150.
@@ -91,6 +112,8 @@ pub(super) struct Columns<'h> {
     titles: Vec<&'h str>,
     /// Each column that is read, by its place. Where several have one use, the best comes first.
     used: Vec<(usize, Use, &'static str)>,
+    /// Of each column of groups, by its place.
+    styles: HashMap<usize, Style>,
 }
 
 impl<'h> Columns<'h> {
@@ -99,6 +122,7 @@ impl<'h> Columns<'h> {
             heading,
             rows,
             source,
+            ..
         } = table;
         let mut titles = Vec::from_iter(heading);
         while titles.pop_if(|title| title.is_empty()).is_some() {}
@@ -109,6 +133,7 @@ impl<'h> Columns<'h> {
         let mut columns = Self {
             titles,
             used: Vec::new(),
+            styles: HashMap::new(),
         };
         if let Some(title) = id_column {
             let at = keys.iter().position(|key| *key == key_of(title));
@@ -130,7 +155,16 @@ impl<'h> Columns<'h> {
                 let places = (0..keys.len()).filter(|at| {
                     keys[*at] == key && columns.used.iter().all(|(taken, ..)| taken != at)
                 });
-                let places = Vec::from_iter(places.filter(|at| fits(purpose, key, values(*at))));
+                let places = Vec::from_iter(places.filter(|at| {
+                    // In LDAP, `uid` is the name even if it is a number.
+                    (key == "uid" && matches!(source, Source::Ldif))
+                        || fits(purpose, key, values(*at))
+                }));
+                if purpose == Use::Groups {
+                    let is_structured = !matches!(source, Source::Lines { .. });
+                    let style = |at: &usize| (*at, Style::of(values(*at), is_structured));
+                    columns.styles.extend(places.iter().map(style));
+                }
                 if takes_several(purpose) || (columns.place(purpose).is_none() && places.len() == 1)
                 {
                     columns
@@ -150,6 +184,7 @@ impl<'h> Columns<'h> {
         ) {
             (Some(_), _) => return Ok(columns),
             (None, Source::Json) => "the list must have users, each with a username or an email",
+            (None, Source::Ldif) => "the LDIF must have people, each with a uid or a mail",
             (None, _) => "the first line must name the columns, such as: name,email,groups",
         };
         Err(format!("{wanted}. It has {}", columns.found()))
@@ -171,6 +206,8 @@ impl<'h> Columns<'h> {
         };
         Roster {
             people: Vec::new(),
+            spared: Vec::new(),
+            skipped: Vec::new(),
             columns: self
                 .used
                 .iter()
@@ -186,13 +223,13 @@ impl<'h> Columns<'h> {
         }
     }
 
-    /// `None` for somebody who is marked as disabled.
-    pub(super) fn person(&self, row: &StringRecord) -> Result<Option<Person>, String> {
-        let cell = |at: usize| row.get(at).unwrap_or_default();
+    /// Refuses the heading of another file. The lines after it would be read by the wrong titles.
+    pub(super) fn check_no_heading(&self, row: &StringRecord) -> Result<(), String> {
         let is_title = |at: usize| {
+            let cell = row.get(at).unwrap_or_default();
             self.used
                 .iter()
-                .any(|(other, ..)| self.titles[*other].eq_ignore_ascii_case(cell(at)))
+                .any(|(other, ..)| self.titles[*other].eq_ignore_ascii_case(cell))
         };
         if self.width() > 1
             && self.used.iter().filter(|(at, ..)| is_title(*at)).count() >= self.used.len().max(2)
@@ -201,7 +238,47 @@ impl<'h> Columns<'h> {
                 "this looks like a second heading, with other columns; import one list".to_owned(),
             );
         }
-        let (mut groups, mut is_enabled) = (None::<Vec<_>>, true);
+        Ok(())
+    }
+
+    /// Whom a row with a mistake may mean. A delimiter too many may have moved any cell to the right.
+    pub(super) fn meant_by(&self, row: &StringRecord) -> Vec<Person> {
+        let naming = self.place(Use::Name).map_or(Use::Email, |_| Use::Name);
+        let moved_by = |shift: usize| {
+            let text = |purpose| {
+                let cell = row.get(self.place(purpose)? + shift)?;
+                (!cell.is_empty() && !cell.contains('\u{fffd}')).then(|| cell.to_owned())
+            };
+            Person {
+                name: text(naming).unwrap_or_default(),
+                email: text(Use::Email).map(|cell| cells::address(&cell).to_owned()),
+                stable_id: text(Use::Id),
+                ..Person::default()
+            }
+        };
+        let all = (0..=self.surplus(row).min(MOST_COLUMNS)).map(moved_by);
+        all.filter(|person| *person != Person::default()).collect()
+    }
+
+    /// `None` for somebody who is disabled or has expired at `now`, whatever else is wrong with their cells.
+    pub(super) fn person(
+        &self,
+        row: &StringRecord,
+        now: Seconds,
+    ) -> Result<Option<Person>, String> {
+        if self.surplus(row) > 0 {
+            return Err(
+                "this line has more cells than the first line; put a list of groups in quotes"
+                    .to_owned(),
+            );
+        }
+        let cell = |at: usize| row.get(at).unwrap_or_default();
+        let is_out =
+            |&(at, purpose, _): &(usize, Use, &str)| shuts_out(purpose, cell(at), now) == Ok(true);
+        if self.used.iter().any(is_out) {
+            return Ok(None);
+        }
+        let mut groups = None::<Vec<_>>;
         for &(at, purpose, _) in &self.used {
             let unreadable = |expected| {
                 format!(
@@ -210,28 +287,11 @@ impl<'h> Columns<'h> {
                     shortened(cell(at))
                 )
             };
-            let truth =
-                || cells::truth(cell(at)).ok_or_else(|| unreadable("expected true or false"));
+            shuts_out(purpose, cell(at), now).map_err(unreadable)?;
             match purpose {
                 Use::Groups => {
-                    let found = cells::groups(cell(at))
-                        .ok_or_else(|| unreadable("export the groups joined by semicolons"))?;
+                    let found = self.styles[&at].read(cell(at)).map_err(unreadable)?;
                     groups.get_or_insert_default().extend(found);
-                }
-                Use::Enabled => is_enabled &= truth()?,
-                _ if cell(at).is_empty() => {}
-                Use::Excluded => is_enabled = false,
-                Use::Disabled => is_enabled &= !truth()?,
-                Use::Status => {
-                    is_enabled &= cells::status(cell(at))
-                        .ok_or_else(|| unreadable("expected active or disabled"))?
-                }
-                Use::Flags => {
-                    is_enabled &= cell(at)
-                        .parse::<u32>()
-                        .map_err(|_| unreadable("expected a number"))?
-                        & 2
-                        == 0
                 }
                 Use::Language => {}
                 Use::Email if cells::address(cell(at)) != cell(at) => {}
@@ -257,25 +317,30 @@ impl<'h> Columns<'h> {
             email: self
                 .place(Use::Email)
                 .map(|at| cells::address(cell(at)).to_owned()),
-            groups,
+            groups: groups.as_deref().map(groups::distinct),
             language: self.language(row),
             full_name: real_name(Use::FullName),
             given_name: real_name(Use::GivenName),
             family_name: real_name(Use::FamilyName),
             stable_id: text(Use::Id).filter(|id| !id.is_empty()),
         };
-        match is_enabled {
-            false => Ok(None),
-            true if person.name.is_empty() => Err(format!(
+        match &person.name {
+            name if name.is_empty() => Err(format!(
                 "the column {:?} is empty, and it names the user",
                 shortened(self.titles[named_by])
             )),
-            true if person.name.starts_with('#') || person.name.contains(": ") => Err(format!(
+            name if name.starts_with('#') || name.contains(": ") => Err(format!(
                 "{:?} looks like a comment or a total, not a name; remove the line",
-                shortened(&person.name)
+                shortened(name)
             )),
-            true => person.check().map(|()| Some(person)),
+            _ => person.check().map(|()| Some(person)),
         }
+    }
+
+    /// How far the row's last value lies beyond the last column.
+    fn surplus(&self, row: &StringRecord) -> usize {
+        let empty = row.iter().rev().take_while(|cell| cell.is_empty()).count();
+        (row.len() - empty).saturating_sub(self.width())
     }
 
     /// Microsoft's tools leave that out unless they are asked for it, or write the column without values.
@@ -327,10 +392,40 @@ pub(super) fn too_many_columns() -> String {
     format!("a list can have at most {MOST_COLUMNS} columns")
 }
 
+pub(super) fn is_of_groups(title: &str) -> bool {
+    let key = key_of(title);
+    GROUPS.split(' ').any(|known| known == key)
+}
+
+/// Whether the cell says that its person may not log in. The error says what was expected.
+fn shuts_out(purpose: Use, cell: &str, now: Seconds) -> Result<bool, &'static str> {
+    const TRUTH: &str = "expected true or false";
+    const NUMBER: &str = "expected a number";
+    match purpose {
+        Use::Enabled => Ok(!cells::truth(cell).ok_or(TRUTH)?),
+        _ if cell.is_empty() => Ok(false),
+        Use::Excluded => Ok(true),
+        Use::Disabled => cells::truth(cell).ok_or(TRUTH),
+        Use::Status => Ok(!cells::status(cell).ok_or("expected active or disabled")?),
+        Use::Flags => Ok(cell.parse::<u32>().map_err(|_| NUMBER)? & 2 != 0),
+        Use::Expires => expiry::has_passed(cell, now).ok_or("expected a date such as 2030-01-31"),
+        Use::ExpiresOnDay => expiry::day_has_passed(cell, now).ok_or(NUMBER),
+        Use::LockedSince => Ok(cell.starts_with(LOCKED_FOR_GOOD)),
+        Use::Letters => Ok(cell.contains('D')),
+        _ => Ok(false),
+    }
+}
+
 fn takes_several(purpose: Use) -> bool {
     matches!(
         purpose,
-        Use::Groups | Use::Language | Use::Enabled | Use::Disabled | Use::Status | Use::Excluded
+        Use::Groups
+            | Use::Language
+            | Use::Enabled
+            | Use::Disabled
+            | Use::Status
+            | Use::Excluded
+            | Use::Expires
     )
 }
 
@@ -345,7 +440,7 @@ fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) 
         (Use::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
         // Exporters write these columns even where they have not fetched the values.
         (Use::Enabled, _) => values.next().is_some(),
-        (Use::Groups, "memberof") => values.any(|cell| cells::groups(cell).is_some()),
+        (Use::Groups, "memberof") => values.any(|cell| !groups::has_objects(cell)),
         (Use::Email, "proxyaddresses") => values.any(|cell| cell.contains("SMTP:")),
         (Use::Status, _) => {
             values.any(|word| word == cells::NESTED || cells::status(word).is_some())
@@ -356,6 +451,10 @@ fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) 
 
 /// `Email Address [Required]` and `user.email` become `emailaddress` and `email`.
 fn key_of(title: &str) -> String {
+    // Entra's template asks in any language whether to block the user, and names the opposite in brackets.
+    if title.contains(" [accountEnabled] ") || title.to_lowercase().starts_with("block sign") {
+        return "blocksignin".to_owned();
+    }
     let title = title.split('[').next().unwrap_or_default().to_lowercase();
     let bare = ["user.", "profile.", "attributes.", "name."]
         .iter()

@@ -8,32 +8,40 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use super::columns::{MOST_COLUMNS, too_many_columns};
-use super::{MOST_ROWS, Source, Table, cells, too_many_people};
+use super::columns::{MOST_COLUMNS, is_of_groups, too_many_columns};
+use super::{MOST_ROWS, Row, Source, Table, cells, scim, too_many_people};
+use crate::names::shortened;
 
 /// The only nested members that are read. People may be allowed to edit Okta's and Keycloak's custom attributes.
 const INNER: &str = "attributes.locale name.fullName name.givenName name.familyName profile.login profile.email \
     profile.displayName profile.firstName profile.lastName profile.preferredLanguage profile.locale profile.employeeNumber";
+/// The members by which APIs speak of pages, in lower case and with only their letters.
+const MORE: &str = "odatanextlink more hasmore hasnext hasnextpage truncated istruncated paginationtoken continuationtoken \
+    skiptoken previous prev";
+const TOTALS: &str = "total totalresults totalcount totalitems totalelements totalrecords totalsize totalusers count odatacount";
+const ABOUT_PAGES: &str =
+    "meta metadata responsemetadata links page pageinfo paging pagination resultinfo";
 
-/// Keycloak's realm, or an answer of Google's or Microsoft's API.
+/// Keycloak's realm, or an answer of an API.
 #[derive(Deserialize)]
 struct Wrapped {
     #[serde(alias = "value")]
-    users: Entries,
-    #[serde(
-        rename = "nextPageToken",
-        alias = "@odata.nextLink",
-        alias = "odata.nextLink"
-    )]
-    next_page: Option<String>,
+    users: Option<Entries>,
+    /// A list response of SCIM (RFC 7644, section 3.4.2).
+    #[serde(rename = "Resources", alias = "resources")]
+    #[serde(default, deserialize_with = "resources")]
+    resources: Option<Entries>,
+    #[serde(flatten)]
+    others: Map<String, Value>,
 }
 
 /// Filled one entry at a time, so that the whole file is never in memory as a tree.
 #[derive(Default)]
-struct Entries {
+pub(super) struct Entries {
     places: HashMap<String, usize>,
     heading: StringRecord,
-    rows: Vec<StringRecord>,
+    rows: Vec<Row>,
+    are_scim: bool,
 }
 
 /// A CSV file whose first title is `[Name]` also begins with a bracket, so the next character decides.
@@ -43,22 +51,59 @@ pub(super) fn is_json(text: &str) -> bool {
 }
 
 pub(super) fn table(text: &str) -> Result<Table, String> {
-    let read = match text.trim_start().starts_with('[') {
-        true => serde_json::from_str(text).map(|entries| (entries, None)),
-        false => serde_json::from_str(text).map(|all: Wrapped| (all.users, all.next_page)),
+    if text.trim_start().starts_with('[') {
+        let entries: Entries = serde_json::from_str(text).map_err(explained)?;
+        return entries.finish(Source::Json);
+    }
+    let all: Wrapped = serde_json::from_str(text).map_err(explained)?;
+    let entries = all.users.xor(all.resources);
+    let entries = entries.ok_or_else(|| explained(Error::missing_field("users")))?;
+    match sign_of_pages(&all.others, entries.rows.len()) {
+        Some(member) => Err(format!(
+            "this is only one page of the directory, as its member {:?} shows; join all pages into one list",
+            shortened(member)
+        )),
+        None => entries.finish(Source::Json),
+    }
+}
+
+/// The member by which an answer with `count` users says that there are others, before them or after them.
+fn sign_of_pages(members: &Map<String, Value>, count: usize) -> Option<&str> {
+    members.iter().find_map(|(name, value)| {
+        let key = name
+            .to_lowercase()
+            .replace(|c: char| !c.is_alphabetic(), "");
+        let is_among = |keys: &str| keys.split(' ').any(|known| known == key);
+        let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+        let is_over = |most: usize| number.is_some_and(|number| number > most as u64);
+        let is_set = match value {
+            Value::Object(inner) if is_among(ABOUT_PAGES) => return sign_of_pages(inner, count),
+            Value::Object(inner) => inner.values().any(|value| !value.is_null()),
+            Value::Array(links) if key == "links" => {
+                return links
+                    .iter()
+                    .any(|link| link["rel"] == "next")
+                    .then_some(&**name);
+            }
+            Value::String(text) => !text.is_empty() && text != "false",
+            Value::Bool(is_true) => *is_true,
+            _ => is_over(0),
+        };
+        let says_so = (is_set && (key.starts_with("next") || is_among(MORE)))
+            || (is_among(TOTALS) && is_over(count))
+            || (is_among("start offset skip") && is_over(0))
+            || (is_among("startindex page currentpage pages totalpages pagecount lastpage")
+                && is_over(1));
+        says_so.then_some(&**name)
+    })
+}
+
+fn resources<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Entries>, D::Error> {
+    let entries = Entries {
+        are_scim: true,
+        ..Entries::default()
     };
-    let (Entries { heading, rows, .. }, next_page) = read.map_err(explained)?;
-    if next_page.is_some_and(|link| !link.is_empty()) {
-        return Err("this is only one page of the directory; join all pages into one list".into());
-    }
-    match rows.is_empty() {
-        true => Err("the list contains no users".into()),
-        false => Ok(Table {
-            heading,
-            rows: (1..).zip(rows).collect(),
-            source: Source::Json,
-        }),
-    }
+    deserializer.deserialize_seq(entries).map(Some)
 }
 
 fn explained(error: serde_json::Error) -> String {
@@ -71,11 +116,13 @@ fn explained(error: serde_json::Error) -> String {
             error.column()
         );
     }
-    format!("{what}; JSON must be one list of users in [ ], alone or as \"users\" or \"value\"")
+    format!(
+        "{what}; JSON must be one list of users in [ ], alone or as \"users\", \"value\" or \"Resources\""
+    )
 }
 
 impl Entries {
-    fn add(&mut self, entry: Map<String, Value>) -> Result<(), String> {
+    pub(super) fn add(&mut self, number: usize, entry: Map<String, Value>) -> Result<(), String> {
         if self.rows.len() == MOST_ROWS {
             return Err(too_many_people());
         }
@@ -83,6 +130,7 @@ impl Entries {
         // Exporters write null for what they have not fetched, so null alone makes no column.
         let members = entry.into_iter().flat_map(flattened);
         for (title, value) in members.filter(|(_, value)| !value.is_null()) {
+            let text = cell(&value, is_of_groups(&title));
             let at = *self.places.entry(title).or_insert_with_key(|title| {
                 self.heading.push_field(title);
                 self.heading.len() - 1
@@ -91,10 +139,22 @@ impl Entries {
                 return Err(too_many_columns());
             }
             row.resize(row.len().max(at + 1), String::new());
-            row[at] = cell(&value);
+            row[at] = text;
         }
-        self.rows.push(row.into());
+        self.rows.push((number, row.into()));
         Ok(())
+    }
+
+    pub(super) fn finish(self, source: Source) -> Result<Table, String> {
+        match self.rows.is_empty() {
+            true => Err("the list contains no users".into()),
+            false => Ok(Table {
+                heading: self.heading,
+                rows: self.rows,
+                source,
+                notes: Vec::new(),
+            }),
+        }
     }
 }
 
@@ -110,12 +170,16 @@ fn flattened((title, value): (String, Value)) -> Vec<(String, Value)> {
 }
 
 /// What is nested stays out, since hashes of passwords are among it. LDAP's tools write each value as a list of one.
-fn cell(value: &Value) -> String {
+/// A list of groups stays a list, so that nothing in a group's name is taken for punctuation.
+fn cell(value: &Value, has_groups: bool) -> String {
     match value {
+        Value::String(text) if has_groups => text.trim().to_owned(),
         Value::String(text) => cells::trimmed(text).to_owned(),
         Value::Array(items) => match &items[..] {
             [] | [Value::Null] => String::new(),
-            [one @ Value::String(text)] if !text.contains([',', ';', '|']) => cell(one),
+            [one @ Value::String(text)] if !has_groups && !text.contains([',', ';', '|']) => {
+                cell(one, false)
+            }
             _ if items.iter().all(Value::is_string) => value.to_string(),
             _ => cells::NESTED.to_owned(),
         },
@@ -139,8 +203,12 @@ impl<'de> Visitor<'de> for Entries {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
-        while let Some(entry) = list.next_element()? {
-            self.add(entry).map_err(A::Error::custom)?;
+        while let Some(mut entry) = list.next_element()? {
+            if self.are_scim || scim::is_resource(&entry) {
+                scim::flatten(&mut entry);
+            }
+            self.add(self.rows.len() + 1, entry)
+                .map_err(A::Error::custom)?;
         }
         Ok(self)
     }

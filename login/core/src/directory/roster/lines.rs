@@ -2,7 +2,7 @@
 
 use csv::StringRecord;
 
-use super::{MOST_ROWS, Row, Source, Table, cells, too_many_people};
+use super::{MOST_ROWS, Row, Source, Table, cells, groups, too_many_people};
 
 const DELIMITERS: [char; 4] = ['|', '\t', ';', ','];
 /// A last line of our own. No text has this character, and an open quotation mark swallows it.
@@ -30,6 +30,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         heading,
         rows,
         source: Source::Lines { delimiter, cut_off },
+        notes: Vec::new(),
     })
 }
 
@@ -37,7 +38,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
 fn rows_of(text: &str) -> (impl Iterator<Item = Result<Row, String>>, char) {
     let is_preamble = |line: &&str| {
         cells::trimmed(line).is_empty()
-            || ["sep=", "\"sep=", "#TYPE "]
+            || ["sep=", "\"sep=", "#TYPE ", "version:v1"]
                 .iter()
                 .any(|start| line.starts_with(start))
     };
@@ -111,6 +112,7 @@ fn is_furniture(cells: &StringRecord, heading: &StringRecord) -> bool {
         || (all.ends_with(')') && all.strip_prefix('(').is_some_and(is_count))
 }
 
+/// Refuses a line that puts the whole file in doubt.
 pub(super) fn check_shape(
     cells: &StringRecord,
     width: usize,
@@ -122,16 +124,12 @@ pub(super) fn check_shape(
     let has_swallowed = |cell: &str| {
         cell.split(['\n', '\r'])
             .skip(1)
-            .any(|line| is_a_line(line) && !cells::is_distinguished(line))
+            .any(|line| is_a_line(line) && !groups::is_distinguished(line))
     };
     let first = cells.get(0).unwrap_or_default();
     let mistake = match cells.len() {
         _ if cells.iter().any(has_swallowed) => {
             "a quotation mark is not closed before the next lines".to_owned()
-        }
-        _ if cells.iter().skip(width).any(|cell| !cell.is_empty()) => {
-            "this line has more cells than the first line; put a list of groups in quotes"
-                .to_owned()
         }
         1 if first.contains([';', '\t']) || (width > 1 && first.contains(DELIMITERS)) => {
             format!("this line is not divided by {delimiter:?}, as the first line is")

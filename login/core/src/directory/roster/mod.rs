@@ -1,12 +1,17 @@
 //! A list of users, as a spreadsheet saves it or a directory exports it.
 //!
-//! `lines` and `json` find the cells, `columns` what they are called, and `cells` what they say. Whatever could be read in
-//! two ways is refused: skipping a line would disable its user.
+//! `lines`, `json`, `scim` and `ldif` find the cells, `columns` what they are called, and `cells`, `groups` and `expiry`
+//! what they say. Whatever could be read in two ways is a mistake. No entry is just left out, since that would disable
+//! its user: either the list is refused, or the import is told whom to spare.
 
 mod cells;
 mod columns;
+mod expiry;
+mod groups;
 mod json;
+mod ldif;
 mod lines;
+mod scim;
 
 use std::collections::HashMap;
 
@@ -14,6 +19,7 @@ use csv::StringRecord;
 use serde::Serialize;
 
 use self::columns::Columns;
+use crate::Seconds;
 use crate::names::folded;
 use crate::users::Person;
 
@@ -23,11 +29,27 @@ const MOST_ROWS: usize = 2 * MOST_PEOPLE;
 /// The maximum number of mistakes reported.
 const MOST_MISTAKES: usize = 20;
 
+#[derive(Clone, Copy, Default)]
+pub struct Options<'a> {
+    /// The title of a column of stable ids, if it is none that directories use.
+    pub id_column: Option<&'a str>,
+    /// Whether an entry with a mistake is skipped. A list that is cut off or misread is refused all the same.
+    pub keep_going: bool,
+    /// Accounts that have expired by this time count as disabled.
+    pub now: Seconds,
+}
+
 #[derive(Debug, Serialize)]
 pub struct Roster {
     /// Without those whom the list marks as disabled.
     #[serde(skip)]
     pub people: Vec<Person>,
+    /// The names, addresses and ids of the skipped entries.
+    #[serde(skip)]
+    pub spared: Vec<Person>,
+    /// The mistake of each skipped entry.
+    #[serde(skip)]
+    pub skipped: Vec<String>,
     /// The titles of the columns that were read, each with its use.
     pub columns: Vec<(String, &'static str)>,
     pub ignored_columns: Vec<String>,
@@ -39,6 +61,7 @@ struct Table {
     heading: StringRecord,
     rows: Vec<Row>,
     source: Source,
+    notes: Vec<String>,
 }
 
 /// The cells of a line with its number in an editor, or those of an entry with its number in the list.
@@ -52,20 +75,20 @@ enum Source {
         cut_off: Option<usize>,
     },
     Json,
+    Ldif,
 }
 
-/// `id_column` is the title of a column of stable ids, if it is none that directories use.
-///
 /// # Errors
 /// The problems, by line.
-pub fn read(bytes: &[u8], id_column: Option<&str>) -> Result<Roster, Vec<String>> {
+pub fn read(bytes: &[u8], options: Options<'_>) -> Result<Roster, Vec<String>> {
     let text = base::text::decode(bytes).map_err(|error| vec![error.to_string()])?;
     let guessed = guessed_encoding(bytes, &text).map_err(|mistake| vec![mistake])?;
     let table = match json::is_json(&text) {
         true => json::table(&text),
+        false if ldif::is_ldif(&text) => ldif::table(&text),
         false => lines::table(&text),
     };
-    let mut roster = roster_of(&table.map_err(|mistake| vec![mistake])?, id_column)?;
+    let mut roster = roster_of(&table.map_err(|mistake| vec![mistake])?, options)?;
     roster.notes.extend(guessed);
     Ok(roster)
 }
@@ -94,28 +117,24 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
     )))
 }
 
-fn roster_of(table: &Table, id_column: Option<&str>) -> Result<Roster, Vec<String>> {
+fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>> {
     let Table { rows, source, .. } = table;
-    let columns = Columns::of(table, id_column).map_err(|mistake| vec![mistake])?;
+    let columns = Columns::of(table, options.id_column).map_err(|mistake| vec![mistake])?;
     let mut roster = columns.roster();
+    roster.notes.extend(table.notes.iter().cloned());
     let unit = match source {
         Source::Lines { .. } => {
             roster.notes.extend(short_lines(rows, &columns));
             "line"
         }
+        Source::Ldif => "line",
         Source::Json => "entry",
     };
-    let (mut mistakes, mut seen, mut disabled) = (
-        Vec::new(),
-        HashMap::<_, (usize, usize, &StringRecord)>::new(),
-        0,
-    );
+    let mut seen = HashMap::<_, (usize, usize, &StringRecord)>::new();
+    let (mut mistakes, mut disabled, mut is_refused) = (Vec::new(), 0, false);
     for (line, cells) in rows {
         let mut take = || {
-            if let Source::Lines { delimiter, cut_off } = *source {
-                lines::check_shape(cells, columns.width(), delimiter, cut_off == Some(*line))?;
-            }
-            let Some(person) = columns.person(cells)? else {
+            let Some(person) = columns.person(cells, options.now)? else {
                 disabled += 1;
                 return Ok(());
             };
@@ -123,56 +142,78 @@ fn roster_of(table: &Table, id_column: Option<&str>) -> Result<Roster, Vec<Strin
                 Some(("name", folded(&person.name))),
                 person.stable_id.clone().map(|id| ("id", id)),
             ];
-            for key in keys.into_iter().flatten() {
-                let what = key.0;
-                match seen.insert(key, (*line, roster.people.len(), cells)) {
-                    None => {}
-                    // Without an address, only the other columns tell namesakes apart.
-                    Some((first, at, others))
-                        if roster.people.get(at) == Some(&person)
-                            && (has_address(&person) || others == cells) =>
-                    {
-                        seen.insert(("name", folded(&person.name)), (first, at, others));
-                        return Ok(());
-                    }
-                    Some((first, ..)) if what == "id" => {
-                        return Err(format!(
-                            "the id of {} also appears on {unit} {first}",
-                            person.name
-                        ));
-                    }
-                    Some((first, ..)) => {
-                        return Err(format!(
-                            "{} also appears on {unit} {first}, with different values",
-                            person.name
-                        ));
-                    }
+            for key in keys.iter().flatten() {
+                let Some(&(first, at, others)) = seen.get(key) else {
+                    continue;
+                };
+                // Without an address, only the other columns tell namesakes apart.
+                if roster.people[at] == person && (has_address(&person) || others == cells) {
+                    return Ok(());
                 }
+                return Err(match key.0 {
+                    "id" => format!("the id of {} also appears on {unit} {first}", person.name),
+                    _ => format!(
+                        "{} also appears on {unit} {first}, with different values",
+                        person.name
+                    ),
+                });
             }
+            let place = (*line, roster.people.len(), cells);
+            seen.extend(keys.into_iter().flatten().map(|key| (key, place)));
             roster.people.push(person);
             Ok(())
         };
-        mistakes.extend(
-            take()
-                .err()
-                .map(|mistake: String| format!("{unit} {line}: {mistake}")),
-        );
-        if mistakes.len() == MOST_MISTAKES {
+        let (shape, may_be_cut_off) = match *source {
+            Source::Lines { delimiter, cut_off } => {
+                let is_last = cut_off == Some(*line);
+                let shape = lines::check_shape(cells, columns.width(), delimiter, is_last);
+                (shape, is_last)
+            }
+            Source::Json | Source::Ldif => (Ok(()), false),
+        };
+        let shape = shape.and_then(|()| columns.check_no_heading(cells));
+        is_refused |= shape.is_err();
+        if let Err(mistake) = shape.and_then(|()| take()) {
+            let meant = columns.meant_by(cells);
+            let doubt = match (may_be_cut_off, meant.is_empty()) {
+                _ if !options.keep_going || is_refused => "",
+                (true, _) => ". No line break follows, so the file may be cut off",
+                (_, true) => ". Nothing in it says which user must stay",
+                _ => "",
+            };
+            is_refused |= !options.keep_going || !doubt.is_empty();
+            roster.spared.extend(meant);
+            mistakes.push(format!("{unit} {line}: {mistake}{doubt}"));
+        }
+        if is_refused && mistakes.len() >= MOST_MISTAKES {
             break;
         }
     }
+    if !is_refused && mistakes.len() > (roster.people.len() + disabled).max(1) {
+        is_refused = true;
+        mistakes.push("most entries have a mistake, so the whole list may be misread".to_owned());
+    }
+    if is_refused {
+        // The last one may be the reason for the refusal.
+        let last = mistakes.pop();
+        mistakes.truncate(MOST_MISTAKES - 1);
+        return Err(mistakes.into_iter().chain(last).collect());
+    }
     if disabled > 0 {
         roster.notes.push(format!(
-            "people whom the list marks as disabled count as not listed: {disabled}"
+            "people whom the list marks as expired or disabled count as not listed: {disabled}"
         ));
     }
     match roster.people.len() {
-        _ if !mistakes.is_empty() => Err(mistakes),
+        0 if !mistakes.is_empty() => Err(mistakes),
         0 if disabled > 0 => Err(vec![
             "the list contains no users who are enabled".to_owned(),
         ]),
         0 => Err(vec!["the list contains no users".to_owned()]),
-        1..=MOST_PEOPLE => Ok(roster),
+        1..=MOST_PEOPLE => Ok(Roster {
+            skipped: mistakes,
+            ..roster
+        }),
         _ => Err(vec![too_many_people()]),
     }
 }

@@ -1,0 +1,166 @@
+//! Which groups a cell names. A group grants access, so no piece of a name may pass for a name.
+
+use std::collections::HashSet;
+
+use super::cells::trimmed;
+use crate::names::composed;
+
+const OBJECTS: &str = "export the groups joined by semicolons";
+const TWO_WAYS: &str = r#"these groups can be read in two ways; write them as a list such as ["sales, north", "readers"]"#;
+
+/// What the other cells of a column show of the way in which it was written.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Style {
+    /// The format has lists of its own, so brackets in a text belong to a name.
+    is_structured: bool,
+    /// Some tools write a list of one as a text.
+    has_lists: bool,
+    /// Some cell has groups that are joined by something else than a comma.
+    avoids_commas: bool,
+}
+
+impl Style {
+    pub(super) fn of<'c>(cells: impl Iterator<Item = &'c str>, is_structured: bool) -> Self {
+        let mut style = Self {
+            is_structured,
+            ..Self::default()
+        };
+        for cell in cells {
+            match as_list(cell) {
+                Some(_) => style.has_lists |= is_structured,
+                None => style.avoids_commas |= divided(cell, is_divider).len() > 1,
+            }
+        }
+        style
+    }
+
+    /// # Errors
+    /// What was expected instead.
+    pub(super) fn read(self, cell: &str) -> Result<Vec<String>, &'static str> {
+        if has_objects(cell) {
+            return Err(OBJECTS);
+        }
+        as_list(cell).map_or_else(|| self.joined(cell).ok_or(TWO_WAYS), Ok)
+    }
+
+    fn joined(self, cell: &str) -> Option<Vec<String>> {
+        // As Python, PowerShell and PostgreSQL print a list.
+        let inner = [('[', ']'), ('{', '}')]
+            .into_iter()
+            .find_map(|(open, close)| {
+                let inner = cell.strip_prefix(open)?.strip_suffix(close)?;
+                (divided(inner, |c| c == close).len() == 1).then_some(inner)
+            });
+        let text = inner.unwrap_or(cell);
+        let kinds = [";", "|", "\r\n"]
+            .into_iter()
+            .filter(|kind| divided(text, |c| kind.contains(c)).len() > 1)
+            .count();
+        let (mut groups, mut has_commas) = (Vec::new(), false);
+        for part in divided(text, is_divider) {
+            let pieces = divided(part, |c| c == ',');
+            let plain = pieces.iter().take_while(|one| !is_distinguished(bare(one)));
+            let plain = Vec::from_iter(plain.copied());
+            let taken: usize = plain.iter().map(|piece| piece.len() + 1).sum();
+            let rest = part.get(taken..).unwrap_or_default();
+            let named = plain.iter().filter(|piece| !bare(piece).is_empty());
+            has_commas |= named.count() + usize::from(!rest.is_empty()) > 1;
+            groups.extend(plain.into_iter().map(bare).chain(distinguished_names(rest)));
+        }
+        groups.retain(|group| !group.is_empty());
+        let may_be_in_a_name =
+            kinds > 0 || (self.avoids_commas && inner.is_none() && text.contains(", "));
+        let is_unclear = kinds > 1
+            || (has_commas && may_be_in_a_name)
+            || (self.is_structured && inner.is_some())
+            || (self.has_lists && groups.len() > 1);
+        (!is_unclear).then(|| groups.into_iter().map(str::to_owned).collect())
+    }
+}
+
+/// Each group once, in the form in which it is stored.
+pub(super) fn distinct(groups: &[String]) -> Vec<String> {
+    let mut seen = HashSet::new();
+    let all = groups.iter().map(|group| composed(group).into_owned());
+    all.filter(|group| !group.is_empty() && seen.insert(group.clone()))
+        .collect()
+}
+
+/// A directory's name for a group, such as `CN=Staff,DC=example`.
+pub(super) fn is_distinguished(text: &str) -> bool {
+    text.trim_start()
+        .get(..3)
+        .is_some_and(|start| ["cn=", "ou="].contains(&&*start.to_ascii_lowercase()))
+}
+
+/// Whether the cell has objects in JSON, or the text that PowerShell prints for an object.
+pub(super) fn has_objects(cell: &str) -> bool {
+    let is_an_object = |text: &str| {
+        let starts = [
+            "[{",
+            "@{",
+            "System.Collections.",
+            "Microsoft.ActiveDirectory.",
+            "Microsoft.Graph.",
+        ];
+        starts.iter().any(|start| text.starts_with(start))
+            || (text.starts_with("System.") && text.ends_with("[]"))
+    };
+    is_an_object(cell) || as_list(cell).is_some_and(|all| all.iter().any(|one| is_an_object(one)))
+}
+
+/// The names in a list of JSON count exactly as they are written.
+fn as_list(cell: &str) -> Option<Vec<String>> {
+    cell.starts_with('[')
+        .then(|| serde_json::from_str(cell).ok())?
+}
+
+fn is_divider(c: char) -> bool {
+    matches!(c, ';' | '|' | '\n' | '\r')
+}
+
+/// Splits at each such character, unless it follows a backslash or stands in a name in quotation marks.
+fn divided(text: &str, divides: impl Fn(char) -> bool) -> Vec<&str> {
+    let (mut parts, mut start) = (Vec::new(), 0);
+    let (mut quote, mut is_escaped, mut begins_a_name) = (None, false, true);
+    for (at, c) in text.char_indices() {
+        match c {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            _ if quote.is_some() => quote = quote.filter(|open| *open != c),
+            '"' | '\'' if begins_a_name && text[at + 1..].contains(c) => quote = Some(c),
+            _ if divides(c) => {
+                parts.push(&text[start..at]);
+                start = at + c.len_utf8();
+            }
+            _ => {}
+        }
+        begins_a_name = c == ',' || is_divider(c) || (begins_a_name && " [{".contains(c));
+    }
+    parts.push(&text[start..]);
+    parts
+}
+
+/// Without blanks, and without a pair of quotation marks.
+fn bare(group: &str) -> &str {
+    let group = trimmed(group);
+    let inner = || group.strip_prefix('\'')?.strip_suffix('\'');
+    inner().unwrap_or(group)
+}
+
+/// Their commas belong to them. The next begins with the first `CN=` after a `DC=`.
+fn distinguished_names(text: &str) -> Vec<&str> {
+    let (lower, mut starts) = (text.to_ascii_lowercase(), vec![0]);
+    let mut before = 0;
+    for (at, _) in lower.match_indices("cn=") {
+        if lower[before..at].contains("dc=") {
+            starts.push(at);
+        }
+        before = at;
+    }
+    starts.push(text.len());
+    starts
+        .windows(2)
+        .map(|ends| text[ends[0]..ends[1]].trim_matches([' ', ',', '"', '\'']))
+        .collect()
+}
