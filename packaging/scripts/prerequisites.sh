@@ -17,13 +17,15 @@ needs=(
 if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime" "valgrind:valgrind")
   needs+=("postgresql:$(printf '%s\n' /usr/lib/postgresql/*/bin/initdb | tail -n 1)" "haproxy:/usr/sbin/haproxy")
+  # The two libraries are for slapd, which is only unpacked.
+  needs+=("ldap-utils:ldapsearch" "libltdl7:/usr/share/doc/libltdl7" "libwrap0:/usr/share/doc/libwrap0")
   needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "jq:jq" "openssh-client:ssh-keygen" "systemd:systemd-analyze" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
 fi
 if [ "${1:-}" = long-tests ]; then
   needs+=("apache2-bin:/usr/sbin/apache2" "libapache2-mod-auth-openidc:/usr/lib/apache2/modules/mod_auth_openidc.so"
     "debootstrap:/usr/sbin/debootstrap" "iproute2:ip" "qemu-user:qemu-x86_64" "podman:podman" "runc:runc"
     "systemd-container:systemd-nspawn" "mosquitto:/usr/sbin/mosquitto" "mosquitto-clients:mosquitto_pub"
-    "slapd:/usr/sbin/slapd" "ldap-utils:ldapwhoami" "sasl2-bin:/usr/sbin/saslauthd")
+    "slapd:/usr/sbin/slapd" "sasl2-bin:/usr/sbin/saslauthd")
   # Other vendors' PKCS#11 modules, and Kryoptic's build dependencies.
   for package in opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd \
     libtss2-tcti-swtpm0 libtss2-tcti-tabrmd0 swtpm dbus libssl-dev pkg-config libclang-14-dev; do
@@ -73,7 +75,7 @@ unpack() (
   apt-get download -qq "$1" 2>/dev/null || { apt-get update -qq && apt-get download -qq "$1"; }
   dpkg-deb --extract ./*.deb .
 )
-finish() { case $1 in *tests) signatures; unpack prometheus usr/bin/promtool; unpack nginx usr/sbin/nginx ;; esac; exit 0; }
+finish() { case $1 in *tests) signatures; unpack prometheus usr/bin/promtool; unpack nginx usr/sbin/nginx; unpack slapd usr/sbin/slapd ;; esac; exit 0; }
 
 [ ${#missing[@]} -eq 0 ] && finish "${1:-}"
 

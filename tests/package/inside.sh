@@ -85,8 +85,12 @@ touch -d '40 days ago' /var/backups/dta-login/login/nightly-old.db
 systemctl start dta-login-backup@login.service
 [ ! -e /var/backups/dta-login/login/nightly-old.db ]
 test -s /var/backups/dta-login/login/nightly-*.db
+printf '#!/bin/sh\necho name; echo alice; echo bob\n' | install -m755 /dev/stdin /etc/dta/login/export-users
+systemctl start dta-login-import@login.service
+dta user show bob >/dev/null
+dta user status | grep '^import    done'
 dta doctor login
-said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup}@login.service dta-portal@login.socket 2>&1) || true
+said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup,login-export,login-import}@login.service dta-portal@login.socket 2>&1) || true
 [ -z "$said" ] || { echo "$said"; false; }
 ok "$(wc -l <commands) more commands lead to the first login, each process as its own user"
 

@@ -6,6 +6,7 @@ mod around;
 mod core;
 mod database;
 mod group;
+mod lists;
 mod machines;
 mod oidc;
 mod outside;

@@ -1,0 +1,158 @@
+//! The nightly import, from Debian's slapd and with the search of the manual.
+
+use std::fs;
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::common::login_site::LoginSite;
+use crate::common::process::{Ran, Server, dta, free_port};
+
+const READER: &str = "cn=reader,dc=example";
+
+fn person(uid: &str, more: &str) -> String {
+    format!(
+        "dn: uid={uid},dc=example\nobjectClass: inetOrgPerson\nuid: {uid}\ncn: {uid}\nsn: Ødegård\n{more}\n\n"
+    )
+}
+
+/// The reader gets whole searches. Anybody else gets two entries.
+fn start_slapd(site: &LoginSite, port: u16) -> Server {
+    let root = fs::canonicalize("target/slapd")
+        .expect("packaging/scripts/prerequisites.sh tests unpacks slapd");
+    let schemas = ["core", "cosine", "inetorgperson"]
+        .map(|name| format!("include {}/etc/ldap/schema/{name}.schema\n", root.display()));
+    fs::create_dir(site.path("ldap")).unwrap();
+    site.write(
+        "slapd.conf",
+        &format!(
+            "{}modulepath {}/usr/lib/ldap\nmoduleload back_mdb\nsizelimit 2\ndatabase mdb\ndirectory ldap\ndbnosync\n\
+             suffix dc=example\nrootdn {READER}\nrootpw secret\n",
+            schemas.concat(),
+            root.display()
+        ),
+    );
+    let mut slapd = site.command(
+        root.join("usr/sbin/slapd"),
+        &format!("-d 0 -f slapd.conf -h ldap://127.0.0.1:{port}"),
+    );
+    slapd.env(
+        "LD_LIBRARY_PATH",
+        root.join("usr/lib")
+            .join(format!("{}-linux-gnu", std::env::consts::ARCH)),
+    );
+    let mut slapd = Server::start(slapd, &site.path("slapd.log"));
+    slapd.wait_until("listening", || {
+        TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    slapd
+}
+
+fn ran(mut command: Command) -> Ran {
+    command.output().unwrap().into()
+}
+
+#[test]
+fn the_nightly_import_follows_slapd_and_its_failure_shows() {
+    let (site, port) = (LoginSite::start(), free_port());
+    let slapd = start_slapd(&site, port);
+    let url = format!("ldap://127.0.0.1:{port}");
+    site.write("ldap.password", "secret");
+    let change = |ldif: &str| {
+        site.write("change.ldif", ldif);
+        let flags = format!("-a -x -H {url} -D {READER} -y ldap.password -f change.ldif");
+        ran(site.command("ldapmodify", &flags)).ok();
+    };
+    let staff = "cn=Staff of the northern and the southern depot and of their offices,dc=example";
+    change(&format!(
+        "dn: dc=example\nobjectClass: domain\ndc: example\n\n{}{}{}\
+         dn: {staff}\nobjectClass: groupOfNames\nmember: UID=Ann, dc=example\n",
+        person("ann", "mail: ann@example.com"),
+        person("ben", "mail: ben@example.com"),
+        person("leo", "mail: leo@example.com"),
+    ));
+
+    // The manual's script, with pages so small that there are several.
+    let manual = fs::read_to_string("docs/users.md").unwrap();
+    let mut blocks = manual
+        .split("```")
+        .filter_map(|block| block.strip_prefix("text\n"));
+    let script = blocks.find(|block| block.contains("ldapsearch")).unwrap();
+    let script = script
+        .replace("ldaps://ldap.example", &url)
+        .replace("/etc/dta/login/", "");
+    site.write("export-users", &script.replace("pr=500", "pr=2"));
+    fs::set_permissions(site.path("export-users"), fs::Permissions::from_mode(0o755)).unwrap();
+    let chore = |line: &str| {
+        let mut command = site.command(
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/chore"),
+            line,
+        );
+        command.env(
+            "PATH",
+            format!("{}:/usr/bin:/bin", dta().parent().unwrap().display()),
+        );
+        ran(command)
+    };
+    let export = || chore("login-export login ./export-users");
+    let import = || chore("login-import login --next-within 26");
+    let shows_as_failed =
+        || site.monitored("/metrics")[0].contains("dta_login_import_failed{role=\"verifier\"} 1");
+    let user = |name: &str| site.json(&format!("user show {name}"));
+
+    export().ok();
+    assert_eq!(import().ok(), "", "invitations stay out of the journal");
+    let ann = user("ann");
+    assert_eq!(
+        [&ann["groups"], &ann["family_name"]],
+        [&json!([staff]), &json!("Ødegård")]
+    );
+    assert!(ann["stable_id"].is_string() && !shows_as_failed());
+
+    let limited = ran(site.command("ldapsearch", &format!("-x -H {url} -b dc=example uid=*")));
+    site.write("limited.ldif", &limited.stdout);
+    let said = site.run("user import limited.ldif --keep-going").failed(4);
+    assert!(
+        said.contains("Size limit exceeded") && user("leo")["disabled"] == false,
+        "{said}"
+    );
+
+    change(
+        "dn: uid=leo,dc=example\nchangetype: delete\n\n\
+         dn: uid=ben,dc=example\nchangetype: modify\nreplace: mail\nmail: ben at example\n",
+    );
+    export().ok();
+    assert!(
+        import()
+            .failed(4)
+            .contains("\"ben at example\" is not a mail address")
+    );
+    assert_eq!(
+        [
+            &user("leo")["disabled"],
+            &user("ben")["disabled"],
+            &user("ben")["email"]
+        ],
+        [&json!(true), &json!(false), &json!("ben@example.com")]
+    );
+    assert!(
+        site.run("user status")
+            .ok()
+            .contains("\nimport    failed at")
+            && shows_as_failed()
+    );
+
+    change("dn: uid=ben,dc=example\nchangetype: modify\nreplace: mail\nmail: ben@example.com\n");
+    export().ok();
+    import().ok();
+    assert!(site.json("user status")["last_import"]["due"].is_number() && !shows_as_failed());
+
+    drop(slapd);
+    assert_ne!(export().code, 0);
+    let without_a_list = import();
+    assert!(without_a_list.code != 0 && without_a_list.stderr.contains("the export has failed"));
+    assert!(shows_as_failed());
+}
