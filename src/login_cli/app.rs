@@ -144,6 +144,9 @@ struct Terms {
     /// Let a phone sign people in on a screen that has no device.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     phone: Option<bool>,
+    /// Let a program without a browser sign in by a code that a person approves (RFC 8628).
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    device_grant: Option<bool>,
     /// Let the application ask people to sign a text with their PIN.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     may_sign: Option<bool>,
@@ -190,6 +193,7 @@ impl Terms {
             radius: self.radius.unwrap_or(old.radius),
             stock: self.stock.unwrap_or(old.stock),
             phone: self.phone.unwrap_or(old.phone),
+            device_grant: self.device_grant.unwrap_or(old.device_grant),
             may_sign: self.may_sign.unwrap_or(old.may_sign),
             password_form: text(self.password_form, old.password_form),
             ..old
@@ -269,10 +273,11 @@ fn add(common: &Common, args: AddArgs) -> Result {
         ..App::default()
     });
     let is_of_apis = app.resource.is_some() || app.client_credentials;
-    if app.redirect.is_empty() && !is_of_apis && !app.may_enrol && !app.radius {
+    if app.redirect.is_empty() && !is_of_apis && !app.may_enrol && !app.radius && !app.device_grant
+    {
         return Err(Error::new(
             Exit::Usage,
-            "an application needs --redirect, unless it has --resource, --client-credentials, --may-enrol or --radius",
+            "an application needs --redirect, unless it has --device-grant, --resource, --client-credentials, --may-enrol or --radius",
         ));
     }
     let changed = change(common, &app.id, |old| match old {
@@ -308,6 +313,7 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
         ("radius", app.radius),
         ("stock", app.stock),
         ("phone", app.phone),
+        ("device_grant", app.device_grant),
         ("may_sign", app.may_sign),
         ("introspect", app.introspect),
         ("client_credentials", app.client_credentials),

@@ -373,6 +373,7 @@ fn every_command_of_the_logins_guides_works() {
         "guides/oauth2-proxy.md",
         "guides/saml-radius.md",
         "phone.md",
+        "terminal.md",
         "signing.md",
     ];
     let filled = guides

@@ -254,6 +254,17 @@ pub struct Approval {
     /// As that screen describes itself.
     pub browser: String,
     pub same_address: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub terminal: Option<Terminal>,
+}
+
+/// A screen that is a program without a browser.
+#[derive(Serialize)]
+pub struct Terminal {
+    /// For the person to compare, since a link spares them the typing (RFC 8628, section 5.4).
+    pub code: Secret,
+    /// It gets a refresh token.
+    pub stays: bool,
 }
 
 #[derive(Serialize)]

@@ -74,6 +74,8 @@ pub struct App {
     pub stock: bool,
     #[serde(default)]
     pub phone: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub device_grant: bool,
     #[serde(default)]
     pub may_sign: bool,
 }

@@ -95,6 +95,16 @@ pub(crate) fn phone_codes(network: &str) -> Room<'_> {
     }
 }
 
+/// The codes of terminals. They last longer than a screen's, and a terminal that gives up does not say so.
+pub(crate) fn terminals(network: &str) -> Room<'_> {
+    Room {
+        kind: "terminal",
+        owner: network,
+        most_each: 30,
+        most: 5_000,
+    }
+}
+
 /// Requests under a public application's id. A browser fetches its own at once, so few are open at a time.
 pub(crate) fn pushed_by_strangers(network: &str) -> Room<'_> {
     Room {

@@ -80,6 +80,8 @@ pub(crate) fn unless_refused<T>(outcome: Result<T>) -> Result<Option<T>> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OAuth {
     AccessDenied,
+    AuthorizationPending,
+    ExpiredToken,
     InvalidAuthorizationDetails,
     InvalidClient,
     InvalidGrant,
@@ -99,7 +101,7 @@ pub enum OAuth {
     RequestUriNotSupported,
     TemporarilyUnavailable,
     UnauthorizedClient,
-    /// An `unauthorized_client` at `/token`, whose status is 400.
+    /// An `unauthorized_client` at `/token` or `/device_authorization`, whose status is 400.
     GrantTypeOff,
     UnsupportedGrantType,
     UnsupportedResponseType,
@@ -114,6 +116,8 @@ impl OAuth {
     pub fn code(self) -> &'static str {
         match self {
             Self::AccessDenied => "access_denied",
+            Self::AuthorizationPending => "authorization_pending",
+            Self::ExpiredToken => "expired_token",
             Self::InvalidAuthorizationDetails => "invalid_authorization_details",
             Self::InvalidClient => "invalid_client",
             Self::InvalidGrant | Self::OtherRedirect => "invalid_grant",

@@ -80,7 +80,7 @@ impl SessionId {
         Self(id)
     }
 
-    /// For a PIN that was typed for one code: at a phone, or for a signature.
+    /// For a PIN that was typed for one code: at a phone, for a terminal, or for a signature.
     pub(crate) fn of_its_own() -> Self {
         let mut id = crate::random();
         id.0[..Self::OF_ITS_OWN.len() / 2].fill(0);

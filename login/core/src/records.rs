@@ -258,6 +258,8 @@ impl Authorization {
 pub(crate) enum Via {
     /// A phone has approved it for another screen.
     Phone,
+    /// A person has approved it for a terminal, by the device grant.
+    Terminal,
     /// With the device's signature, a JWS.
     Signed(Detail, String),
 }

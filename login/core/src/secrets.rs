@@ -62,6 +62,12 @@ impl Secret {
         )
     }
 
+    /// A short code, grouped as the page shows it.
+    pub(crate) fn in_halves(&self) -> Self {
+        let (first, second) = self.0.split_at(self.0.len() / 2);
+        Self([first, second].join("-"))
+    }
+
     /// Normalises the case and grouping of a typed code.
     pub(crate) fn as_meant(&self) -> Self {
         let meant = |typed: char| match typed.to_ascii_uppercase() {
@@ -92,6 +98,7 @@ pub(crate) enum Label<'a> {
     Approval,
     Code,
     Cookie,
+    DeviceCode,
     Digits,
     Fleeting,
     Invitation,
@@ -127,6 +134,7 @@ impl<'a> Label<'a> {
             Self::Approval => "approval",
             Self::Code => "code",
             Self::Cookie => "cookie",
+            Self::DeviceCode => "device code",
             Self::Digits => "digits",
             Self::Fleeting => "fleeting",
             Self::Invitation => "invitation",

@@ -61,11 +61,6 @@ impl Settings {
         self.apps.iter().find(|app| app.id == id)
     }
 
-    /// Some libraries push every request once they can, so all applications may.
-    pub fn takes_pushed_requests(&self) -> bool {
-        self.apps.iter().any(|app| app.may_sign)
-    }
-
     pub(crate) fn site(&self) -> &str {
         self.site_name.as_deref().unwrap_or(self.page.authority())
     }

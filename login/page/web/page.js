@@ -14,7 +14,7 @@ import {
   succeed,
 } from './device.js';
 import { isGuessable } from './guessable.js';
-import { askApproval, showDigits, usePhone } from './phone.js';
+import { askApproval, showDigits, showSignedIn, usePhone } from './phone.js';
 import {
   brand,
   button,
@@ -61,7 +61,7 @@ const [CODE_LIFE, LOOK_EVERY] = [300_000, 2_000];
 /** @type {Context} */
 let context;
 let chosenLanguage = '';
-/** The screen that this phone is about to sign in. @type {?{ code: string, application: string }} */
+/** The screen that this phone is about to sign in. @type {?{ code: string, application: string, isTerminal: boolean }} */
 let approving = null;
 
 const wish = () => new URLSearchParams(location.hash.slice(1));
@@ -102,6 +102,7 @@ function firstView() {
   const [code, logout, screen] = ['code', 'logout', 'approve'].map((name) => wish().get(name));
   approving = null;
   if (screen) return approve(screen);
+  if (wish().has('approve')) return askForScreen();
   if (code)
     return invitation(code).catch((error) =>
       is(error, 'unknown-code', 'used-code') ? spentInvitation(error) : Promise.reject(error),
@@ -197,11 +198,12 @@ const sentBy = () => !!destination() && p(t('pin.for', { application: destinatio
 function task() {
   const [request, signing, form] = [wish().get('request'), context.asked?.signing, taker()];
   if (approving) {
-    const { code, application } = approving;
-    const then = (/** @type {Accepted} */ accepted) => showDigits(accepted.code, home);
+    const { code, application, isTerminal } = approving;
+    const then = (/** @type {Accepted} */ accepted) =>
+      isTerminal ? showSignedIn(application, home) : showDigits(accepted.code, home);
     const wanted = { to: 'approve', code };
     return {
-      why: [p(t('approve.pin', { application }))],
+      why: [p(isTerminal ? t('terminal.pin', { application }) : t('approve.pin', { application }))],
       submit: t('continue'),
       purpose: () => wanted,
       then,
@@ -241,20 +243,20 @@ const phoneOffer = (kind) =>
   context.asked?.phone && button(t('phone.use'), () => usePhone(wish().get('request'), goOn, welcome), kind);
 
 /** @param {'quiet' | ''} [kind] */
-function screenOffer(kind) {
-  const ask = () =>
-    show(
-      t('approve.other'),
-      textForm(t('approve.code'), 'off', (typed) => approve(typed.replace(/.*approve=/, ''))),
-      back(home),
-    );
-  return context.phone && button(t('approve.other'), ask, kind);
+const screenOffer = (kind) => context.phone && button(t('approve.other'), askForScreen, kind);
+
+function askForScreen() {
+  show(
+    t('approve.other'),
+    textForm(t('approve.code'), 'off', (typed) => approve(typed.replace(/.*approve=/, ''))),
+    back(home),
+  );
 }
 
 /** @param {string} code */
 function approve(code) {
-  const agree = (/** @type {string} */ application) => {
-    approving = { code, application };
+  const agree = (/** @type {string} */ application, /** @type {boolean} */ isTerminal) => {
+    approving = { code, application, isTerminal };
     return welcome();
   };
   return askApproval(code, agree, home);

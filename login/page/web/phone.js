@@ -1,4 +1,5 @@
 // The views in which a phone signs in another screen. The digits travel from the phone to the screen, never the other way.
+// A terminal of the device grant is approved in the same views, and takes no digits.
 import { call } from './device.js';
 import { button, describeBrowser, digitsForm, h, p, qrCode, show, showCode, t } from './view.js';
 
@@ -25,19 +26,27 @@ export async function usePhone(request, then, leave) {
   );
 }
 
-/** On the phone: what the code is for. @param {string} code @param {(application: string) => unknown} agree @param {() => unknown} leave */
+/** On the phone: what the code is for. @param {string} code @param {(application: string, isTerminal: boolean) => unknown} agree @param {() => unknown} leave */
 export async function askApproval(code, agree, leave) {
-  const { application, browser, same_address } = await call('approval', { code });
+  const { application, browser, same_address, terminal } = await call('approval', { code });
   const decline = async () => {
     await call('decline', { code }).catch(() => {});
     show(t('approve.declined'), p(t('approve.nothing')), button(t('done'), leave, 'main'));
   };
+  const network = h('p', same_address ? {} : { class: 'warn' }, same_address ? t('approve.near') : t('approve.far'));
+  const about = terminal
+    ? [
+        p(t('terminal.compare')),
+        showCode(terminal.code),
+        network,
+        terminal.stays && p(t('terminal.stays')),
+        h('p', { class: 'warn' }, t('terminal.sent', { application })),
+      ]
+    : [p(t('approve.browser', { browser })), network, p(t('approve.only'))];
   show(
-    t('approve.title', { application }),
-    p(t('approve.browser', { browser })),
-    h('p', same_address ? {} : { class: 'warn' }, same_address ? t('approve.near') : t('approve.far')),
-    p(t('approve.only')),
-    button(t('continue'), () => agree(application)),
+    terminal ? t('terminal.title', { application }) : t('approve.title', { application }),
+    ...about,
+    button(t('continue'), () => agree(application, Boolean(terminal))),
     button(t('approve.not-me'), decline),
   );
 }
@@ -50,4 +59,9 @@ export function showDigits(digits, leave) {
     h('p', { class: 'warn' }, t('approve.secret')),
     button(t('done'), leave, 'main'),
   );
+}
+
+/** After the PIN for a terminal. @param {string} application @param {() => unknown} leave */
+export function showSignedIn(application, leave) {
+  show(t('terminal.done', { application }), p(t('terminal.back')), button(t('done'), leave, 'main'));
 }

@@ -71,6 +71,7 @@ pub(crate) enum Endpoint {
     Revoke,
     Introspect,
     Push,
+    DeviceAuthorization,
     VerifySignature,
     Verification,
     Radius,
@@ -102,14 +103,16 @@ const fn route(
 }
 
 #[rustfmt::skip]
-const ROUTES: [Route; 10] = [
+const ROUTES: &[Route] = &[
     route("/.well-known/openid-configuration", Endpoint::Discovery, "GET, HEAD", true),
+    route("/.well-known/oauth-authorization-server", Endpoint::Discovery, "GET, HEAD", true),
     route("/jwks", Endpoint::Keys, "GET, HEAD", true),
     route("/token", Endpoint::Token, "POST", true),
     route("/userinfo", Endpoint::Userinfo, "GET, POST", true),
     route("/revoke", Endpoint::Revoke, "POST", true),
     route("/par", Endpoint::Push, "POST", true),
     route("/introspect", Endpoint::Introspect, "POST", false),
+    route("/device_authorization", Endpoint::DeviceAuthorization, "POST", true),
     route("/dvs/verify", Endpoint::VerifySignature, "POST", false),
     route("/verification", Endpoint::Verification, "POST", false),
     route("/otp/radius", Endpoint::Radius, "POST", false),
@@ -121,7 +124,7 @@ impl Part {
             return Some(Self::Applications(route));
         }
         match path {
-            "/authorize" | "/logout" => Some(Self::Navigation),
+            "/authorize" | "/logout" | "/device" => Some(Self::Navigation),
             _ if path.starts_with("/api/") => Some(Self::Api),
             _ => ["/verification/", "/registration", "/rps/v2/"]
                 .iter()

@@ -360,7 +360,7 @@ fn an_invitation_goes_by_sms_and_its_number_is_kept_nowhere() {
 #[test]
 fn a_phone_is_offered_only_to_its_applications_and_networks() {
     let mut site = LoginSite::start();
-    for app in ["kiosk --phone", "shop"] {
+    for app in ["kiosk --phone", "shop", "cli --public --device-grant"] {
         site.app(&format!("{app} --redirect https://a.example/"));
     }
     for (network, app, is_offered) in [
@@ -375,5 +375,13 @@ fn a_phone_is_offered_only_to_its_applications_and_networks() {
         let asking = json!({ "request": page.header("location").unwrap().split_once("#request=").unwrap().1 });
         assert_eq!(screen.api("context", &asking)["asked"]["phone"], is_offered);
         assert_eq!(screen.api("phone", &asking)["code"].is_string(), is_offered);
+        let terminal = screen
+            .send("POST /device_authorization", &[], "client_id=cli")
+            .json();
+        assert_eq!(
+            terminal["error"] == "unauthorized_client",
+            network != "127.0.0.0/8",
+            "{terminal}"
+        );
     }
 }

@@ -61,6 +61,11 @@ fn a_phone_signs_in_another_screen_and_signs_a_payment_for_openid_client() {
 }
 
 #[test]
+fn openid_client_signs_a_terminal_in_and_pushes_a_request_by_oauths_metadata() {
+    in_chromium(&LoginSite::start(), "terminal");
+}
+
+#[test]
 fn a_token_under_a_fingerprint_moves_to_new_master_keys() {
     let (mut site, config) = (LoginSite::start(), format!("{ETC}/verifier.toml"));
     site.configure("verifier", "third_factor = true");

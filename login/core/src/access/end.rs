@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a session | its device and its user |
 //! | a code, a token, a chain | its session, unless it is offline; its device; the user's place in the application's groups |
-//! | an approval by a phone or a signature | the same, with a session of its own |
+//! | an approval by a phone or a signature, a terminal's tokens | the same, with a session of its own |
 //! | a password | its device, and the user's place in the application's groups |
 //! | an invitation | its user, and its maker's right to make it |
 

@@ -33,6 +33,8 @@ pub enum Flow {
     Code,
     Refresh,
     Phone,
+    /// The device grant.
+    Terminal,
     Sign,
     Password,
     /// A login of MIRACL's client.
@@ -106,6 +108,7 @@ impl Flow {
             Self::Code => return Ok(()),
             Self::Refresh => (app.refresh_tokens, Refusal::NotFound),
             Self::Phone => (app.phone, Refusal::UnknownPhoneCode),
+            Self::Terminal => (app.device_grant, Refusal::UnknownPhoneCode),
             Self::Sign => (app.may_sign, Refusal::StaleRequest),
             Self::Password => (app.radius, Refusal::NoPasswords),
             Self::Api => (app.resource.is_some(), Refusal::NotFound),

@@ -81,6 +81,7 @@ impl Authorization {
         match self.via {
             None => Flow::Code,
             Some(Via::Phone) => Flow::Phone,
+            Some(Via::Terminal) => Flow::Terminal,
             Some(Via::Signed(..)) => Flow::Sign,
         }
     }

@@ -20,6 +20,8 @@ use crate::{DAY, Error, HOUR, Login, MINUTE, Result, Seconds, Secret, budgets, r
 /// The one way to log in: a device's key and its PIN.
 pub const ACR: &str = "urn:dta:pin";
 pub(crate) const OFFLINE: &str = "offline_access";
+/// The `amr` of a PIN that was typed on one device for another (RFC 8176).
+const BY_TWO_CHANNELS: [&str; 4] = ["pin", "swk", "mfa", "mca"];
 
 pub const LONGEST_INVITATION: Seconds = 30 * DAY;
 /// The lifetime of a typed code.
@@ -212,12 +214,31 @@ impl Admitted<'_, '_> {
     /// An authorization code of the session `sid`, whose PIN was typed at `began`.
     pub(crate) fn code(
         &self,
-        mut authorization: Authorization,
+        authorization: Authorization,
         sid: SessionId,
         began: Seconds,
     ) -> Result<Secret> {
+        let code = Secret::long();
+        self.keep_code(&code, authorization, sid, began)?;
+        Ok(code)
+    }
+
+    /// Makes a terminal's device code good for its tokens, in a session of its own.
+    pub(crate) fn device_code(&self, code: &Secret, authorization: Authorization) -> Result<()> {
+        self.expect(&[Flow::Terminal])?;
+        let now = self.who().login().now;
+        self.keep_code(code, authorization, SessionId::of_its_own(), now)
+    }
+
+    fn keep_code(
+        &self,
+        code: &Secret,
+        mut authorization: Authorization,
+        sid: SessionId,
+        began: Seconds,
+    ) -> Result<()> {
         self.expect(&[authorization.flow()])?;
-        let (login, code) = (self.who().login(), Secret::long());
+        let login = self.who().login();
         authorization.client.clone_from(&self.app().id);
         authorization.era = login.store.is_shared().then(|| login.era());
         let hash = login.settings.key.tag(Label::Code, &[&code.0]);
@@ -225,34 +246,34 @@ impl Admitted<'_, '_> {
             began,
             ..self.who().grant(hash, sid, authorization)
         };
-        login
-            .store
-            .save_grant(&Minted(grant), budgets::OPEN_CODES)?;
-        Ok(code)
+        login.store.save_grant(&Minted(grant), budgets::OPEN_CODES)
     }
 
     /// The tokens that a code buys.
     pub(crate) fn tokens(&self, code: Code) -> Result<Issued> {
         self.expect(&[code.flow()])?;
         let (login, Code(mut grant)) = (self.who().login(), code);
-        // A grant is kept for long, and a nonce can be 8 KiB.
+        // A grant is kept for long, and a nonce can be 8 KiB. A terminal's grant stays marked as one.
         let (nonce, via) = (
             grant.authorization.nonce.take(),
-            grant.authorization.via.take(),
+            grant
+                .authorization
+                .via
+                .take_if(|via| !matches!(via, Via::Terminal)),
         );
-        // A PIN that was typed for one code keeps nobody signed in.
+        // A PIN that was typed for one code keeps nobody signed in, except at a terminal.
         let has_chain = via.is_none() && Flow::Refresh.is_on_at(self.app(), login);
         let secrets = (Secret::long(), has_chain.then(Secret::long));
         let mut issued = self.issue(grant, secrets, login.now)?;
         let claims = &mut issued.id_token.claims.0;
         match via {
-            Some(Via::Phone) => claims["amr"] = json!(["pin", "swk", "mfa", "mca"]),
+            Some(Via::Phone) => claims["amr"] = json!(BY_TWO_CHANNELS),
             Some(Via::Signed(detail, signature)) => {
                 issued.answer["authorization_details"] = json!([detail]);
                 claims["authorization_details"] = json!([detail]);
                 claims["device_signature"] = json!(signature);
             }
-            None => {}
+            Some(Via::Terminal) | None => {}
         }
         if let Some(nonce) = nonce {
             claims["nonce"] = json!(nonce);
@@ -353,7 +374,10 @@ impl Admitted<'_, '_> {
         claims["auth_time"] = json!(grant.began);
         claims["sid"] = json!(grant.sid);
         claims["acr"] = json!(ACR);
-        claims["amr"] = json!(["pin", "swk", "mfa"]);
+        claims["amr"] = match grant.authorization.via {
+            Some(Via::Terminal) => json!(BY_TWO_CHANNELS),
+            _ => json!(["pin", "swk", "mfa"]),
+        };
         claims["dtas"] = json!(login.settings.master.dtas);
         Ok(Issued {
             answer,

@@ -28,6 +28,13 @@ impl Login<'_> {
         let Error::OAuth(code, description) = error else {
             return Ok(());
         };
+        // A terminal that waits for a person, even in vain, is no failed integration.
+        if matches!(
+            code,
+            OAuth::AuthorizationPending | OAuth::AccessDenied | OAuth::ExpiredToken
+        ) {
+            return Ok(());
+        }
         let (given, place) = presented(authorization, form);
         let id = given.get("client_id");
         let app = id.and_then(|id| self.settings.app(id));

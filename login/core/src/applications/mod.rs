@@ -18,8 +18,10 @@ pub(crate) use self::hint::Hinted;
 pub(crate) use self::response::Mode;
 pub use self::response::Response;
 use crate::access::{ACR, OFFLINE};
+use crate::flows::terminal;
 use crate::settings::{SCOPES, Settings};
 
+/// The metadata of OpenID Connect Discovery, which is that of RFC 8414 too.
 pub fn discovery(settings: &Settings) -> Value {
     let Settings { issuer, page, .. } = settings;
     let mut document = json!({
@@ -31,6 +33,7 @@ pub fn discovery(settings: &Settings) -> Value {
         "revocation_endpoint": format!("{issuer}/revoke"),
         "introspection_endpoint": format!("{issuer}/introspect"),
         "introspection_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"],
+        "pushed_authorization_request_endpoint": format!("{issuer}/par"),
         "jwks_uri": format!("{issuer}/jwks"),
         "scopes_supported": ([&SCOPES[..], &[OFFLINE]].concat()),
         "response_types_supported": ["code"],
@@ -54,8 +57,13 @@ pub fn discovery(settings: &Settings) -> Value {
         "request_parameter_supported": false,
         "request_uri_parameter_supported": false,
     });
-    if settings.takes_pushed_requests() {
-        document["pushed_authorization_request_endpoint"] = json!(format!("{issuer}/par"));
+    if settings.apps.iter().any(|app| app.device_grant) {
+        document["device_authorization_endpoint"] = json!(format!("{issuer}/device_authorization"));
+        if let Some(grants) = document["grant_types_supported"].as_array_mut() {
+            grants.push(json!(terminal::GRANT_TYPE));
+        }
+    }
+    if settings.apps.iter().any(|app| app.may_sign) {
         document["authorization_details_types_supported"] = json!(["sign"]);
     }
     document

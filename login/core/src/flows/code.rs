@@ -306,13 +306,7 @@ impl Login<'_> {
             (None, None) if !app.public => {}
             _ => return Err(invalid("expected a code_challenge with the method S256")),
         }
-        let scopes = SCOPES
-            .into_iter()
-            .filter(|scope| app.may_see(scope))
-            .chain(Flow::Refresh.is_on_at(app, self).then_some(OFFLINE))
-            .filter(|scope| asked.contains(scope))
-            .map(str::to_owned)
-            .collect();
+        let scopes = self.scopes_for(app, &asked);
         let request = Request {
             authorization: Authorization {
                 client: app.id.clone(),
@@ -338,6 +332,17 @@ impl Login<'_> {
             true => Ok(request),
             false => Err(invalid("state, nonce and hints exceed 8 KiB")),
         }
+    }
+
+    /// Those of the scopes `asked` that the application may have.
+    pub(super) fn scopes_for(&self, app: &App, asked: &[&str]) -> Vec<String> {
+        SCOPES
+            .into_iter()
+            .filter(|scope| app.may_see(scope))
+            .chain(Flow::Refresh.is_on_at(app, self).then_some(OFFLINE))
+            .filter(|scope| asked.contains(scope))
+            .map(str::to_owned)
+            .collect()
     }
 
     fn decide(

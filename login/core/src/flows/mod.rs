@@ -5,6 +5,7 @@
 //! | `pin`, `purposes` | a device, what its PIN was typed for |
 //! | `code`, `tokens` | an application, a code and then tokens |
 //! | `phone` | another screen, a code |
+//! | `terminal` | a program without a browser, its tokens |
 //! | `pushed`, `sign` | an application, a signature |
 //! | `apis` | an application or a service, a token for an API; and that API, what the token stands for |
 //! | `password` | an application that knows only passwords, a verdict |
@@ -23,4 +24,5 @@ mod purposes;
 mod pushed;
 mod sign;
 pub mod stock;
+pub(crate) mod terminal;
 mod tokens;

@@ -2,27 +2,30 @@
 //!
 //! The screen shows a code, the phone approves it with the PIN and shows six digits, and the person types those at the
 //! screen. So somebody who mails a victim the code of their own screen gains nothing: the digits never reach them.
+//!
+//! A terminal of the device grant waits and is approved here too. [`super::terminal`] has what differs.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::code::{Entry, Proven};
 use crate::access::{Flow, Recognised};
-use crate::api::Approval;
+use crate::api::{Approval, Terminal};
 use crate::events::What;
 use crate::ids::UserId;
 use crate::names::shortened;
-use crate::records::{Via, Waiting};
+use crate::records::{Authorization, Via, Waiting};
 use crate::secrets::{Label, same};
 use crate::settings::App;
+use crate::store::Room;
 use crate::{Browser, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets, random};
 
 const LIFE: Seconds = 2 * MINUTE;
 const MOST_TRIES: u32 = 3;
 
 /// A screen that waits.
-#[derive(Serialize, Deserialize)]
-struct Screen {
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Screen {
     /// A tag of the request, which only the browser with its mark can use.
     request: String,
     client: String,
@@ -33,6 +36,26 @@ struct Screen {
     /// With a tag of the digits.
     approved: Option<(Proven, String)>,
     tries: u32,
+    /// What a terminal has asked for. It has no browser, and takes no digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    terminal: Option<Authorization>,
+}
+
+impl Screen {
+    pub(super) fn of_terminal(authorization: Authorization, address: &str) -> Self {
+        Self {
+            client: authorization.client.clone(),
+            address: address.to_owned(),
+            terminal: Some(authorization),
+            ..Self::default()
+        }
+    }
+
+    fn flow(&self) -> Flow {
+        self.terminal
+            .as_ref()
+            .map_or(Flow::Phone, Authorization::flow)
+    }
 }
 
 impl Login<'_> {
@@ -47,23 +70,36 @@ impl Login<'_> {
         if !Flow::Phone.is_on_at(app, self) || request.signing.is_some() {
             return Err(Refusal::NotFound.into());
         }
-        let code = Secret::short();
         let screen = Screen {
             request: self.fleeting().tag(Label::Screen, &[packed]),
             client: app.id.clone(),
             user: request.user,
             browser: shortened(described),
             address: self.address.to_owned(),
-            approved: None,
-            tries: 0,
+            ..Screen::default()
         };
-        let network = self.network();
-        let room = budgets::phone_codes(&network);
+        let code = self.let_wait(&screen, &budgets::phone_codes(&self.network()), LIFE)?;
+        let url = self.address_to_approve(&code.0);
+        Ok((code, url))
+    }
+
+    /// Returns the code that the screen shows.
+    pub(super) fn let_wait(
+        &self,
+        screen: &Screen,
+        room: &Room<'_>,
+        life: Seconds,
+    ) -> Result<Secret> {
+        let code = Secret::short();
         let (hash, content) = (self.hash_for_phone(&code), json!(screen).to_string());
         self.store
-            .add_waiting(&room, hash, content, self.now, LIFE)?;
-        let url = Secret(format!("{}#approve={}", self.page(), code.0));
-        Ok((code, url))
+            .add_waiting(room, hash, content, self.now, life)?;
+        Ok(code)
+    }
+
+    /// With an empty `code`, the page asks for one.
+    pub fn address_to_approve(&self, code: &str) -> Secret {
+        Secret(format!("{}#approve={code}", self.page()))
     }
 
     /// What the phone shows before it asks for the PIN.
@@ -73,6 +109,10 @@ impl Login<'_> {
             application: app.name.as_ref().unwrap_or(&app.id).clone(),
             same_address: screen.address == self.address,
             browser: screen.browser,
+            terminal: screen.terminal.map(|_| Terminal {
+                code: code.as_meant(),
+                stays: Flow::Refresh.is_on_at(app, self),
+            }),
         })
     }
 
@@ -83,19 +123,23 @@ impl Login<'_> {
             .map(drop)
     }
 
-    /// The application of a screen that `user` could approve.
-    pub(super) fn app_to_approve(&self, code: &Secret, user: UserId) -> Result<&App> {
+    /// The application of a screen that `user` could approve, and its flow.
+    pub(super) fn app_to_approve(&self, code: &Secret, user: UserId) -> Result<(&App, Flow)> {
         let (_, screen, app) = self.unapproved(code)?;
         match screen.user {
             Some(wanted) if wanted != user => Err(Refusal::OtherUser.into()),
-            _ => Ok(app),
+            _ => Ok((app, screen.flow())),
         }
     }
 
-    /// Returns the digits. Only the first approval counts.
-    pub(super) fn approve(&self, code: &Secret, who: Recognised<'_, '_>) -> Result<Secret> {
+    /// Returns the digits, unless it is a terminal. Only the first approval counts.
+    pub(super) fn approve(&self, code: &Secret, who: Recognised<'_, '_>) -> Result<Option<Secret>> {
         let (waiting, mut screen, app) = self.unapproved(code)?;
-        let admitted = who.enter(app, Flow::Phone)?;
+        let admitted = who.enter(app, screen.flow())?;
+        if let Some(authorization) = screen.terminal {
+            self.let_terminal_in(&waiting, authorization, &admitted)?;
+            return admitted.note(What::Approved).map(|()| None);
+        }
         let digits = Secret(format!("{:06}", u64::from_be_bytes(random().0) % 1_000_000));
         screen.approved = Some((
             self.proven(&admitted)?,
@@ -108,7 +152,7 @@ impl Login<'_> {
             return Err(Refusal::UnknownPhoneCode.into());
         }
         admitted.note(What::Approved)?;
-        Ok(digits)
+        Ok(Some(digits))
     }
 
     /// Takes the digits at the screen, and returns the value for [`Self::onward`]. A try is durable before it is compared.
@@ -156,7 +200,7 @@ impl Login<'_> {
         let read = |waiting: Waiting| {
             let screen: Screen = serde_json::from_str(&waiting.content).ok()?;
             let app = self
-                .apps_with(Flow::Phone)
+                .apps_with(screen.flow())
                 .find(|app| app.id == screen.client)?;
             Some((waiting, screen, app))
         };
@@ -164,7 +208,7 @@ impl Login<'_> {
         Ok(waiting.and_then(read).ok_or(Refusal::UnknownPhoneCode)?)
     }
 
-    fn hash_for_phone(&self, code: &Secret) -> String {
+    pub(super) fn hash_for_phone(&self, code: &Secret) -> String {
         self.fleeting().tag(Label::Phone, &[&code.as_meant().0])
     }
 

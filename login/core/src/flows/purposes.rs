@@ -93,7 +93,7 @@ impl Login<'_> {
                 let admitted = who.enter(app, Flow::Password)?;
                 self.give_password(&admitted, state.as_deref(), accepted)?;
             }
-            Purpose::Approve { code } => accepted.code = Some(self.approve(code, who)?),
+            Purpose::Approve { code } => accepted.code = self.approve(code, who)?,
             Purpose::Sign { request, signature } => {
                 accepted.onward = Some(self.accept_signature(request, browser, signature, who)?)
             }
@@ -113,7 +113,7 @@ impl Login<'_> {
                 self.password_app(application.as_deref(), state.as_deref())?,
                 Flow::Password,
             ),
-            Wanted::Approve { code } => (self.app_to_approve(code, user)?, Flow::Phone),
+            Wanted::Approve { code } => self.app_to_approve(code, user)?,
             Wanted::Sign { request } => {
                 let (app, request) = self.held_request(request, browser)?;
                 request.expect_user(user)?;

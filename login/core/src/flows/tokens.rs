@@ -25,10 +25,10 @@ impl Login<'_> {
             "authorization_code" => self.redeem(app, form)?,
             "client_credentials" => return self.service_token(app, form),
             "refresh_token" => self.refresh(app, form)?,
+            super::terminal::GRANT_TYPE => self.poll(app, form)?,
             _ => {
-                return Err(OAuth::UnsupportedGrantType.because(
-                    "grant_type must be authorization_code, refresh_token or client_credentials",
-                ));
+                return Err(OAuth::UnsupportedGrantType
+                    .because("grant_type must be one of grant_types_supported"));
             }
         };
         issued.sign(self.settings)
@@ -72,12 +72,24 @@ impl Login<'_> {
             .map(drop)
     }
 
-    /// Whatever is wrong, the code is used up. So the inner result has the error, and the transaction commits.
     fn redeem(&self, app: &App, form: &Form) -> Result<Issued> {
         let code = form.required("code", "code is missing")?;
+        self.spend_code(app, form, code, |code| check_binding(form, code))?
+            .ok_or(DEAD_CODE)
+    }
+
+    /// `None` if there is no such code. Whatever else is wrong, the code is used up. So the inner result has the error,
+    /// and the transaction commits.
+    pub(super) fn spend_code(
+        &self,
+        app: &App,
+        form: &Form,
+        code: &str,
+        check: impl FnOnce(&Code) -> Result<()>,
+    ) -> Result<Option<Issued>> {
         let redeem = |locked: &Locked<'_, '_>, code: Code| {
             let is_open = code.is_open(self) && code.authorization.client == app.id;
-            let admitted = match check_binding(form, &code) {
+            let admitted = match check(&code) {
                 Ok(()) if is_open => {
                     unless_refused(locked.admit(code.device, app, code.flow()))?.ok_or(DEAD_CODE)
                 }
@@ -90,7 +102,7 @@ impl Login<'_> {
             }
         };
         self.with_locked(|| self.code(code), |code| code.user, redeem)?
-            .unwrap_or(Err(DEAD_CODE))
+            .transpose()
     }
 
     fn refresh(&self, app: &App, form: &Form) -> Result<Issued> {

@@ -79,6 +79,12 @@ enum Step {
         signs: bool,
         goes_on: bool,
     },
+    Terminal {
+        device: Pick,
+        app: usize,
+        is_offline: bool,
+        goes_on: bool,
+    },
     Password {
         device: Pick,
         app: usize,
@@ -199,6 +205,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => pick().prop_map(|counted| Step::Conclude { counted }),
         10 => (pick(), app(), yes(), mostly()).prop_map(|(browser, app, is_offline, goes_on)| Step::Code { browser, app, is_offline, goes_on }),
         8 => (pick(), app(), yes(), mostly()).prop_map(|(device, app, signs, goes_on)| Step::Approve { device, app, signs, goes_on }),
+        6 => (pick(), app(), yes(), mostly()).prop_map(|(device, app, is_offline, goes_on)| Step::Terminal { device, app, is_offline, goes_on }),
         2 => (pick(), app()).prop_map(|(device, app)| Step::Password { device, app }),
         4 => pick().prop_map(|thing| Step::Present { thing }),
         9 => (pick(), 1..3_usize, yes()).prop_map(|(tokens, times, at_api)| Step::Refresh { tokens, times, at_api }),
@@ -264,6 +271,7 @@ struct Thing {
 enum Kind {
     Approval(Approved),
     Code(String),
+    DeviceCode(String),
     Tokens(Value),
     Password(Secret),
     Invitation(Secret),
@@ -367,10 +375,22 @@ impl Run {
                 let approval = self.approve(self.device(device)?, app, signs)?;
                 goes_on.then(|| self.present(approval).and_then(|code| self.present(code)));
             }
+            Step::Terminal {
+                device,
+                app,
+                is_offline,
+                goes_on,
+            } => {
+                let code = self.terminal(self.device(device)?, app, is_offline)?;
+                goes_on.then(|| self.present(code));
+            }
             Step::Password { device, app } => self.password(self.device(device)?, app)?,
             Step::Present { thing } => {
                 let is_once = |kind: &Kind| {
-                    matches!(kind, Kind::Approval(_) | Kind::Code(_) | Kind::Password(_))
+                    matches!(
+                        kind,
+                        Kind::Approval(_) | Kind::Code(_) | Kind::DeviceCode(_) | Kind::Password(_)
+                    )
                 };
                 self.present(self.thing(thing, is_once)?);
             }
@@ -428,6 +448,7 @@ impl Run {
                 let grant = self.things[thing].grant;
                 match self.model.grants[grant].session {
                     Some(sid) => self.model.log_out(sid),
+                    None if self.model.grants[grant].is_offline => {}
                     None => self.model.grants[grant].has_ended = true,
                 }
             }
@@ -615,6 +636,10 @@ impl Run {
         match &thing.kind {
             Kind::Approval(approved) => approved.code(login).map(Kind::Code).map(Some),
             Kind::Code(code) => login.buy(id(), code).map(Kind::Tokens).map(Some),
+            Kind::DeviceCode(code) => login
+                .buy_at_terminal(id(), code)
+                .map(Kind::Tokens)
+                .map(Some),
             Kind::Tokens(tokens) => login.claims_for(tokens).map(|_| None),
             Kind::Invitation(code) => login.invited(code).map(|_| None),
             Kind::Password(password) => {
@@ -632,7 +657,10 @@ impl Run {
     /// Returns the thing that it has bought.
     fn present(&mut self, number: usize) -> Option<usize> {
         let thing = &self.things[number];
-        let (grant, is_code) = (thing.grant, matches!(thing.kind, Kind::Code(_)));
+        // A device code that a crash has voided names no grant any more.
+        let is_code =
+            matches!(thing.kind, Kind::Code(_) | Kind::DeviceCode(_)) && thing.expires != 0;
+        let grant = thing.grant;
         let bought = expect(self.ask(&self.world.login(), thing), self.holds(thing));
         // A code that fails has been copied. A password is used up.
         self.model.grants[grant].has_ended |= bought.as_ref().map_or(is_code, Option::is_none);
@@ -796,6 +824,19 @@ impl Run {
         };
         let approved = self.typed(device, approved, self.model.may_enter(grant.user, app))?;
         Some(self.made(grant, 10 * MINUTE, Kind::Approval(approved)))
+    }
+
+    fn terminal(&mut self, device: usize, app: usize, is_offline: bool) -> Option<usize> {
+        let scope = if is_offline { "offline_access" } else { "" };
+        let grant = Grant {
+            is_terminal: true,
+            ..self.grant(device, app)
+        };
+        let code = self
+            .world
+            .approve_a_terminal(&self.phones[device], APPS[app], scope);
+        let code = self.typed(device, code, self.model.may_enter(grant.user, app))?;
+        Some(self.made(grant, MINUTE, Kind::DeviceCode(code)))
     }
 
     fn password(&mut self, device: usize, app: usize) -> Option<()> {
@@ -1036,12 +1077,14 @@ impl Run {
         );
     }
 
-    /// A PIN that was counted stays wrong. On SQLite, what a browser carries between two calls is void.
+    /// A PIN that was counted stays wrong. On SQLite, what a browser or a terminal carries between two calls is void.
     fn crash(&mut self) {
         self.counted.clear();
         self.world.restart().unwrap();
         for thing in &mut self.things {
-            if matches!(thing.kind, Kind::Approval(_)) && self.world.postgres.is_none() {
+            if matches!(thing.kind, Kind::Approval(_) | Kind::DeviceCode(_))
+                && self.world.postgres.is_none()
+            {
                 thing.expires = 0;
             }
         }
@@ -1114,7 +1157,10 @@ impl Run {
                 .parse()
                 .unwrap();
             assert!(grant.session.is_none_or(|own| own == sid));
-            assert_eq!(grant.session.is_some(), tokens["refresh_token"].is_string());
+            assert_eq!(
+                grant.session.is_some() || grant.is_terminal,
+                tokens["refresh_token"].is_string()
+            );
             // Until it has bought its tokens, a code ends with its session like any other.
             grant.is_offline = text(&tokens["scope"]).contains("offline_access");
         }

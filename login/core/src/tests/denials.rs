@@ -25,7 +25,8 @@ fn after(flow: Flow) -> Option<Flow> {
     match flow {
         Flow::Code => Some(Flow::Refresh),
         Flow::Refresh => Some(Flow::Phone),
-        Flow::Phone => Some(Flow::Sign),
+        Flow::Phone => Some(Flow::Terminal),
+        Flow::Terminal => Some(Flow::Sign),
         Flow::Sign => Some(Flow::Password),
         Flow::Password => Some(Flow::Stock),
         Flow::Stock => Some(Flow::StockSign),
@@ -101,6 +102,10 @@ impl Kim {
             Flow::Phone => buy(world
                 .approve_a_screen(&self.phone, "shop")?
                 .code(&world.login())?),
+            Flow::Terminal => {
+                let code = world.approve_a_terminal(&self.phone, "shop", "")?;
+                Box::new(move |world| world.login().buy_at_terminal("shop", &code).map(drop))
+            }
             Flow::Sign => buy(world.sign(&self.phone, "shop")?.code(&world.login())?),
             Flow::Password => {
                 let password = world.password(&self.phone, "shop")?;
@@ -270,11 +275,12 @@ fn no_flow_works_after_any_denial() {
 
 #[test]
 fn each_switch_of_an_application_stops_its_flows_and_no_other() {
-    let switches: [(Switch, &[Flow]); 7] = [
+    let switches: [(Switch, &[Flow]); 8] = [
         (|shop| shop.resource = None, &[Flow::Api]),
         (|shop| shop.introspect = false, &[Flow::Introspect]),
         (|shop| shop.refresh_tokens = false, &[Flow::Refresh]),
         (|shop| shop.phone = false, &[Flow::Phone]),
+        (|shop| shop.device_grant = false, &[Flow::Terminal]),
         (|shop| shop.may_sign = false, &[Flow::Sign, Flow::StockSign]),
         (|shop| shop.radius = false, &[Flow::Password]),
         (|shop| shop.stock = false, &[Flow::Stock, Flow::StockSign]),
@@ -290,7 +296,13 @@ fn each_switch_of_an_application_stops_its_flows_and_no_other() {
 
 #[test]
 fn somebody_outside_the_groups_is_refused_before_the_pin_with_an_event() {
-    for flow in [Flow::Phone, Flow::Sign, Flow::Password, Flow::StockSign] {
+    for flow in [
+        Flow::Phone,
+        Flow::Terminal,
+        Flow::Sign,
+        Flow::Password,
+        Flow::StockSign,
+    ] {
         let (world, kim) = Kim::with_a_site();
         world.put_into(kim.stock.user(), &["guests"]);
         let logins = world.events("login");

@@ -29,5 +29,6 @@ mod rosters;
 mod sharing;
 mod site;
 mod spending;
+mod terminals;
 mod tries;
 mod world;

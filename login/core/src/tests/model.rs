@@ -75,6 +75,7 @@ pub(super) struct Grant {
     /// The browser's session, if it came of one.
     pub(super) session: Option<SessionId>,
     pub(super) is_offline: bool,
+    pub(super) is_terminal: bool,
     pub(super) is_invitation: bool,
     /// The member of the help desk who made it.
     pub(super) member: Option<usize>,

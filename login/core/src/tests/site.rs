@@ -8,6 +8,7 @@ use url::form_urlencoded::Serializer;
 use super::world::{BACK, Phone, RIGHT, SIGN_IN, World};
 use crate::api::Purpose;
 use crate::applications::Form;
+use crate::flows::terminal::GRANT_TYPE;
 use crate::help_desk::Badge;
 use crate::id_tokens::Algorithm;
 use crate::ids::UserId;
@@ -29,6 +30,7 @@ pub(super) fn site() -> World {
     let full = |id| App {
         refresh_tokens: true,
         phone: true,
+        device_grant: true,
         may_sign: true,
         radius: true,
         stock: true,
@@ -126,6 +128,11 @@ impl Login<'_> {
         self.token(self.settings.app(app).unwrap(), &form(&fields))
     }
 
+    pub(super) fn buy_at_terminal(&self, app: &str, code: &str) -> Result<Value> {
+        let fields = [("grant_type", GRANT_TYPE), ("device_code", code)];
+        self.token(self.settings.app(app).unwrap(), &form(&fields))
+    }
+
     pub(super) fn renew(&self, app: &str, tokens: &Value, scope: &str) -> Result<Value> {
         let token = text(&tokens["refresh_token"]);
         let fields = [
@@ -220,6 +227,28 @@ impl World {
         let digits = self.type_pin(phone, RIGHT, purpose)?.accepted.code.unwrap();
         let onward = self.login().confirm(&request, &browser, &code, &digits)?;
         Ok(Approved { onward, browser })
+    }
+
+    /// A terminal that waits, in a network of its own: its device code, and the code that it shows.
+    pub(super) fn terminal(&self, app: &str, scope: &str) -> Result<(String, Secret)> {
+        let address = format!("2001:db8:{}::1", crate::random::<2>());
+        let asked = self
+            .login_from(&address)?
+            .authorize_terminal(self::app(app, self), &form(&[("scope", scope)]))?;
+        let [own, shown] = ["device_code", "user_code"].map(|name| text(&asked[name]).to_owned());
+        Ok((own, Secret(shown)))
+    }
+
+    /// Returns its device code.
+    pub(super) fn approve_a_terminal(
+        &self,
+        phone: &Phone,
+        app: &str,
+        scope: &str,
+    ) -> Result<String> {
+        let (device_code, code) = self.terminal(app, scope)?;
+        self.type_pin(phone, RIGHT, Purpose::Approve { code })?;
+        Ok(device_code)
     }
 
     /// A browser to which the application has sent a text, and the purpose that signs it.

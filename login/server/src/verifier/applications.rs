@@ -17,6 +17,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::call::Call;
+use super::people::may_use_a_phone;
 use crate::link::{Endpoint, Route};
 
 pub(super) async fn answer(call: &Call, route: &Route) -> Reply {
@@ -81,13 +82,20 @@ async fn serve(call: &Call, endpoint: Endpoint, form: &Form) -> Result<Reply> {
         Endpoint::Userinfo => call
             .context
             .decide(|login| login.userinfo(authorization, form))?,
-        Endpoint::Push if !settings.takes_pushed_requests() => return Ok(nothing(404)),
         Endpoint::Push => {
             let app = applications::caller(settings, authorization, form)?;
             return Ok(json_reply(
                 201,
                 &call.context.decide(|login| login.push(app, form))?,
             ));
+        }
+        Endpoint::DeviceAuthorization => {
+            let app = applications::caller(settings, authorization, form)?;
+            if !may_use_a_phone(&call.context) {
+                return Err(OAuth::GrantTypeOff.because("this address is outside phone_networks"));
+            }
+            call.context
+                .decide(|login| login.authorize_terminal(app, form))?
         }
         Endpoint::VerifySignature => return verify_signature(call),
         Endpoint::Verification => verification(call).await?,

@@ -1,4 +1,4 @@
-//! The endpoints for browsers: `/authorize`, `/logout`, and the PIN page's `/api`.
+//! The endpoints for browsers: `/authorize`, `/logout`, `/device`, and the PIN page's `/api`.
 
 use base::sync::lock;
 use http::HeaderValue;
@@ -94,6 +94,12 @@ fn navigate(call: &Call) -> Result<Reply> {
         .is_some_and(|kinds| kinds.contains("text/html"));
     let is_seen = destination.map_or(wants_a_page, |into| into == "document");
     let form = match (call.route(), call.head.uri.query()) {
+        ((_, "/device"), _) => {
+            let page = call
+                .context
+                .decide(|login| Ok(login.address_to_approve("")))?;
+            return Ok(see_other(&page.0));
+        }
         (("GET", _), _) => call.query(),
         (("POST", "/authorize"), Some("onward")) => {
             let form = Form::parse(&call.body);
@@ -278,7 +284,7 @@ fn page_context(call: &Call) -> Result<Value> {
         "mail": !config.mail_command.is_empty(),
         "radius": !passwords.is_empty(),
         "passwords": passwords,
-        "phone": call.settings().apps.iter().any(|app| app.phone),
+        "phone": call.settings().apps.iter().any(|app| app.phone || app.device_grant),
         "moving": call.settings().previous.is_some(),
         "third_factor": config.third_factor,
         "verify_at": config.verify_at,
@@ -325,7 +331,7 @@ fn mail(call: &Call, AskMail { name, language }: AskMail) {
     });
 }
 
-fn may_use_a_phone(context: &Context) -> bool {
+pub(super) fn may_use_a_phone(context: &Context) -> bool {
     let is_within = |networks: &Vec<IpRange>| {
         context
             .address

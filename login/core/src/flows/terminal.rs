@@ -1,0 +1,86 @@
+//! The device grant (RFC 8628): a program without a browser shows a code, and polls while a person approves it.
+//!
+//! The terminal waits as a screen of [`super::phone`]. The approval turns its device code into an authorization code,
+//! which the next poll redeems. No digits travel back, so whoever gets a victim to approve a code gets the tokens.
+
+use serde_json::{Value, json};
+
+use super::phone::Screen;
+use crate::access::{Admitted, Flow, Issued};
+use crate::applications::Form;
+use crate::records::{Authorization, Via, Waiting};
+use crate::secrets::Label;
+use crate::settings::App;
+use crate::{Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, Secret, budgets};
+
+pub(crate) const GRANT_TYPE: &str = "urn:ietf:params:oauth:grant-type:device_code";
+
+const LIFE: Seconds = 10 * MINUTE;
+/// A poll only reads, so no terminal is told to `slow_down`.
+const INTERVAL: Seconds = 5;
+const IS_OFF: Error = OAuth::GrantTypeOff.because("this application does not have device_grant");
+
+impl Login<'_> {
+    /// `/device_authorization` (sections 3.1 and 3.2).
+    pub fn authorize_terminal(&self, app: &App, form: &Form) -> Result<Value> {
+        Flow::Terminal.expect_at(app, self).or(Err(IS_OFF))?;
+        let asked = [&["openid"], &form.words("scope")[..]].concat();
+        let authorization = Authorization {
+            client: app.id.clone(),
+            scopes: self.scopes_for(app, &asked),
+            resource: self.checked_resource(app, form)?,
+            via: Some(Via::Terminal),
+            ..Authorization::default()
+        };
+        let screen = Screen::of_terminal(authorization, self.address);
+        let code = self.let_wait(&screen, &budgets::terminals(&self.network()), LIFE)?;
+        Ok(json!({
+            "device_code": self.device_code(&app.id, &self.hash_for_phone(&code), self.now + LIFE),
+            "user_code": code.in_halves(),
+            "verification_uri": format!("{}/device", self.settings.page),
+            "verification_uri_complete": self.address_to_approve(&code.0),
+            "expires_in": LIFE,
+            "interval": INTERVAL,
+        }))
+    }
+
+    /// Of several approvals, only the one that takes the row counts.
+    pub(super) fn let_terminal_in(
+        &self,
+        waiting: &Waiting,
+        authorization: Authorization,
+        admitted: &Admitted<'_, '_>,
+    ) -> Result<()> {
+        if !self.store.take_waiting(&waiting.hash)? {
+            return Err(Refusal::UnknownPhoneCode.into());
+        }
+        let code = self.device_code(&admitted.app().id, &waiting.hash, waiting.expires);
+        admitted.device_code(&code, authorization)
+    }
+
+    /// `/token` (sections 3.4 and 3.5). An approval replaces the row by the code in one transaction, so reading them in
+    /// this order misses neither.
+    pub(super) fn poll(&self, app: &App, form: &Form) -> Result<Issued> {
+        Flow::Terminal.expect_at(app, self).or(Err(IS_OFF))?;
+        let code = form.required("device_code", "device_code is missing")?;
+        let (expires, (_, hash)) = self
+            .fleeting()
+            .unpack_dated::<(String, String)>(Label::DeviceCode, code, Seconds::MIN)
+            .filter(|(_, (client, _))| *client == app.id)
+            .ok_or(OAuth::InvalidGrant.because("the device code is unknown"))?;
+        if self.store.waiting(&hash, self.now)?.is_some() {
+            return Err(OAuth::AuthorizationPending.because("nobody has approved the code yet"));
+        }
+        let ended = match self.now < expires {
+            true => OAuth::AccessDenied.because("the code was declined, or its approval has ended"),
+            false => OAuth::ExpiredToken.because("the code has expired; ask for a new one"),
+        };
+        self.spend_code(app, form, code, |_| Ok(()))?.ok_or(ended)
+    }
+
+    /// It names its row under our MAC. So the approval can make it again, and the database never holds it.
+    fn device_code(&self, client: &str, hash: &str, expires: Seconds) -> Secret {
+        let key = self.fleeting();
+        Secret(key.pack(Label::DeviceCode, &(client, hash), expires))
+    }
+}

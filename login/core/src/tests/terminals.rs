@@ -1,0 +1,147 @@
+//! The device grant: what a terminal hears, and who can approve it.
+
+use serde_json::json;
+
+use super::apis::{make_apis, resource_of};
+use super::site::{app, form, part, site, text};
+use super::world::{RIGHT, refused, says};
+use crate::api::Purpose;
+use crate::{MINUTE, Refusal, Secret};
+
+const WRONG: u32 = 1;
+
+#[test]
+fn only_the_terminal_that_asked_gets_tokens_after_a_right_pin_and_only_once() {
+    let world = site();
+    let phone = world.person("kim", &[]);
+    let (own, code) = world.terminal("shop", "profile unknown").unwrap();
+    let poll = |app, code: &str| world.login().buy_at_terminal(app, code);
+    let typed = Secret(code.0.to_lowercase());
+    let approve = |pin| {
+        world.type_pin(
+            &phone,
+            pin,
+            Purpose::Approve {
+                code: typed.clone(),
+            },
+        )
+    };
+
+    let shown = world.login().screen_to_approve(&typed).unwrap();
+    let terminal = shown.terminal.unwrap();
+    assert!(terminal.stays && !shown.same_address);
+    assert_eq!(terminal.code.in_halves().0, code.0);
+    refused(approve(WRONG), Refusal::WrongPin { left: 2 });
+    says(poll("shop", &own), "authorization_pending");
+
+    let finished = approve(RIGHT).unwrap();
+    assert!(finished.session.is_none() && finished.accepted.code.is_none());
+    refused(approve(RIGHT), Refusal::UnknownPhoneCode);
+    let of_a_browser = world.silent_code(&world.sign_in(&phone), "shop", "openid");
+    for (app, other) in [
+        ("wiki", &own),
+        ("shop", &code.0),
+        ("shop", &of_a_browser.unwrap()),
+    ] {
+        says(poll(app, other), "the device code is unknown");
+    }
+    says(poll("shop", ""), "device_code is missing");
+
+    let tokens = poll("shop", &own).unwrap();
+    assert_eq!(tokens["scope"], "openid profile");
+    let renewed = world.login().renew("shop", &tokens, "").unwrap();
+    for answer in [&tokens, &renewed] {
+        let claims = part(text(&answer["id_token"]), 1);
+        assert_eq!(claims["preferred_username"], "kim");
+        assert_eq!(claims["amr"], json!(["pin", "swk", "mfa", "mca"]));
+    }
+    says(poll("shop", &own), "invalid_grant");
+    says(world.login().claims_for(&renewed), "invalid_token");
+    assert_eq!(world.events("approved"), 1);
+}
+
+#[test]
+fn a_terminal_hears_that_its_code_was_declined_or_has_expired_and_that_is_no_event() {
+    let world = site();
+    let phone = world.person("kim", &[]);
+    let [declined, late, last] = [(); 3].map(|()| world.terminal("shop", "").unwrap());
+    let poll = |code: &str| {
+        let login = world.login();
+        let complain = |error: &_| login.complain_of_call(None, &form(&[]), error).unwrap();
+        login.buy_at_terminal("shop", code).inspect_err(complain)
+    };
+    let approve = |code| world.type_pin(&phone, RIGHT, Purpose::Approve { code });
+
+    world.login().decline(&declined.1).unwrap();
+    says(poll(&declined.0), "access_denied");
+    refused(approve(declined.1), Refusal::UnknownPhoneCode);
+    world.wait(10 * MINUTE - 1);
+    says(poll(&late.0), "authorization_pending");
+    approve(last.1).unwrap();
+    world.wait(1);
+    says(poll(&late.0), "expired_token");
+    refused(approve(late.1), Refusal::UnknownPhoneCode);
+    poll(&last.0).unwrap();
+    assert_eq!(world.events("call-refused"), 0);
+}
+
+#[test]
+fn the_device_grant_is_apart_from_the_phones_flow_and_has_its_own_room() {
+    let mut world = site();
+    let phone = world.person("kim", &[]);
+    says(world.terminal("console", ""), "does not have device_grant");
+
+    world.change_app("shop", |shop| {
+        (shop.phone, shop.refresh_tokens) = (false, false)
+    });
+    let [used, unused] = [(); 2].map(|()| world.approve_a_terminal(&phone, "shop", "").unwrap());
+    let tokens = world.login().buy_at_terminal("shop", &used).unwrap();
+    assert!(tokens["refresh_token"].is_null());
+    says(world.login().buy("shop", &unused), "invalid_grant");
+
+    let (own, code) = world.terminal("shop", "").unwrap();
+    world.change_app("shop", |shop| {
+        (shop.phone, shop.device_grant) = (true, false)
+    });
+    refused(
+        world.type_pin(&phone, RIGHT, Purpose::Approve { code }),
+        Refusal::UnknownPhoneCode,
+    );
+    says(
+        world.login().buy_at_terminal("shop", &own),
+        "unauthorized_client",
+    );
+
+    let ask = || {
+        world
+            .login()
+            .authorize_terminal(app("wiki", &world), &form(&[]))
+    };
+    (0..30).for_each(|_| drop(ask().unwrap()));
+    refused(ask(), Refusal::TooMany);
+    world.terminal("wiki", "").unwrap();
+}
+
+#[test]
+fn a_terminal_gets_a_token_for_an_api_that_its_application_may_call() {
+    let mut world = site();
+    make_apis(&mut world);
+    let (phone, shop) = (world.person("kim", &[]), app("shop", &world));
+    let ask = |resource: &str| {
+        world
+            .login()
+            .authorize_terminal(shop, &form(&[("resource", resource)]))
+    };
+    says(ask("https://other.example/"), "invalid_target");
+
+    let asked = ask(&resource_of("wiki")).unwrap();
+    let code = Secret(text(&asked["user_code"]).to_owned());
+    world
+        .type_pin(&phone, RIGHT, Purpose::Approve { code })
+        .unwrap();
+    let tokens = world
+        .login()
+        .buy_at_terminal("shop", text(&asked["device_code"]));
+    let claims = part(text(&tokens.unwrap()["access_token"]), 1);
+    assert_eq!(claims["aud"], resource_of("wiki"));
+}

@@ -1,0 +1,63 @@
+// A program on openid-client that knows only OAuth's metadata. It pushes a request, and signs in without a browser.
+import assert from 'node:assert/strict';
+import { createServer } from 'node:http';
+import * as oidc from 'openid-client';
+import { ISSUER, PHONE, PORT, browser, click, device, dta, enrol, examine, sees, type } from './stage.js';
+
+const [PIN, BACK] = ['904711', `http://127.0.0.1:${PORT}/in`];
+const discover = () => oidc.discovery(new URL(ISSUER), 'cli', {}, oidc.None(), { algorithm: 'oauth2' });
+const phone = await device(PHONE);
+await enrol(phone, dta('user', 'add', 'ann'), PIN);
+
+// No application of this site may sign, and none has the device grant yet.
+dta('app', 'add', 'cli', '--public', '--name', 'Cluster', '--refresh-tokens', '--redirect', BACK);
+const plain = await discover();
+assert.equal(plain.serverMetadata().device_authorization_endpoint, undefined);
+const server = createServer((_, reply) => reply.end()).listen(PORT, '127.0.0.1');
+const pkceCodeVerifier = oidc.randomPKCECodeVerifier();
+const pushed = await oidc.buildAuthorizationUrlWithPAR(plain, {
+  redirect_uri: BACK,
+  scope: 'openid',
+  code_challenge: await oidc.calculatePKCECodeChallenge(pkceCodeVerifier),
+  code_challenge_method: 'S256',
+});
+await phone.goto(pushed.href);
+await type(phone, 'continue to Cluster', PIN);
+await phone.waitForURL((url) => url.href.startsWith(BACK));
+const { sub } = (await oidc.authorizationCodeGrant(plain, new URL(phone.url()), { pkceCodeVerifier })).claims();
+
+dta('app', 'set', 'cli', '--device-grant');
+const config = await discover();
+oidc.enableNonRepudiationChecks(config);
+assert.ok(config.serverMetadata().grant_types_supported.includes('urn:ietf:params:oauth:grant-type:device_code'));
+const ask = () => oidc.initiateDeviceAuthorization(config, { scope: 'openid profile' });
+/** Without the pause of five seconds. @param {oidc.DeviceAuthorizationResponse} asked */
+const poll = (asked) => oidc.pollDeviceAuthorizationGrant(config, { ...asked, interval: 1 });
+
+// Somebody has sent Ann the link of his own terminal.
+const sent = await ask();
+await phone.goto(sent.verification_uri_complete);
+await examine(phone, 'terminal', 'Sign a terminal in to Cluster?');
+await sees(phone, 'Did somebody send you this code');
+await sees(phone, 'It will stay signed in');
+assert.equal(await phone.locator('.code').innerText(), sent.user_code);
+await click(phone, 'Not me');
+await sees(phone, 'Nobody was signed in');
+await assert.rejects(poll(sent), { error: 'access_denied' });
+
+// Her own. She has a session, and the page asks for the PIN all the same.
+const own = await ask();
+const polling = poll(own);
+await phone.goto(own.verification_uri);
+await type(phone, 'The code on that screen', own.user_code.toLowerCase());
+await sees(phone, 'It is on the same network');
+await click(phone, 'Continue');
+await type(phone, 'sign the terminal in to Cluster', PIN);
+await examine(phone, 'terminal-done', 'The terminal is signed in to Cluster');
+const tokens = await oidc.refreshTokenGrant(config, (await polling).refresh_token);
+assert.equal((await oidc.fetchUserInfo(config, tokens.access_token, sub)).preferred_username, 'ann');
+
+dta('app', 'set', 'cli', '--device-grant=false');
+await assert.rejects(ask(), { error: 'unauthorized_client', status: 400 });
+await browser.close();
+server.close();
