@@ -57,6 +57,11 @@ pub(crate) const FIELDS: &[Field] = &[
         "A phone may sign somebody in on another screen",
     ),
     field(
+        "device_grant",
+        Kind::Switch,
+        "A terminal may sign in by a code. Whoever gets a person to approve one gets in as them",
+    ),
+    field(
         "may_call",
         Kind::List,
         "Resources of the APIs that it may call, one in each line",
