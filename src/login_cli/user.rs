@@ -306,7 +306,8 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             | Command::Disable { .. }
     );
     let done = carry_out(&common, command);
-    if may_shut_out && done.is_ok() {
+    // An import that skips an entry fails, and has changed the other users.
+    if may_shut_out {
         common.check_administrators();
     }
     done

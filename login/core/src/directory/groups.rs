@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::ids::UserId;
-use crate::names::{folded, shortened};
+use crate::names::{composed, folded, shortened};
 use crate::records::{Person, User};
 use crate::{Error, Login, Result};
 
@@ -16,7 +16,7 @@ impl Login<'_> {
         let mut sizes = BTreeMap::new();
         for (groups, users) in self.store.count_by_groups()? {
             for group in groups {
-                *sizes.entry(group).or_default() += users;
+                *sizes.entry(composed(&group).into_owned()).or_default() += users;
             }
         }
         Ok(sizes)
@@ -49,9 +49,12 @@ impl Login<'_> {
                     )));
                 }
             }
-            groups.retain(|group| !leave.contains(group));
+            let is_among = |all: &[String], group: &str| {
+                all.iter().any(|one| composed(one) == composed(group))
+            };
+            groups.retain(|group| !is_among(leave, group));
             for group in join {
-                if !groups.contains(group) {
+                if !is_among(&groups, group) {
                     groups.push(group.clone());
                 }
             }

@@ -1,6 +1,7 @@
 //! The queries about users, their devices, and the devices' news and permits.
 
 use base::Hex;
+use unicode_normalization::UnicodeNormalization;
 
 use super::columns::column;
 use super::{AT_ONCE, Store};
@@ -97,11 +98,15 @@ impl Store<'_> {
         self.select(&filter, &[&folded, &typed, &as_a_name, &most])
     }
 
-    /// By name. Unlike `LIKE`, `replace` heeds the case on both databases.
+    /// By name. Unlike `LIKE`, `replace` heeds the case on both databases. Accents may be stored in either form.
     pub(crate) fn users_in(&self, group: &str, skip: u32, most: u32) -> Result<Vec<User>> {
         let quoted = serde_json::json!(group).to_string();
-        let filter = "WHERE replace(groups, ?1, '') != groups ORDER BY folded LIMIT ?2 OFFSET ?3";
-        let mut found: Vec<User> = self.select(filter, &[&quoted, &most, &skip])?;
+        let [together, apart] = [
+            String::from_iter(quoted.nfc()),
+            String::from_iter(quoted.nfd()),
+        ];
+        let filter = "WHERE replace(replace(groups, ?1, ''), ?2, '') != groups ORDER BY folded LIMIT ?3 OFFSET ?4";
+        let mut found: Vec<User> = self.select(filter, &[&together, &apart, &most, &skip])?;
         found.retain(|user| user.is_in(group));
         Ok(found)
     }

@@ -260,4 +260,10 @@ fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
     assert_eq!(login.groups().unwrap()["staff"], 1);
     assert_eq!(login.members("staff", 0, 9).unwrap()[0].id, kim);
     assert!(login.members("staff", 1, 9).unwrap().is_empty());
+
+    // An accent that stands apart makes no other group.
+    regroup("Bu\u{308}ro", "staff").unwrap();
+    assert_eq!(regroup("Büro", "none").unwrap().groups.len(), 2);
+    assert_eq!(login.members("Büro", 0, 9).unwrap().len(), 1);
+    assert_eq!(regroup("ops", "Büro").unwrap().groups, ["a\"sales", "ops"]);
 }
