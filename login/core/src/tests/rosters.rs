@@ -572,3 +572,48 @@ fn ldif_is_read_with_groups_from_either_side() {
         is_refused_whole(&format!("dn: uid=ann,dc=x\nuid: ann\n{rest}"), mistake);
     }
 }
+
+#[test]
+fn one_odd_entry_changes_nobody_else_and_keeps_nobody_in() {
+    let options = crate::roster::Options {
+        keep_going: true,
+        now: 1_800_000_000,
+        ..Default::default()
+    };
+    let read = |text: &str| crate::roster::read(text.as_bytes(), options).unwrap();
+    let entry = |uid: &str, more: &str| {
+        format!("dn: uid={uid},dc=e\nobjectClass: inetOrgPerson\nuid: {uid}\n{more}\n")
+    };
+    let ldif = [
+        (
+            "ann",
+            "mail: ann@example.com\nkrbPrincipalExpiration: 19700101000000Z\n",
+        ),
+        (
+            "ben",
+            "mail: ben@example.com\nemail: b@example.org\nuserPrincipalName: b@corp\n",
+        ),
+        ("cy", "uid: cyril\n"),
+        ("di", "mail: di@example.com\nnsAccountLock: true\n"),
+        ("di", ""),
+    ];
+    let list = read(&String::from_iter(ldif.map(|(uid, more)| entry(uid, more))));
+    let people = list
+        .people
+        .iter()
+        .map(|one| (&*one.name, one.email.as_deref().unwrap()));
+    assert_eq!(
+        Vec::from_iter(people),
+        [("ann", "ann@example.com"), ("ben", "ben@example.com")]
+    );
+    assert_eq!(
+        Vec::from_iter(list.spared.iter().map(|one| &*one.name)),
+        ["cy", "cyril"]
+    );
+
+    let list = read(
+        "name,email,groups,enabled\nann,,a,true\ndi,di@example.com,a,false\neve,di@example.com,\"CN=x|desk|CN=y,DC=e\",true\n",
+    );
+    assert!(list.skipped[0].contains("two ways"));
+    assert_eq!(list.spared, [crate::users::Person::named("eve")]);
+}

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use csv::StringRecord;
 
 use super::groups::{self, Style};
-use super::{Roster, Source, Table, cells, expiry};
+use super::{Roster, Row, Source, Table, cells, expiry};
 use crate::Seconds;
 use crate::names::shortened;
 use crate::users::Person;
@@ -146,7 +146,11 @@ impl<'h> Columns<'h> {
             columns.used.push((at, Use::Id, "stable id"));
         }
         for (purpose, label, wanted) in TITLES {
-            for key in wanted.split(' ') {
+            let mut wanted = Vec::from_iter(wanted.split(' '));
+            if matches!((source, purpose), (Source::Ldif, Use::Name | Use::Email)) {
+                put_rare_last(&mut wanted, &keys, rows);
+            }
+            for key in wanted {
                 let values = |at: usize| {
                     rows.iter()
                         .filter_map(move |(_, cells)| cells.get(at))
@@ -257,6 +261,16 @@ impl<'h> Columns<'h> {
             }
         };
         let all = (0..=self.surplus(row).min(MOST_COLUMNS)).map(moved_by);
+        // An attribute of LDAP can have several values.
+        let by_each_name = |person: Person| match serde_json::from_str::<Vec<String>>(&person.name)
+        {
+            Ok(names) => Vec::from_iter(names.into_iter().map(|name| Person {
+                name,
+                ..person.clone()
+            })),
+            Err(_) => vec![person],
+        };
+        let all = all.flat_map(by_each_name);
         all.filter(|person| *person != Person::default()).collect()
     }
 
@@ -414,6 +428,17 @@ fn shuts_out(purpose: Use, cell: &str, now: Seconds) -> Result<bool, &'static st
         Use::Letters => Ok(cell.contains('D')),
         _ => Ok(false),
     }
+}
+
+/// In LDIF one entry makes a column. An attribute that only a few have must not displace the one that the others use.
+fn put_rare_last(wanted: &mut [&str], keys: &[String], rows: &[Row]) {
+    let count = |key: &str| {
+        let at = keys.iter().position(|one| one == key)?;
+        let cells = rows.iter().filter_map(|(_, cells)| cells.get(at));
+        Some(cells.filter(|cell| !cell.is_empty()).count())
+    };
+    let most = wanted.iter().filter_map(|key| count(key)).max();
+    wanted.sort_by_cached_key(|key| count(key).map(|own| 2 * own) <= most);
 }
 
 fn takes_several(purpose: Use) -> bool {

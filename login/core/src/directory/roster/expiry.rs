@@ -26,7 +26,8 @@ pub(super) fn day_has_passed(cell: &str, now: Seconds) -> Option<bool> {
 /// Each time that the cell may mean. A time without a zone counts as UTC.
 fn readings(cell: &str) -> Option<Vec<Seconds>> {
     let lower = cell.to_ascii_lowercase();
-    if ["0", "never", "<never>", "(never)"].contains(&&*lower) {
+    // The last is Kerberos's.
+    if ["0", "never", "<never>", "(never)", "19700101000000z"].contains(&&*lower) {
         return Some(vec![Seconds::MAX]);
     }
     if let Ok(ticks) = cell.parse::<i64>() {

@@ -70,7 +70,13 @@ impl Style {
         groups.retain(|group| !group.is_empty());
         let may_be_in_a_name =
             kinds > 0 || (self.avoids_commas && inner.is_none() && text.contains(", "));
+        // `CN=a|b|CN=c,DC=example` is one group with an odd name.
+        let is_a_stump =
+            |group: &&str| is_distinguished(group) && divided(group, |c| c == ',').len() == 1;
+        let is_cut_up =
+            groups.iter().any(is_a_stump) && !groups.iter().all(|group| is_distinguished(group));
         let is_unclear = kinds > 1
+            || is_cut_up
             || (has_commas && may_be_in_a_name)
             || (self.is_structured && inner.is_some())
             || (self.has_lists && groups.len() > 1);

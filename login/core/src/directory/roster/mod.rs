@@ -13,14 +13,14 @@ mod ldif;
 mod lines;
 mod scim;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use csv::StringRecord;
 use serde::Serialize;
 
 use self::columns::Columns;
 use crate::Seconds;
-use crate::names::folded;
+use crate::names::{folded, mailbox};
 use crate::users::Person;
 
 pub const MOST_PEOPLE: usize = 100_000;
@@ -132,10 +132,12 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
     };
     let mut seen = HashMap::<_, (usize, usize, &StringRecord)>::new();
     let (mut mistakes, mut disabled, mut is_refused) = (Vec::new(), 0, false);
+    let mut shut_out = Vec::new();
     for (line, cells) in rows {
         let mut take = || {
             let Some(person) = columns.person(cells, options.now)? else {
                 disabled += 1;
+                shut_out.extend(columns.meant_by(cells));
                 return Ok(());
             };
             let keys = [
@@ -199,6 +201,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
         mistakes.truncate(MOST_MISTAKES - 1);
         return Err(mistakes.into_iter().chain(last).collect());
     }
+    keep_out(&shut_out, &mut roster, *source);
     if disabled > 0 {
         roster.notes.push(format!(
             "people whom the list marks as expired or disabled count as not listed: {disabled}"
@@ -215,6 +218,24 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
             ..roster
         }),
         _ => Err(vec![too_many_people()]),
+    }
+}
+
+/// Sees to it that no other entry keeps somebody in whom the list marks as disabled.
+fn keep_out(shut_out: &[Person], roster: &mut Roster, source: Source) {
+    let addresses = shut_out.iter().filter_map(|one| one.email.as_deref());
+    let addresses = HashSet::<_>::from_iter(addresses.map(mailbox));
+    for spared in &mut roster.spared {
+        spared
+            .email
+            .take_if(|address| addresses.contains(&mailbox(address)));
+    }
+    // A directory may show a person a second time, in a tree for older clients that lacks the lock and the id.
+    if matches!(source, Source::Ldif) {
+        let names = HashSet::<_>::from_iter(shut_out.iter().map(|one| folded(&one.name)));
+        roster
+            .people
+            .retain(|one| one.stable_id.is_some() || !names.contains(&folded(&one.name)));
     }
 }
 
