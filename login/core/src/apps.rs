@@ -273,6 +273,7 @@ impl App {
         claims["scope"] = json!(scopes.join(" "));
         claims["auth_time"] = json!(grant.began);
         claims["acr"] = json!(ACR);
+        claims["amr"] = grant.methods();
         claims
     }
 

@@ -96,6 +96,11 @@ impl Login<'_> {
                 self.store
                     .exclusively(|| self.store.end_codes(Codes::AllPasswordsFor(&old.id)))?;
             }
+            if has_lost(Flow::Terminal) {
+                self.in_turns(Access::Exclusive, self.store.visitors()?, |user| {
+                    self.store.end_terminals(user, &old.id)
+                })?;
+            }
             if has_lost(Flow::Refresh) {
                 self.in_turns(Access::Exclusive, self.store.visitors()?, |user| {
                     self.store.cut_chains(user, &old.id)

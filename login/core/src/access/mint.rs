@@ -374,10 +374,7 @@ impl Admitted<'_, '_> {
         claims["auth_time"] = json!(grant.began);
         claims["sid"] = json!(grant.sid);
         claims["acr"] = json!(ACR);
-        claims["amr"] = match grant.authorization.via {
-            Some(Via::Terminal) => json!(BY_TWO_CHANNELS),
-            _ => json!(["pin", "swk", "mfa"]),
-        };
+        claims["amr"] = grant.methods();
         claims["dtas"] = json!(login.settings.master.dtas);
         Ok(Issued {
             answer,
@@ -511,4 +508,14 @@ fn keep(login: &Login<'_>, code: SingleUse) -> Result<SingleUse> {
 
 fn mixed_up() -> Error {
     Error::Broken("a flow has asked the gate about one thing, and the mint for another".to_owned())
+}
+
+impl Grant {
+    /// The claim `amr` (RFC 8176).
+    pub(crate) fn methods(&self) -> Value {
+        match self.authorization.via {
+            Some(Via::Terminal) => json!(BY_TWO_CHANNELS),
+            _ => json!(["pin", "swk", "mfa"]),
+        }
+    }
 }

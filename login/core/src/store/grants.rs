@@ -4,7 +4,7 @@ use super::Store;
 use super::columns::Values;
 use crate::access::Minted;
 use crate::ids::{DeviceId, Maker, SessionId, UserId};
-use crate::records::{Grant, Handout, Session, SingleUse};
+use crate::records::{Grant, Handout, Session, SingleUse, Via};
 use crate::{Refusal, Result, Seconds};
 
 /// Which single-use codes to end.
@@ -223,6 +223,17 @@ impl Store<'_> {
                     token_until: None,
                     ..grant
                 })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends what the device grant has given this user's terminals at the application.
+    pub(crate) fn end_terminals(&self, user: UserId, client: &str) -> Result<()> {
+        for grant in self.all_with::<Grant>("user", &user)? {
+            let asked = &grant.authorization;
+            if asked.client == client && matches!(asked.via, Some(Via::Terminal)) {
+                self.end_grant(&grant.hash)?;
             }
         }
         Ok(())

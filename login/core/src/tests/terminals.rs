@@ -145,3 +145,29 @@ fn a_terminal_gets_a_token_for_an_api_that_its_application_may_call() {
     let claims = part(text(&tokens.unwrap()["access_token"]), 1);
     assert_eq!(claims["aud"], resource_of("wiki"));
 }
+
+#[test]
+fn an_api_can_tell_a_terminals_token_and_taking_the_grant_away_ends_it_for_good() {
+    let mut world = site();
+    let phone = world.person("kim", &[]);
+    let (own, code) = world.terminal("shop", "").unwrap();
+    world
+        .type_pin(&phone, RIGHT, Purpose::Approve { code })
+        .unwrap();
+    let tokens = world.login().buy_at_terminal("shop", &own).unwrap();
+    let of_a_browser = world.tokens(&world.sign_in(&phone), "shop", "openid");
+    world.change_app("shop", |app| app.introspect = true);
+    let asked = form(&[("token", text(&tokens["access_token"]))]);
+    let described = world
+        .login()
+        .introspect(app("shop", &world), &asked)
+        .unwrap();
+    assert_eq!(described["amr"][3], "mca");
+
+    for is_on in [false, true] {
+        world.change_app("shop", |app| app.device_grant = is_on);
+    }
+    says(world.login().claims_for(&tokens), "invalid_token");
+    says(world.login().renew("shop", &tokens, ""), "invalid_grant");
+    world.login().claims_for(&of_a_browser).unwrap();
+}
