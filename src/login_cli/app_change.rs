@@ -94,6 +94,7 @@ pub(super) fn change(
             named.display()
         ),
     }
+    let is_new = old.is_none();
     let command = AppCommand {
         id: id.to_owned(),
         old,
@@ -130,6 +131,9 @@ pub(super) fn change(
     }
     if let Some(new) = new.as_ref().filter(|new| new.groups != old_groups) {
         common.doubts(&new.groups).warn();
+    }
+    if (config.help_desk.iter()).any(|desk| desk.settings().application == id) && !is_new {
+        common.check_administrators();
     }
     Ok(Changed {
         issuer: config.issuer,

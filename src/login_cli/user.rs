@@ -304,6 +304,7 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             | Command::Set { .. }
             | Command::Remove { .. }
             | Command::Disable { .. }
+            | Command::Revoke { .. }
     );
     let done = carry_out(&common, command);
     // An import that skips an entry fails, and has changed the other users.

@@ -102,7 +102,7 @@ impl Frame<'_> {
             + "<button class=\"main\">Save</button>";
         let content = format!(
             "<p>The user keeps their devices and their <code>sub</code>. Applications take the mail address as verified. \
-             If an import keeps the users, change its list too, or it undoes this.</p>{}",
+             If an import keeps the users, change its list too, or it undoes this. A list without ids takes a renamed user for a leaver.</p>{}",
             self.form("/describe", &fields)
         );
         let status = mistake.map_or(200, |_| 409);
@@ -120,17 +120,17 @@ impl Frame<'_> {
         self.page(200, &format!("Remove {}?", user.name), &content)
     }
 
-    /// Only for a group that nobody had.
+    /// Only if the verifier has a warning.
     pub(crate) fn joined(&self, Changed { user, warnings }: &Changed, group: &str) -> Reply {
         let content = format!(
-            "<p>{} is now the only member of {}.</p>{}<div class=\"actions\">{}<a href=\"{}\">Keep it</a></div>",
+            "<p>{} is now a member of {}.</p>{}<div class=\"actions\">{}<a href=\"{}\">Keep it</a></div>",
             link(&user.name),
             group_link(group),
             warning_list(warnings),
             self.leaving(user, group, "user"),
             address_of(&user.name)
         );
-        self.page(200, "This group is new", &content)
+        self.page(200, "Check this change", &content)
     }
 
     pub(crate) fn groups(&self, sizes: &BTreeMap<String, u32>) -> Reply {
@@ -272,7 +272,8 @@ impl Frame<'_> {
             |_| " The secret is shown only now, and the login does not keep it.",
         );
         let content = format!(
-            "<p>Enter these in the application.{once}</p><dl class=\"facts\">{facts}</dl><p><a href=\"{}\">Go to its page</a></p>",
+            "<p>Enter these in the application.{once}</p><dl class=\"facts\">{facts}</dl>{}<p><a href=\"{}\">Go to its page</a></p>",
+            warning_list(&made.warnings),
             address_of_app(id)
         );
         self.page(200, &format!("What {id} needs"), &content)

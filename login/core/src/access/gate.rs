@@ -627,7 +627,7 @@ impl<'s> Login<'s> {
         })
     }
 
-    /// Whether the console has administrators, and none of them is enabled and let in by its application.
+    /// Whether the console has administrators, and none of them is enabled, let in by its application, and has a device.
     pub fn lacks_an_administrator(&self) -> Result<bool> {
         let desk = self.settings.help_desk.as_ref();
         let Some((desk, group)) = desk.and_then(|desk| Some((desk, desk.admin_group.as_ref()?)))
@@ -636,7 +636,13 @@ impl<'s> Login<'s> {
         };
         let app = self.settings.app(&desk.application);
         let gets_in = |user: &User| !user.is_disabled() && app.is_some_and(|app| app.admits(user));
-        Ok(!self.store.users_in(group, 0, u32::MAX)?.iter().any(gets_in))
+        let members = self.store.users_in(group, 0, u32::MAX)?.into_iter();
+        let devices = self
+            .store
+            .devices_of(&Vec::from_iter(members.filter(gets_in).map(|user| user.id)))?;
+        Ok(!devices
+            .iter()
+            .any(|one| one.last_login.is_some() && one.standing() == State::Active))
     }
 
     /// Whether the user whom `maker` names would still get into the console, as a member of the group `made_with`.

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::help_desk::{Badge, Newcomer};
 use crate::crew::digest;
 use crate::events::What;
-use crate::ids::UserId;
+use crate::ids::{Maker, UserId};
 use crate::names::folded;
 use crate::records::{Person, User};
 use crate::registry::AppCommand;
@@ -137,6 +137,35 @@ impl Login<'_> {
                 }
             })
         })
+    }
+
+    /// A warning for each member of the help desk who has invited a device of `user`, if `group` is out of that member's
+    /// reach. They may have kept the invitation for themselves, and a device can add others.
+    pub fn doubts_about_promoting(
+        &self,
+        badge: Badge<'_>,
+        user: &User,
+        group: &str,
+    ) -> Result<Vec<String>> {
+        let desk = badge.desk;
+        let mut doubts = BTreeSet::new();
+        if !desk.shields().any(|one| folded(one) == folded(group)) {
+            return Ok(Vec::new());
+        }
+        for device in self.store.devices_of(&[user.id])? {
+            let Maker::Member { id, name, .. } = device.added_by else {
+                continue;
+            };
+            let administers =
+                |maker: User| desk.admin_group.iter().any(|admins| maker.is_in(admins));
+            if !self.store.find_user(id)?.is_some_and(administers) {
+                doubts.insert(format!(
+                    "{name} of the help desk has invited a device of {0}; unless you know that {0} has every device on their page, revoke them and invite {0} yourself",
+                    user.name
+                ));
+            }
+        }
+        Ok(Vec::from_iter(doubts))
     }
 
     /// The command that carries out an administrator's order about the application `id`.

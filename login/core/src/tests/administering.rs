@@ -267,3 +267,33 @@ fn a_group_that_nobody_has_is_doubted_and_its_near_miss_is_named() {
     assert_eq!(login.members("Büro", 0, 9).unwrap().len(), 1);
     assert_eq!(regroup("ops", "Büro").unwrap().groups, ["a\"sales", "ops"]);
 }
+
+#[test]
+fn a_promotion_is_doubted_if_the_help_desk_has_invited_a_device() {
+    let world = site();
+    assert!(world.login().lacks_an_administrator().unwrap());
+    let [(_, desk), (_, root)] =
+        [("hedy", "desk"), ("ada", "root")].map(|(name, group)| enter(&world, name, &[group]));
+    let kim = world.user("kim");
+    let doubts = |group| {
+        world
+            .login()
+            .doubts_about_promoting(world.badge(&root), &kim, group)
+            .unwrap()
+    };
+    for (token, expected) in [(&root, 0), (&desk, 1)] {
+        let made = world
+            .login()
+            .change_for(world.badge(token), kim.id, &INVITE);
+        world.enrol(&code_in(&made.unwrap().unwrap().url));
+        assert_eq!([doubts("root").len(), doubts("staff").len()], [expected, 0]);
+    }
+
+    // A member without a device is no administrator who remains.
+    let login = world.login();
+    assert!(!login.lacks_an_administrator().unwrap());
+    login
+        .revoke(&login.named("ada").unwrap(), &[], crate::Ending::Lost)
+        .unwrap();
+    assert!(login.lacks_an_administrator().unwrap());
+}

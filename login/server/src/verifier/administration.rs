@@ -50,6 +50,7 @@ pub struct Credentials {
     pub issuer: Origin,
     /// Only if the order has made one.
     pub secret: Option<Secret>,
+    pub warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -73,11 +74,16 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
             Answer::Members(context.on_store(|login| login.members(&group, skip, most))?)
         }
         Order::User { name, order } => context.on_store(|login| {
+            let user = login.named(&name)?;
             let warnings = match &order {
-                UserOrder::Join(group) => login.doubts_about(std::slice::from_ref(group))?,
+                UserOrder::Join(group) => [
+                    login.doubts_about(std::slice::from_ref(group))?,
+                    login.doubts_about_promoting(badge, &user, group)?,
+                ]
+                .concat(),
                 _ => Vec::new(),
             };
-            let user = login.administer(badge, login.named(&name)?.id, &order)?;
+            let user = login.administer(badge, user.id, &order)?;
             Ok(Answer::Changed(Box::new(Changed { user, warnings })))
         })?,
         Order::Apps => Answer::Apps(settings.apps.iter().map(App::without_secret).collect()),
@@ -92,6 +98,12 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
         })?,
         Order::App { id, order } => {
             let allowed = context.on_store(|login| login.allow_app_order(badge, &id, &order))?;
+            let groups = allowed
+                .command
+                .new
+                .as_ref()
+                .map_or(&[][..], |new| &new.groups);
+            let warnings = context.on_store(|login| login.doubts_about(groups))?;
             change_apps(context, AppChange::Command(&allowed.command))?;
             // The change is in force, so its secret must be shown whatever happens now.
             if let Err(error) = context.on_store(|login| login.note_app_order(&allowed)) {
@@ -100,6 +112,7 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
             Answer::Credentials(Credentials {
                 issuer: settings.issuer.clone(),
                 secret: allowed.secret,
+                warnings,
             })
         }
     })

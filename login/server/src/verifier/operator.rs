@@ -27,7 +27,7 @@ pub(crate) const LONGEST_ORDER: usize = 64 << 20;
 /// What every release answers to an order that it does not know.
 pub const UNKNOWN_ORDER: &str =
     "the verifier does not recognise this command; restart it after an upgrade";
-const NO_ADMINISTRATOR: &str = "no administrator gets into the console; give an enabled user the group `help_desk.admin_group` with `dta user set NAME --add-group`";
+const NO_ADMINISTRATOR: &str = "no administrator gets into the console; that takes an enabled user with a device, who is in `help_desk.admin_group` and in a group of the console's application";
 /// After this many failures in a row, the remaining invitations are printed instead.
 const MAIL_PATIENCE: u32 = 3;
 
