@@ -223,7 +223,7 @@ fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
     );
     let add = |public| AppOrder::Add {
         public,
-        terms: Terms::new(),
+        terms: terms(json!({ "algorithm": shop.algorithm })),
     };
     says(allow("shop", add(false)).map(drop), "already in use");
     assert!(allow("new", add(true)).unwrap().secret.is_none());

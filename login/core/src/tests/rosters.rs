@@ -582,7 +582,7 @@ fn one_odd_entry_changes_nobody_else_and_keeps_nobody_in() {
     };
     let read = |text: &str| crate::roster::read(text.as_bytes(), options).unwrap();
     let entry = |uid: &str, more: &str| {
-        format!("dn: uid={uid},dc=e\nobjectClass: inetOrgPerson\nuid: {uid}\n{more}\n")
+        format!("dn: cn=Mx {uid},dc=e\nobjectClass: inetOrgPerson\nuid: {uid}\n{more}\n")
     };
     let ldif = [
         (
