@@ -616,4 +616,7 @@ fn one_odd_entry_changes_nobody_else_and_keeps_nobody_in() {
     );
     assert!(list.skipped[0].contains("two ways"));
     assert_eq!(list.spared, [crate::users::Person::named("eve")]);
+    let list =
+        read(r#"[{"username":"ann","groups":"sales, desk"},{"username":"ben","groups":"a,b"}]"#);
+    assert!(list.skipped[0].contains("two ways") && list.people.len() == 1);
 }

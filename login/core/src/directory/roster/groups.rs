@@ -68,8 +68,10 @@ impl Style {
             groups.extend(plain.into_iter().map(bare).chain(distinguished_names(rest)));
         }
         groups.retain(|group| !group.is_empty());
-        let may_be_in_a_name =
-            kinds > 0 || (self.avoids_commas && inner.is_none() && text.contains(", "));
+        let may_be_in_a_name = kinds > 0
+            || ((self.avoids_commas || self.is_structured)
+                && inner.is_none()
+                && text.contains(", "));
         // `CN=a|b|CN=c,DC=example` is one group with an odd name.
         let is_a_stump =
             |group: &&str| is_distinguished(group) && divided(group, |c| c == ',').len() == 1;
