@@ -559,8 +559,8 @@ fn ldif_is_read_with_groups_from_either_side() {
         ("\n# extended LDIF\n", "cut off"),
         ("mail: ann@exa", "cut off"),
         (
-            "memberOf;range=0-1499: cn=a\n",
-            "cut off the values of `memberof`",
+            "\ndn: cn=a\nmember;range=0-1499: uid=ann,dc=x\n",
+            "cut off the values of `member`",
         ),
         ("changetype: delete\n", "describes changes"),
         ("dn: uid=ben,dc=x\n", "line 3: expected an empty line"),
@@ -571,6 +571,28 @@ fn ldif_is_read_with_groups_from_either_side() {
     ] {
         is_refused_whole(&format!("dn: uid=ann,dc=x\nuid: ann\n{rest}"), mistake);
     }
+}
+
+#[test]
+fn groups_that_the_directory_has_cut_off_are_the_mistake_of_one_entry() {
+    let text = "dn: uid=ann\nuid: ann\nmemberOf: cn=a,dc=x\ndirectReports;range=0-1499: uid=ben\n\n\
+        dn: uid=ben\nuid: ben\nmemberOf:\nmemberOf;range=0-1499: cn=a,dc=x\n\n\
+        dn: uid=cy\nuid: cy\n";
+    let said = read(text.as_bytes(), None).unwrap_err().concat();
+    assert!(
+        said.contains("line 6") && said.contains("has cut off"),
+        "{said}"
+    );
+
+    let options = Options {
+        keep_going: true,
+        ..Options::default()
+    };
+    let people = roster::read(text.as_bytes(), options).unwrap().people;
+    let found = people
+        .iter()
+        .map(|one| (&*one.name, one.groups.iter().flatten().count()));
+    assert_eq!(Vec::from_iter(found), [("ann", 1), ("cy", 0)]);
 }
 
 #[test]

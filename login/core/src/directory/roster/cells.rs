@@ -7,6 +7,8 @@ use crate::words::is_language;
 
 /// Stands for an object in JSON, or for a list of them.
 pub(super) const NESTED: &str = "[{...}]";
+/// Stands for a person's groups, of which the directory has given only a part.
+pub(super) const CUT_OFF: &str = "[...]";
 
 /// Without blanks, and without the quotation marks that stay when a blank comes before them.
 pub(super) fn trimmed(cell: &str) -> &str {

@@ -19,6 +19,8 @@ const GROUP_CLASSES: &str = "group groupofnames groupofuniquenames groupofmember
 const OTHER_CLASSES: &str = "computer contact";
 const NAMES: [&str; 4] = ["uid", "samaccountname", "userprincipalname", "mail"];
 const MEMBERS: [&str; 3] = ["member", "uniquemember", "memberuid"];
+/// What `memberOf` is called here if the directory has given only some of its values.
+const SOME_GROUPS: &str = "memberof;range";
 const SEARCH_AGAIN: &str =
     "export it again, in pages (`-E pr=500/noprompt`) or as an account without a limit";
 
@@ -72,7 +74,9 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         let (mut members, mut seen) = (entry.members(), HashSet::new());
         let groups = entry.values("memberof").iter().chain(by_entries.copied());
         let groups = Vec::from_iter(groups.filter(|dn| seen.insert(comparable(dn))).cloned());
-        if has_members || !groups.is_empty() {
+        if members.remove(SOME_GROUPS).is_some() {
+            members.insert("memberof".to_owned(), cells::CUT_OFF.into());
+        } else if has_members || !groups.is_empty() {
             members.insert("memberof".to_owned(), groups.into());
         }
         table.add(entry.line, members)?;
@@ -238,12 +242,14 @@ fn attribute(line: &str) -> Result<(String, String), String> {
     let name = match name.split_once(";range=") {
         None => name.trim_end_matches(";binary").to_owned(),
         Some((name, "0-*")) => name.to_owned(),
-        Some((name, _)) => {
+        Some(("memberof", _)) => SOME_GROUPS.to_owned(),
+        // Anybody may be among the members that are missing.
+        Some((name, _)) if MEMBERS.contains(&name) => {
             return Err(format!(
-                "the directory has cut off the values of `{}`; export only the people, with `memberOf`",
-                shortened(name)
+                "the directory has cut off the values of `{name}`; export only the people, with `memberOf`"
             ));
         }
+        Some((name, _)) => name.to_owned(),
     };
     let value = match rest.strip_prefix(':') {
         Some(encoded) => {
