@@ -232,7 +232,7 @@ struct ImportArgs {
     /// Report the next import as overdue unless it comes within this time. 0 says that none will come.
     #[arg(long, value_name = "HOURS")]
     next_within: Option<u16>,
-    /// Continue even if most users would be disabled.
+    /// Continue even if most users would be disabled, or the console would lose its last administrator.
     #[arg(long)]
     force: bool,
     /// Show what would happen, without changing anything.

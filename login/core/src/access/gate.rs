@@ -627,22 +627,37 @@ impl<'s> Login<'s> {
         })
     }
 
-    /// Whether the console has administrators, and none of them is enabled, let in by its application, and has a device.
+    /// Whether the console has a group for administrators, and none of its members can get in.
     pub fn lacks_an_administrator(&self) -> Result<bool> {
-        let desk = self.settings.help_desk.as_ref();
-        let Some((desk, group)) = desk.and_then(|desk| Some((desk, desk.admin_group.as_ref()?)))
-        else {
-            return Ok(false);
+        Ok(self.admin_group().is_some() && self.administrators()?.is_empty())
+    }
+
+    /// Those who can administer in the console now, because they also have a device that works.
+    pub(crate) fn administrators(&self) -> Result<Vec<User>> {
+        let Some(group) = self.admin_group() else {
+            return Ok(Vec::new());
         };
-        let app = self.settings.app(&desk.application);
-        let gets_in = |user: &User| !user.is_disabled() && app.is_some_and(|app| app.admits(user));
-        let members = self.store.users_in(group, 0, u32::MAX)?.into_iter();
-        let devices = self
+        let mut members = self.store.users_in(group, 0, u32::MAX)?;
+        members.retain(|user| self.may_administer(user));
+        let mut devices = self
             .store
-            .devices_of(&Vec::from_iter(members.filter(gets_in).map(|user| user.id)))?;
-        Ok(!devices
-            .iter()
-            .any(|one| one.last_login.is_some() && one.standing() == State::Active))
+            .devices_of(&Vec::from_iter(members.iter().map(|user| user.id)))?;
+        devices.retain(|one| one.last_login.is_some() && one.standing() == State::Active);
+        members.retain(|user| devices.iter().any(|one| one.user == user.id));
+        Ok(members)
+    }
+
+    /// Whether `user` is enabled, in the administrators' group, and let in by the console's application.
+    pub(crate) fn may_administer(&self, user: &User) -> bool {
+        let desk = self.settings.help_desk.as_ref();
+        let app = desk.and_then(|desk| self.settings.app(&desk.application));
+        !user.is_disabled()
+            && self.admin_group().is_some_and(|group| user.is_in(group))
+            && app.is_some_and(|app| app.admits(user))
+    }
+
+    fn admin_group(&self) -> Option<&str> {
+        self.settings.help_desk.as_ref()?.admin_group.as_deref()
     }
 
     /// Whether the user whom `maker` names would still get into the console, as a member of the group `made_with`.

@@ -16,7 +16,7 @@ use crate::{Error, Login, Result};
 #[derive(Clone, Copy, Default)]
 pub struct List<'a> {
     pub people: &'a [Person],
-    /// Whether to take a list that looks truncated.
+    /// Whether to take a list that looks truncated, or that shuts the last administrator out.
     pub force: bool,
     /// With `--keep-going`: the names, addresses and ids of the entries that could not be read. Their users stay as they
     /// are, and so does the user of a person whom the import cannot place.
@@ -58,7 +58,7 @@ impl Login<'_> {
             known,
             held,
             skipped,
-        } = place(list, &users, &keys).map_err(Error::Mistake)?;
+        } = self.place_with_an_administrator(list, &users, &keys)?;
         let recognised = known
             .iter()
             .filter_map(|(_, user)| user.map(|user| user.id));
@@ -166,6 +166,42 @@ impl Login<'_> {
         }
         Ok((changes, steps))
     }
+
+    /// A list that would leave the console without an administrator is refused. With `--keep-going`, the administrators
+    /// stay as they are instead.
+    fn place_with_an_administrator<'a>(
+        &self,
+        list: List<'a>,
+        users: &'a [User],
+        keys: &Keys<'_>,
+    ) -> Result<Placed<'a>> {
+        let placed = place(list, &[], users, keys).map_err(Error::Mistake)?;
+        let administrators = self.administrators()?;
+        let ids: HashSet<_> = administrators.iter().map(|user| user.id).collect();
+        let stays = |&(person, user): &(&Person, Option<&User>)| {
+            user.is_some_and(|user| {
+                ids.contains(&user.id) && self.may_administer(&person.applied_to(user.clone()))
+            })
+        };
+        if list.force
+            || ids.is_empty()
+            || !ids.is_disjoint(&placed.held)
+            || placed.known.iter().any(stays)
+        {
+            return Ok(placed);
+        }
+        let mistake = format!(
+            "this list would shut every administrator out of the console, such as {}; appoint another one first, or pass --force",
+            administrators[0].name
+        );
+        if list.spared.is_none() {
+            return Err(Error::Mistake(mistake));
+        }
+        let kept = Vec::from_iter(administrators.iter().map(|user| Person::named(&user.name)));
+        let mut placed = place(list, &kept, users, keys).map_err(Error::Mistake)?;
+        placed.skipped.insert(0, mistake);
+        Ok(placed)
+    }
 }
 
 /// Finds a name's user as [`Login::find_user`] does.
@@ -195,9 +231,15 @@ struct Placed<'a> {
     skipped: Vec<String>,
 }
 
-fn place<'a>(list: List<'a>, users: &'a [User], keys: &Keys<'_>) -> Result<Placed<'a>, String> {
+/// The users whom `kept` names stay as they are, like those whom the list spares.
+fn place<'a>(
+    list: List<'a>,
+    kept: &[Person],
+    users: &'a [User],
+    keys: &Keys<'_>,
+) -> Result<Placed<'a>, String> {
     let (mut known, mut skipped) = (Vec::new(), Vec::new());
-    let mut spared = Vec::from_iter(list.spared.unwrap_or_default());
+    let mut spared = Vec::from_iter(list.spared.unwrap_or_default().iter().chain(kept));
     for (person, found) in list.people.iter().zip(recognise(list, users, keys)?) {
         match found {
             Ok(user) => known.push((person, user)),

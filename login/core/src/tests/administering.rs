@@ -7,6 +7,7 @@ use super::world::{World, code_in, refused, says};
 use crate::administration::{AppOrder, Terms, UserOrder};
 use crate::help_desk::{Change, Newcomer, PIN_IS_FRESH};
 use crate::ids::UserId;
+use crate::imports::List;
 use crate::users::Person;
 use crate::{Refusal, Result, Secret, User};
 
@@ -296,4 +297,43 @@ fn a_promotion_is_doubted_if_the_help_desk_has_invited_a_device() {
         .revoke(&login.named("ada").unwrap(), &[], crate::Ending::Lost)
         .unwrap();
     assert!(login.lacks_an_administrator().unwrap());
+}
+
+#[test]
+fn an_import_shuts_the_last_administrator_out_only_by_force() {
+    let world = site();
+    enter(&world, "ada", &["root"]);
+    let login = world.login();
+    let person = |name, group: &str| Person {
+        groups: Some(vec![group.to_owned()]),
+        ..Person::named(name)
+    };
+    let others = Vec::from_iter(["kim", "lou", "max"].map(|name| person(name, "root")));
+    for one in &others {
+        world.user(&one.name);
+    }
+    world.user("leaver");
+    let plan = |people: &[Person], spared, force| {
+        login.changes_by(List {
+            people,
+            force,
+            spared,
+        })
+    };
+
+    // The others have no device, so they do not count.
+    let demoted = [&others[..], &[person("ada", "staff")]].concat();
+    for people in [&others, &demoted] {
+        says(plan(people, None, false), "shut every administrator out");
+        let changes = plan(people, Some(&[]), false).unwrap();
+        assert_eq!(changes.disabled, ["leaver"]);
+        assert!(!changes.changed.contains(&"ada".to_owned()));
+        assert!(changes.skipped[0].contains("such as ada"));
+    }
+    assert_eq!(
+        plan(&others, None, true).unwrap().disabled,
+        ["ada", "leaver"]
+    );
+    let kept = [&others[..], &[person("ada", "root")]].concat();
+    assert_eq!(plan(&kept, None, false).unwrap().disabled, ["leaver"]);
 }
