@@ -94,6 +94,10 @@ impl Issued {
             return Err(mixed_up());
         };
         let claims = api.app().claims_of_a_call(client, api.user(), grant);
+        // The token's own scopes (RFC 8707, section 2.2), and the one that describes the refresh token.
+        let mut scopes = grant.authorization.scopes_of_token().to_vec();
+        scopes.retain(|one| one == OFFLINE || (api.app().may_see(one) && client.may_see(one)));
+        self.answer["scope"] = json!(scopes.join(" "));
         self.answer["expires_in"] = json!(API_TOKEN_LIFE);
         self.api_token = Some(api_token(login, api.app(), owner, claims));
         Ok(self)

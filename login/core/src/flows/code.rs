@@ -352,16 +352,8 @@ impl Login<'_> {
         request: &Request,
         browser: &Browser,
     ) -> Result<Response> {
-        let prompt = form.words("prompt");
+        let (prompt, max_age) = prompt_and_max_age(form)?;
         let is_silent = prompt.contains(&"none");
-        if is_silent && prompt.len() > 1 {
-            return Err(invalid("prompt=none cannot be combined with other values"));
-        }
-        let max_age = form
-            .get("max_age")
-            .map(str::parse::<u64>)
-            .transpose()
-            .map_err(|_| invalid("max_age must be a number of seconds"))?;
         let needs_a_person =
             request.signing.is_some() || app.can_be_posed_as(&request.authorization.redirect);
         let will_do = |user: &User, session: &Session| {
@@ -409,6 +401,19 @@ impl Login<'_> {
             &[("request", Some(&packed))],
         ))
     }
+}
+
+pub(super) fn prompt_and_max_age(form: &Form) -> Result<(Vec<&str>, Option<u64>)> {
+    let prompt = form.words("prompt");
+    if prompt.contains(&"none") && prompt.len() > 1 {
+        return Err(invalid("prompt=none cannot be combined with other values"));
+    }
+    let max_age = form
+        .get("max_age")
+        .map(str::parse::<u64>)
+        .transpose()
+        .map_err(|_| invalid("max_age must be a number of seconds"))?;
+    Ok((prompt, max_age))
 }
 
 fn invalid(description: &'static str) -> Error {

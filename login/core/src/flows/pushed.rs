@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::code::prompt_and_max_age;
 use super::sign::detail_in;
 use crate::access::Flow;
 use crate::applications::Form;
@@ -45,6 +46,7 @@ impl Login<'_> {
         let hash = self.fleeting().tag(Label::Pushed, &[&app.id, &code.0]);
         let signing = detail_in(form)?.map(|_| hash.clone());
         self.check_request(form, app, redirect, signing.clone())?;
+        prompt_and_max_age(form)?;
         match signing {
             Some(_) if !Flow::Sign.is_on_at(app, self) => {
                 return Err(

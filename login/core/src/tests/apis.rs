@@ -236,7 +236,9 @@ fn an_application_gets_its_own_claims_and_only_the_groups_that_concern_it() {
             json!([["staff"], "Admin", null, null, "kim"])
         );
     }
-    let token = &login.renew_for("shop", &tokens, WIKI).unwrap()["access_token"];
+    let for_the_api = login.renew_for("shop", &tokens, WIKI).unwrap();
+    assert_eq!(for_the_api["scope"], "openid groups");
+    let token = &for_the_api["access_token"];
     for claims in [
         part(text(token), 1),
         login.ask_about("wiki", token).unwrap(),

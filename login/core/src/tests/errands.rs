@@ -208,6 +208,10 @@ fn only_the_devices_signature_of_the_pushed_text_finishes_a_request_and_only_onc
     );
     world.settings.apps[0].may_sign = false;
     says(push(&world, "Pay"), "may_sign");
+    for (name, value) in [("prompt", "none login"), ("max_age", "soon")] {
+        let (shop, asked) = (&world.settings.apps[0], form(&[(name, value)]));
+        says(world.login().push(shop, &asked), name);
+    }
 }
 
 #[test]
