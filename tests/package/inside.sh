@@ -85,14 +85,30 @@ touch -d '40 days ago' /var/backups/dta-login/login/nightly-old.db
 systemctl start dta-login-backup@login.service
 [ ! -e /var/backups/dta-login/login/nightly-old.db ]
 test -s /var/backups/dta-login/login/nightly-*.db
-printf '#!/bin/sh\necho name; echo alice; echo bob\n' | install -m755 /dev/stdin /etc/dta/login/export-users
-systemctl start dta-login-import@login.service
-dta user show bob >/dev/null
-dta user status | grep '^import    done'
 dta doctor login
-said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup,login-export,login-import}@login.service dta-portal@login.socket 2>&1) || true
+said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup,login-export,login-import}@login.service \
+  dta-portal@login.socket dta-login-{backup,import}@login.timer 2>&1) || true
 [ -z "$said" ] || { echo "$said"; false; }
 ok "$(wc -l <commands) more commands lead to the first login, each process as its own user"
+
+import_from() {
+  printf '#!/bin/sh\n%s\n' "$1" | install -m755 /dev/stdin /etc/dta/login/export-users
+  systemctl start dta-login-import@login.service
+}
+metrics=http://$(sed -n 's/^monitor_listen = "\(.*\)"/\1/p' /etc/dta/login/verifier.toml)/metrics
+import_from 'echo name; echo alice; echo bob'
+says '^import    done' dta user status
+# The list is cut off before bob, and only the exit code shows that.
+says 'dta-login-import@login.service failed' import_from 'echo name; echo alice; exit 1'
+says '"disabled": *false' dta user show bob --json
+says '^import    failed at' dta user status
+says '^dta_login_import_failed.* 1$' curl -sf "$metrics"
+says 'import .*failed at' dta doctor login
+import_from 'echo name; echo alice'
+says '"disabled": *true' dta user show bob --json
+says '^dta_login_import_failed.* 0$' curl -sf "$metrics"
+[ -z "$(ls /var/lib/dta-export/login)" ]
+ok "the nightly import follows its export; one that fails disables nobody, and shows"
 
 install -m 600 -o postgres fullchain.pem /var/lib/postgresql/server.pem
 install -m 600 -o postgres privkey.pem /var/lib/postgresql/server.key
@@ -118,16 +134,16 @@ mkdir -p /etc/dta/tunnels
   cd /etc/dta/tunnels
   dta request new-key --out customer.key
   dta customer add plant-machines --key customer.pub --key-file customer.key --ca-file /etc/dta/east/ca.pem >customer.toml
-  dta request new-key --out machine.key
-  chown dta-tunnel machine.key
-  for _ in {1..50}; do dta machine add self machine.pub && break; sleep 0.2; done
-  dta machine renew
-  for end in "near 7001 7002 to" "far 7002 9464 listen"; do
-    read -r name from to tls <<<"$end"
+  for end in "near far 7001 7002 to" "far near 7002 9464 listen"; do
+    read -r name peer from to tls <<<"$end"
+    dta request new-key --out "$name.key"
+    chown dta-tunnel "$name.key"
+    for _ in {1..50}; do dta machine add "$name" "$name.pub" && break; sleep 0.2; done
     printf '%s = "%s"\n' listen "127.0.0.1:$from" to "127.0.0.1:$to" tls "$tls" public "$(dta machine public)" \
-      key machine.key pass passes/self.pass >"$name.toml"
-    echo 'allow = ["self"]' >>"$name.toml"
+      key "$name.key" pass "passes/$name.pass" >"$name.toml"
+    echo "allow = [\"$peer\"]" >>"$name.toml"
   done
+  dta machine renew
 ) >tunnel.log 2>&1
 systemctl start dta-tunnel@{near,far}
 systemctl reload dta-tunnel@near
