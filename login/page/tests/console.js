@@ -1,6 +1,10 @@
 // Hana at the help desk. Ivan is not of it, and Eve's name is markup.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { request } from 'node:http';
+import { json } from 'node:stream/consumers';
+import { setTimeout } from 'node:timers/promises';
 import { ISSUER, PORT, browser, click, device, dta, enrol, examine, sees, serve, type } from './stage.js';
 
 const [PIN, DESK, EVE] = ['904711', `http://localhost:${PORT}`, '<i>eve</i> & "co"'];
@@ -27,6 +31,19 @@ await sees(other, 'only for members of the group desk');
 await hana.goto(DESK);
 await examine(hana, 'console-overview', 'D-TA two');
 assert.match(await hana.locator('.chart').ariaSnapshot(), /[12] logins, 0 wrong PINs/);
+
+// A night whose export has left no list.
+const notice = hana.getByRole('listitem').filter({ hasText: 'Import of users' });
+assert.equal(await notice.count(), 0);
+assert.throws(() => dta('user', 'import', 'exported-users'), /cannot read exported-users/);
+await hana.reload();
+await examine(hana, 'console-import-failed', 'Import of users');
+assert.match(await notice.innerText(), /failed at 20/);
+assert.match(dta('doctor', '--root', '.'), /WARN import +failed at 20/);
+// The command counts in hours, and the socket in seconds. So the next import becomes overdue while Hana works.
+const order = request({ socketPath: socket.slice(1, -1), method: 'POST' });
+const [answer] = await once(order.end(JSON.stringify({ 'import-ended': { next_within: 1 } })), 'response');
+assert.deepEqual([answer.statusCode, await json(answer)], [200, null]);
 
 await click(hana, 'Add a user');
 await hana.getByLabel('User name').fill(EVE);
@@ -83,4 +100,11 @@ await hana.goto(`${DESK}/user?name=ivan`);
 await type(hana, 'continue to console', PIN);
 await sees(hana, 'ivan@example.com');
 assert.equal(hana.url(), `${DESK}/user?name=ivan`);
+
+const lastImport = () => JSON.parse(dta('user', 'status', '--json')).last_import;
+assert.equal(lastImport().due, lastImport().at + 1);
+while (!lastImport().overdue) await setTimeout(50);
+await hana.goto(DESK);
+assert.match(await notice.innerText(), /overdue since 20/);
+assert.match(dta('doctor', '--root', '.'), /WARN import +overdue since 20/);
 await browser.close();
