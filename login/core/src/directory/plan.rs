@@ -54,11 +54,12 @@ impl Login<'_> {
             users.extend(page);
         }
         let keys = Keys::of(&users);
+        let (placed, danger) = self.place_with_an_administrator(list, &users, &keys)?;
         let Placed {
             known,
             held,
             skipped,
-        } = self.place_with_an_administrator(list, &users, &keys)?;
+        } = placed;
         let recognised = known
             .iter()
             .filter_map(|(_, user)| user.map(|user| user.id));
@@ -78,6 +79,8 @@ impl Login<'_> {
         let mut steps = Vec::new();
         let mut changes = Changes {
             skipped,
+            // After a real import, the command asks whether an administrator is left.
+            warnings: Vec::from_iter(danger.filter(|_| explains)),
             ..Changes::default()
         };
         for user in gone {
@@ -167,40 +170,45 @@ impl Login<'_> {
         Ok((changes, steps))
     }
 
-    /// A list that would leave the console without an administrator is refused. With `--keep-going`, the administrators
-    /// stay as they are instead.
+    /// A list that would leave the console without an administrator is refused, or by force only warned of. With
+    /// `--keep-going`, the administrators whom it still has stay as they are instead. Leavers stay only if it has none.
     fn place_with_an_administrator<'a>(
         &self,
         list: List<'a>,
         users: &'a [User],
         keys: &Keys<'_>,
-    ) -> Result<Placed<'a>> {
+    ) -> Result<(Placed<'a>, Option<String>)> {
         let placed = place(list, &[], users, keys).map_err(Error::Mistake)?;
         let administrators = self.administrators()?;
         let ids: HashSet<_> = administrators.iter().map(|user| user.id).collect();
-        let stays = |&(person, user): &(&Person, Option<&User>)| {
-            user.is_some_and(|user| {
-                ids.contains(&user.id) && self.may_administer(&person.applied_to(user.clone()))
-            })
+        let listed = placed.known.iter().filter_map(|&(person, user)| {
+            Some((person, user.filter(|user| ids.contains(&user.id))?))
+        });
+        let stays = |(person, user): (&Person, &User)| {
+            self.may_administer(&person.applied_to(user.clone()))
         };
-        if list.force
-            || ids.is_empty()
-            || !ids.is_disjoint(&placed.held)
-            || placed.known.iter().any(stays)
-        {
-            return Ok(placed);
+        if ids.is_empty() || !ids.is_disjoint(&placed.held) || listed.clone().any(stays) {
+            return Ok((placed, None));
         }
-        let mistake = format!(
-            "this list would shut every administrator out of the console, such as {}; appoint another one first, or pass --force",
-            administrators[0].name
+        let mut kept = Vec::from_iter(listed.map(|(_, user)| user));
+        if kept.is_empty() {
+            kept.extend(&administrators);
+        }
+        let danger = format!(
+            "this list would shut every administrator out of the console, such as {}",
+            kept[0].name
         );
+        if list.force {
+            return Ok((placed, Some(danger)));
+        }
+        let mistake = format!("{danger}; appoint another one first, or pass --force");
         if list.spared.is_none() {
             return Err(Error::Mistake(mistake));
         }
-        let kept = Vec::from_iter(administrators.iter().map(|user| Person::named(&user.name)));
+        let kept = Vec::from_iter(kept.iter().map(|user| Person::named(&user.name)));
         let mut placed = place(list, &kept, users, keys).map_err(Error::Mistake)?;
         placed.skipped.insert(0, mistake);
-        Ok(placed)
+        Ok((placed, None))
     }
 }
 

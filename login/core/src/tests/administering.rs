@@ -330,10 +330,15 @@ fn an_import_shuts_the_last_administrator_out_only_by_force() {
         assert!(!changes.changed.contains(&"ada".to_owned()));
         assert!(changes.skipped[0].contains("such as ada"));
     }
-    assert_eq!(
-        plan(&others, None, true).unwrap().disabled,
-        ["ada", "leaver"]
-    );
+    let forced = plan(&others, None, true).unwrap();
+    assert_eq!(forced.disabled, ["ada", "leaver"]);
+    assert!(forced.warnings[0].contains("shut every administrator out"));
     let kept = [&others[..], &[person("ada", "root")]].concat();
     assert_eq!(plan(&kept, None, false).unwrap().disabled, ["leaver"]);
+
+    // One who has left does not stay while one who is only demoted can.
+    enter(&world, "abe", &["root"]);
+    let changes = plan(&demoted, Some(&[]), false).unwrap();
+    assert_eq!(changes.disabled, ["abe", "leaver"]);
+    assert!(changes.skipped[0].contains("such as ada"));
 }

@@ -303,6 +303,12 @@ impl<'h> Columns<'h> {
             };
             shuts_out(purpose, cell(at), now).map_err(unreadable)?;
             match purpose {
+                Use::Groups if cell(at) == cells::CUT_OFF => {
+                    return Err(
+                        "the directory has cut off this person's groups; take them out of some"
+                            .to_owned(),
+                    );
+                }
                 Use::Groups => {
                     let found = self.styles[&at].read(cell(at)).map_err(unreadable)?;
                     groups.get_or_insert_default().extend(found);

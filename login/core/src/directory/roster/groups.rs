@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::cells::{CUT_OFF, trimmed};
+use super::cells::trimmed;
 use crate::names::composed;
 
 const OBJECTS: &str = "export the groups joined by semicolons";
@@ -39,9 +39,6 @@ impl Style {
     pub(super) fn read(self, cell: &str) -> Result<Vec<String>, &'static str> {
         if has_objects(cell) {
             return Err(OBJECTS);
-        }
-        if cell == CUT_OFF {
-            return Err("the directory has cut off this person's groups; take them out of some");
         }
         as_list(cell).map_or_else(|| self.joined(cell).ok_or(TWO_WAYS), Ok)
     }
