@@ -107,3 +107,4 @@ pub use verify_error::VerifyError;
 pub use vkey::{VerifierKey, VerifierKeyError};
 pub use weight::Weight;
 pub use witness::{CosignatureError, WitnessError, WitnessKey, WitnessSecret};
+pub use writer::PATIENCE;

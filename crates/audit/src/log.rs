@@ -40,7 +40,7 @@ use crate::shards::shard_directory;
 use crate::tiler::Tiler;
 use crate::tree::Tree;
 use crate::weight::{Outline, Weights};
-use crate::writer::{Answer, Gate, Inspection, NextShard, PAUSE, Pause, Shared, Then};
+use crate::writer::{Answer, Gate, Inspection, NextShard, PATIENCE, PAUSE, Pause, Shared, Then};
 use crate::{
     AppendError, Checkpoint, CheckpointError, Clock, Event, SystemClock, Timestamp, TreeHead,
     VerifierKey, frame,
@@ -206,15 +206,16 @@ impl Log {
         &self,
         event: Event,
     ) -> impl Future<Output = Result<Receipt, AppendError>> + Send + use<> {
-        self.append_among(event, false)
+        self.append_among(event, false, PATIENCE)
     }
 
-    /// As [`Log::append`]. With `more_follow`, the entry waits for the next one, so that both share a sync. No entry
-    /// waits longer than 2 ms for that.
+    /// As [`Log::append`]. With `more_follow`, the entry waits for the next one, so that both share a sync. It
+    /// waits no longer than `patience` for that, whatever later entries say.
     pub fn append_among(
         &self,
         event: Event,
         more_follow: bool,
+        patience: Duration,
     ) -> impl Future<Output = Result<Receipt, AppendError>> + Send + use<> {
         let (sender, answer) = oneshot::channel();
         let then = if more_follow {
@@ -222,7 +223,9 @@ impl Log {
         } else {
             Then::Unknown
         };
-        let queued = self.shared.push(&event, Answer::Future(sender), then);
+        let queued = self
+            .shared
+            .push(&event, Answer::Future(sender), then, patience);
         let after = self.max_wait;
         async move {
             queued?;
@@ -246,7 +249,7 @@ impl Log {
     pub fn hand_over(&self, event: &Event) -> Result<Handed, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
         self.shared
-            .push(event, Answer::Thread(sender), Then::Unknown)?;
+            .push(event, Answer::Thread(sender), Then::Unknown, PATIENCE)?;
         let after = self.max_wait;
         Ok(Handed { answer, after })
     }
@@ -276,7 +279,8 @@ impl Log {
     /// Appends this process's last entry. Later appends get [`AppendError::Closed`].
     pub fn append_last(&self, event: &Event) -> Result<Receipt, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
-        self.shared.push(event, Answer::Thread(sender), Then::End)?;
+        self.shared
+            .push(event, Answer::Thread(sender), Then::End, PATIENCE)?;
         let after = self.max_wait;
         Handed { answer, after }.wait()
     }

@@ -45,6 +45,8 @@ struct Queue {
     ended: bool,
     /// Whether the latest entry's caller announced another entry.
     more_follow: bool,
+    /// When the least patient of the waiting entries has waited enough.
+    due: Option<Instant>,
 }
 
 impl Queue {
@@ -83,8 +85,8 @@ pub(crate) enum Inspection {
 /// The longest that the writer pauses for the HSM and the disk.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
-/// The longest that a batch waits for announced entries, so that they share one sync and one wake-up.
-const GATHER: Duration = Duration::from_millis(2);
+/// How long an entry waits for announced ones, so that they share one sync and one wake-up, unless its caller says.
+pub const PATIENCE: Duration = Duration::from_millis(2);
 /// A batch this large does not wait for more entries.
 const FULL_BATCH: usize = 64;
 
@@ -196,6 +198,7 @@ impl Shared {
         event: &Event,
         answer: Answer,
         then: Then,
+        patience: Duration,
     ) -> Result<(), AppendError> {
         let pending = Pending::new(event, answer)?;
         let mut queue = lock(&self.queue);
@@ -208,10 +211,14 @@ impl Shared {
             });
         }
         queue.waiting.push(pending);
-        let was_gathering = queue.more_follow;
+        let (was_gathering, due) = (queue.more_follow, Instant::now() + patience);
         (queue.ended, queue.more_follow) = (then == Then::End, then == Then::More);
         // The writer sleeps only while there are no entries, or while it gathers.
-        let wakes = queue.waiting.len() == 1 || (was_gathering && !queue.is_gathering());
+        let is_sooner = queue.due.is_none_or(|before| due < before);
+        let wakes = is_sooner || (was_gathering && !queue.is_gathering());
+        if is_sooner {
+            queue.due = Some(due);
+        }
         drop(queue);
         if wakes {
             self.wake.notify_one();
@@ -281,10 +288,14 @@ impl Shared {
         if let Some(why) = queue.inspection.take() {
             return Some(Work::Inspect(why));
         }
-        let (mut queue, _) = self
-            .wake
-            .wait_timeout_while(queue, GATHER, |queue| queue.is_gathering())
-            .unwrap_or_else(PoisonError::into_inner);
+        while queue.is_gathering()
+            && let Some(due) = queue.due
+            && let Some(left) = due.checked_duration_since(Instant::now())
+        {
+            let woken = self.wake.wait_timeout(queue, left);
+            (queue, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        }
+        queue.due = None;
         let batch = std::mem::take(&mut queue.waiting);
         (!batch.is_empty()).then_some(Work::Batch(batch))
     }

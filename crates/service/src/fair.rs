@@ -174,6 +174,14 @@ struct Taken<P: Clone + Eq + Hash> {
 }
 
 impl<P: Clone + Eq + Hash> Place<P> {
+    /// The units of all places of this one's party.
+    pub fn held_by_its_party(&self) -> u32 {
+        let book = self.0.fair.book();
+        book.parties
+            .get(&self.0.party)
+            .map_or(0, |party| party.held)
+    }
+
     /// The party that holds this place.
     pub fn party(&self) -> &P {
         &self.0.party

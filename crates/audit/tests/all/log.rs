@@ -54,8 +54,24 @@ async fn futures_in_flight_share_their_syncs() {
 async fn an_entry_is_written_even_if_the_announced_next_one_never_comes() {
     let place = Place::new();
     let log = place.create();
-    let receipt = log.append_among(client_share(0), true).await.unwrap();
+    let entry = log.append_among(client_share(0), true, audit::PATIENCE);
+    let receipt = entry.await.unwrap();
     assert_eq!((receipt.index, log.statistics().entries), (0, 1));
+}
+
+#[tokio::test]
+async fn a_batch_waits_only_as_long_as_its_least_patient_entry() {
+    let place = Place::new();
+    let log = place.create();
+    let (hour, before) = (
+        std::time::Duration::from_secs(3_600),
+        log.statistics().syncs,
+    );
+    let first = log.append_among(client_share(0), true, hour);
+    let second = log.append_among(client_share(1), true, audit::PATIENCE);
+    assert_eq!(second.await.unwrap().index, 1);
+    assert_eq!(first.await.unwrap().index, 0);
+    assert_eq!(log.statistics().syncs, before + 1);
 }
 
 #[test]

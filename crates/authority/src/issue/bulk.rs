@@ -215,7 +215,7 @@ impl Issuer {
                 Form::Part => body,
                 Form::Line => order.line(number, &body, &keyring.response.key)?,
             };
-            Ok((bytes, self.record(event)))
+            Ok((bytes, self.record(event, audit::PATIENCE)))
         })?
     }
 }

@@ -65,6 +65,10 @@ const MAX_CHANGES: u32 = 32;
 const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
 /// A permit request with a longer body counts as bulk work.
 const BULK_BODY: usize = 1_024;
+/// The requests of a party with so many in progress wait for each other anyway.
+const CROWD: u32 = 8;
+/// So their entries may wait this long to share a sync.
+const PATIENCE_IN_A_CROWD: Duration = Duration::from_millis(20);
 
 /// This authority's public details.
 #[derive(Clone, Debug)]
@@ -459,7 +463,11 @@ impl Issuer {
     }
 
     /// Queues an entry at once. Its issuance is counted once it is durable.
-    pub(crate) fn record(&self, event: Event) -> impl Future<Output = Appended> + Send + use<> {
+    pub(crate) fn record(
+        &self,
+        event: Event,
+        patience: Duration,
+    ) -> impl Future<Output = Appended> + Send + use<> {
         let count = match &event {
             Event::TimePermits {
                 identities, days, ..
@@ -470,7 +478,7 @@ impl Issuer {
         let issued = count.map(|count| (self.issued.with_label_values(&[event.name()]), count));
         let more_follow = self.requests.has_others();
         self.log()
-            .append_among(event, more_follow)
+            .append_among(event, more_follow, patience)
             .inspect(|outcome| {
                 if let (Ok(_), Some((counter, count))) = (outcome, issued) {
                     counter.inc_by(count);
@@ -530,7 +538,11 @@ impl Issuer {
             let (reply, event) = draft.sign(arrived, &checkpoint, &keyring.response.key)?;
             let durable = event.map(|event| {
                 self.ledger().count(&event, arrived.now);
-                self.record(event)
+                let patience = match place.held_by_its_party() {
+                    CROWD.. => PATIENCE_IN_A_CROWD,
+                    _ => audit::PATIENCE,
+                };
+                self.record(event, patience)
             });
             Ok(holding(place, async move {
                 if let Some(durable) = durable {

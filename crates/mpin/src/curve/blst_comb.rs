@@ -10,8 +10,8 @@
 
 use std::sync::LazyLock;
 
-use ::blst::{blst_p1, blst_p1_affine, blst_scalar};
-use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
+use ::blst::{blst_p1, blst_p1_affine, blst_scalar, limb_t};
+use subtle::{Choice, ConstantTimeEq};
 
 use super::blst_ffi as ffi;
 use super::blst_halves::{BETA, halves};
@@ -80,7 +80,11 @@ impl Comb {
         // The comb has multiplied by `half | 1`.
         let unless_odd = |half: &u128| {
             let mut excess = blst_p1_affine::default();
-            assign_if(&mut excess, &self.opposite, Choice::from(!*half as u8 & 1));
+            take_in(
+                &mut excess,
+                &self.opposite,
+                mask_of(Choice::from(!*half as u8 & 1)),
+            );
             excess
         };
         add(&sum, [low, high].map(unless_odd))
@@ -99,13 +103,13 @@ impl Comb {
         let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ turned) << tooth);
         let wanted = bits.fold(0, |index, bit| index | bit);
         // Each choice passes a barrier to the optimiser. In the loop below, that would slow the copying.
-        let mut choices = [Choice::from(0); 1 << (MOST_TEETH - 1)];
-        for (index, choice) in (0_u8..).zip(&mut choices[..self.table.len()]) {
-            *choice = index.ct_eq(&wanted);
+        let mut masks = [0; 1 << (MOST_TEETH - 1)];
+        for (index, mask) in (0_u8..).zip(&mut masks[..self.table.len()]) {
+            *mask = mask_of(index.ct_eq(&wanted));
         }
         let mut entry = blst_p1_affine::default();
-        for (candidate, choice) in self.table.iter().zip(choices) {
-            assign_if(&mut entry, candidate, choice);
+        for (candidate, mask) in self.table.iter().zip(masks) {
+            take_in(&mut entry, candidate, mask);
         }
         entry.y = ffi::fp_neg_if(&entry.y, Choice::from(turned));
         entry
@@ -120,10 +124,16 @@ fn times_base(point: &blst_p1_affine) -> blst_p1_affine {
     }
 }
 
-fn assign_if(point: &mut blst_p1_affine, other: &blst_p1_affine, choice: Choice) {
+/// All ones, or all zeros.
+fn mask_of(choice: Choice) -> limb_t {
+    limb_t::from(choice.unwrap_u8()).wrapping_neg()
+}
+
+/// Makes a `point` of zeros `other`, or with a mask of zeros leaves any `point` as it is.
+fn take_in(point: &mut blst_p1_affine, other: &blst_p1_affine, mask: limb_t) {
     for (limbs, others) in [(&mut point.x.l, &other.x.l), (&mut point.y.l, &other.y.l)] {
         for (limb, other) in limbs.iter_mut().zip(others) {
-            limb.conditional_assign(other, choice);
+            *limb |= other & mask;
         }
     }
 }
