@@ -19,6 +19,8 @@ if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("postgresql:$(printf '%s\n' /usr/lib/postgresql/*/bin/initdb | tail -n 1)" "haproxy:/usr/sbin/haproxy")
   # The two libraries are for slapd, which is only unpacked.
   needs+=("ldap-utils:ldapsearch" "libltdl7:/usr/share/doc/libltdl7" "libwrap0:/usr/share/doc/libwrap0")
+  # So are these two for PgBouncer.
+  needs+=("libc-ares2:/usr/share/doc/libc-ares2" "libevent-2.1-7:/usr/share/doc/libevent-2.1-7")
   needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "jq:jq" "openssh-client:ssh-keygen" "systemd:systemd-analyze" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
 fi
 if [ "${1:-}" = long-tests ]; then
@@ -75,7 +77,7 @@ unpack() (
   apt-get download -qq "$1" 2>/dev/null || { apt-get update -qq && apt-get download -qq "$1"; }
   dpkg-deb --extract ./*.deb .
 )
-finish() { case $1 in *tests) signatures; unpack prometheus usr/bin/promtool; unpack nginx usr/sbin/nginx; unpack slapd usr/sbin/slapd ;; esac; exit 0; }
+finish() { case $1 in *tests) signatures; unpack prometheus usr/bin/promtool; unpack nginx usr/sbin/nginx; unpack slapd usr/sbin/slapd; unpack pgbouncer usr/sbin/pgbouncer ;; esac; exit 0; }
 
 [ ${#missing[@]} -eq 0 ] && finish "${1:-}"
 

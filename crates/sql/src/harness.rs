@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -222,6 +223,74 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.stop();
+    }
+}
+
+/// PgBouncer in transaction mode, before one database of a cluster.
+pub struct Pooler {
+    directory: tempfile::TempDir,
+    supervisor: Child,
+    /// Whether it is recent enough for that.
+    pub carries_prepared_statements: bool,
+}
+
+impl Pooler {
+    /// Debian's, unless `DTA_TEST_PGBOUNCER` names another. It has so many `connections` to the server.
+    pub fn before(cluster: &Cluster, database: &str, connections: usize) -> Self {
+        let debians = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../target/pgbouncer/usr/sbin/pgbouncer"
+        );
+        let program = std::env::var("DTA_TEST_PGBOUNCER").unwrap_or(debians.to_owned());
+        let version = said(Command::new(&program).arg("--version")).unwrap();
+        let minor: u32 = version.split('.').nth(1).unwrap().parse().unwrap();
+        let directory = tempfile::TempDir::with_prefix_in("dta-pooler-", "/tmp").unwrap();
+        own(directory.path(), 0o755);
+        let (here, there) = (
+            directory.path().display(),
+            cluster.directory.path().display(),
+        );
+        let mut settings = format!(
+            "[databases]\npooled = host={there} port={} dbname={database} user=dta\n[pgbouncer]\nunix_socket_dir = {here}\n\
+             listen_port = 5432\nauth_type = any\npool_mode = transaction\nserver_round_robin = 1\ndefault_pool_size = {connections}\n",
+            cluster.port
+        );
+        settings.extend((minor >= 21).then_some("max_prepared_statements = 200\n"));
+        settings.extend(stand_in().map(|_| "user = nobody\n"));
+        fs::write(directory.path().join("settings"), settings).unwrap();
+        let script = r#""$0" settings >log 2>&1 </dev/null & read -r _; kill -KILL $!"#;
+        let mut command = Command::new("/bin/sh");
+        command
+            .args(["-c", script, &program])
+            .current_dir(&directory);
+        let (supervisor, began) = (
+            command.stdin(Stdio::piped()).spawn().unwrap(),
+            Instant::now(),
+        );
+        while UnixStream::connect(directory.path().join(".s.PGSQL.5432")).is_err() {
+            let log = fs::read_to_string(directory.path().join("log")).unwrap_or_default();
+            assert!(began.elapsed() < Duration::from_secs(60), "{log}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Self {
+            directory,
+            supervisor,
+            carries_prepared_statements: minor >= 21,
+        }
+    }
+
+    pub fn url(&self) -> String {
+        format!(
+            "postgres://dta@/pooled?host={}",
+            self.directory.path().display()
+        )
+    }
+}
+
+impl Drop for Pooler {
+    fn drop(&mut self) {
+        // Waiting closes its standard input.
+        self.supervisor.wait().unwrap();
     }
 }
 

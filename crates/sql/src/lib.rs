@@ -35,6 +35,9 @@ pub enum Error {
     /// PostgreSQL cannot store it, so neither database is asked.
     #[error("text cannot contain the character NUL")]
     Nul,
+    /// See [`Session::require`].
+    #[error("{0}")]
+    Unmet(&'static str),
 }
 
 impl From<rusqlite::Error> for Error {
@@ -173,7 +176,38 @@ impl Session<'_> {
         }
     }
 
-    /// The same, but it waits to learn how many rows have changed.
+    /// The same for a statement that must change a row, or on PostgreSQL find one. If it does not, the transaction fails
+    /// with [`Error::Unmet`] and `what`, which must have no apostrophe.
+    pub fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
+        debug_assert!(self.access.get().is_some(), "{sql}");
+        refuse_nul(&values)?;
+        match &self.link {
+            Link::Sqlite(session) => {
+                let is_met = session.count(sql, &values)? > 0;
+                is_met.then_some(()).ok_or(Error::Unmet(what))
+            }
+            Link::Postgres(session) => session.require(sql, values, what),
+        }
+    }
+
+    /// A crash of the server may lose the open transaction. So PostgreSQL answers its commit before it is durable.
+    pub fn commit_lazily(&self) {
+        if let Link::Postgres(session) = &self.link {
+            session.commit_lazily();
+        }
+    }
+
+    /// Announces queries, which saves their round trips and changes no result.
+    ///
+    /// On PostgreSQL, `queries` runs and finds no rows. What it has asked goes with the next real query, after every lock
+    /// and write before that. The answers hold until the next round trip or lock, or a write to a table that they name.
+    pub fn foresee(&self, queries: impl FnOnce()) {
+        if let Link::Postgres(session) = &self.link {
+            session.foresee(queries);
+        }
+    }
+
+    /// As [`Self::run`], but it waits to learn how many rows have changed.
     pub fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(values)?;
@@ -202,7 +236,7 @@ impl Session<'_> {
         refuse_nul(values)?;
         match &self.link {
             Link::Sqlite(session) => session.each(sql, values, take),
-            Link::Postgres(session) => block_in_place(|| session.each(sql, values, take)),
+            Link::Postgres(session) => session.each(sql, values, take),
         }
     }
 

@@ -6,9 +6,11 @@ use std::thread::scope;
 
 use crate::Access::{Exclusive, Shared, Snapshot};
 use crate::End::{Commit, RollBack};
-use crate::harness::Cluster;
-use crate::postgres::translated;
-use crate::{Address, Database, Error, Postgres, Result, Session, Sqlite, Value, Witness};
+use crate::harness::{Cluster, Pooler};
+use crate::postgres::{Route, translated};
+use crate::{
+    Address, Database, Error, Link, Postgres, Result, Server, Session, Sqlite, Value, Witness,
+};
 
 const ADD: &str = "UPDATE account SET user = user + 1";
 
@@ -58,6 +60,22 @@ fn on_both(test: impl Fn(&Database)) {
     sqlite.serve(Arc::new(Commits::default())).unwrap();
     test(&with_account(Database::Sqlite(sqlite)));
     test(&on_postgres(Cluster::shared()));
+    test(&pooled().0);
+}
+
+fn pooled() -> (Database, Pooler) {
+    let name = Cluster::shared().database();
+    let pooler = Pooler::before(Cluster::shared(), &name, 3);
+    let server = Server::new(&pooler.url().parse().unwrap(), None, None, 16).unwrap();
+    let database = with_account(Database::Postgres(Postgres::new(server)));
+    (database, pooler)
+}
+
+fn route(session: &Session<'_>) -> Route {
+    match &session.link {
+        Link::Postgres(session) => session.route(),
+        Link::Sqlite(_) => panic!("it has none"),
+    }
 }
 
 fn row(session: &Session<'_>, sql: &str, values: &[Value]) -> Result<Vec<Value>> {
@@ -161,6 +179,113 @@ fn a_snapshot_stays_as_it_was_and_holds_up_no_writer() {
         });
         assert_eq!((seen.unwrap(), balance(&reader)), ([0, 0], 1));
     });
+}
+
+#[test]
+fn a_requirement_that_is_not_met_undoes_its_transaction_even_if_the_caller_looks_away() {
+    on_both(|database| {
+        let session = database.session().unwrap();
+        let add_if = |balance| {
+            session.transaction(Shared, Commit, || {
+                session.run(ADD, Vec::new())?;
+                let sql = "UPDATE account SET user = user + 10 WHERE user = ?1";
+                session.require(sql, vec![Value::Integer(balance)], "too late")
+            })
+        };
+        add_if(1).unwrap();
+        assert!(matches!(add_if(1), Err(Error::Unmet("too late"))));
+        add_if(12).unwrap();
+        assert_eq!(balance(&session), 22);
+    });
+
+    let database = on_postgres(Cluster::shared());
+    let session = database.session().unwrap();
+    let careless = session.transaction(Shared, Commit, || {
+        session.require("SELECT WHERE false", Vec::new(), "never")?;
+        assert!(row(&session, "SELECT 1", &[]).is_err());
+        session.run(ADD, Vec::new())
+    });
+    assert!(matches!(careless, Err(Error::Unmet("never"))));
+    assert_eq!(balance(&session), 0);
+}
+
+#[test]
+fn a_foreseen_answer_is_never_older_than_a_lock_or_a_write() {
+    on_both(|database| {
+        let [session, other] = [(); 2].map(|()| database.session().unwrap());
+        let foresee = || {
+            session.foresee(|| drop(row(&session, "SELECT user FROM account", &[])));
+            row(&session, "SELECT 1", &[]).unwrap();
+        };
+        let add_beside = || other.transaction(Shared, Commit, || other.run(ADD, Vec::new()));
+        foresee();
+        add_beside().unwrap();
+        let seen = session.transaction(Shared, Commit, || {
+            let first = balance(&session);
+            foresee();
+            // SQLite has one writer.
+            let is_beside = matches!(database, Database::Postgres(_));
+            match is_beside {
+                true => add_beside()?,
+                false => session.run(ADD, Vec::new())?,
+            }
+            session.lock("account")?;
+            let second = balance(&session);
+            foresee();
+            session.run(ADD, Vec::new())?;
+            Ok::<_, Error>([first, second, balance(&session)])
+        });
+        assert_eq!(seen.unwrap(), [1, 2, 3]);
+    });
+}
+
+#[test]
+fn a_statement_is_prepared_once_and_a_foreseen_query_comes_with_the_next() {
+    let database = on_postgres(Cluster::shared());
+    let [session, other] = [(); 2].map(|()| database.session().unwrap());
+    assert_eq!(route(&session), Route::Direct);
+    session.foresee(|| drop(row(&session, "SELECT user FROM account", &[])));
+    row(&session, "SELECT 1", &[]).unwrap();
+    other
+        .transaction(Shared, Commit, || other.run(ADD, Vec::new()))
+        .unwrap();
+    assert_eq!([balance(&session), balance(&session)], [0, 1]);
+    let sql =
+        "SELECT generic_plans FROM pg_prepared_statements WHERE statement LIKE '% FROM account'";
+    assert_eq!(row(&session, sql, &[]).unwrap(), [Value::Integer(2)]);
+
+    // It was prepared for other types than these.
+    for value in [Value::Integer(1), Value::Null, Value::Text("a".to_owned())] {
+        let values = [value];
+        assert_eq!(row(&session, "SELECT ?1", &values).unwrap(), values);
+    }
+}
+
+#[test]
+fn a_pooler_is_noticed_and_no_setting_stays_behind_it() {
+    let (database, pooler) = pooled();
+    let session = database.session().unwrap();
+    let expected = match pooler.carries_prepared_statements {
+        true => Route::Preparing,
+        false => Route::Forgetting,
+    };
+    assert_eq!(route(&session), expected);
+    let patience = || row(&session, "SELECT current_setting('lock_timeout')", &[]);
+    for _ in 0..3 {
+        let inside = session.transaction(Shared, Commit, patience);
+        let [inside, outside] = [inside, patience()].map(Result::unwrap);
+        assert_eq!(inside, [Value::Text("15s".to_owned())]);
+        assert_eq!(outside, [Value::Text("0".to_owned())]);
+    }
+}
+
+#[test]
+fn a_connection_that_the_server_has_closed_meanwhile_is_not_used() {
+    let cluster = Cluster::running("fsync = off");
+    let database = on_postgres(&cluster);
+    let end = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'dta'";
+    assert_eq!(cluster.sql("postgres", end), "t");
+    assert_eq!(balance(&database.session().unwrap()), 0);
 }
 
 #[test]

@@ -230,7 +230,33 @@ impl<'a> Login<'a> {
     }
 
     pub(crate) fn record(&self, note: &Note<'_>) -> Result<()> {
-        self.store.record(note, self.now, self.address)
+        self.store
+            .record(std::slice::from_ref(note), self.now, self.address)
+    }
+
+    /// The same event about each of a few users.
+    pub(crate) fn note_all(
+        &self,
+        what: What,
+        users: &[UserId],
+        client: Option<&str>,
+    ) -> Result<()> {
+        let note = |user: &UserId| Note {
+            user: Some(*user),
+            client,
+            ..Note::of(what)
+        };
+        let notes = Vec::from_iter(users.iter().map(note));
+        self.store.record(&notes, self.now, self.address)
+    }
+
+    /// How many events the user has caused since midnight.
+    pub(crate) fn events_today(&self, user: UserId) -> Result<u32> {
+        self.store.count_events(user, self.midnight())
+    }
+
+    fn midnight(&self) -> Seconds {
+        self.now - self.now % DAY
     }
 
     /// An event that a user can cause at will. A flood of them must neither fill the disk nor lock the user out, so
@@ -242,13 +268,12 @@ impl<'a> Login<'a> {
         device: Option<DeviceId>,
         client: Option<&str>,
     ) -> Result<()> {
-        let midnight = self.now - self.now % DAY;
-        if self.store.count_events(user, midnight)? < budgets::EVENTS {
+        if self.events_today(user)? < budgets::EVENTS {
             return self.note(what, user, device, client);
         }
         match self
             .store
-            .has_event(user, What::EventsDropped, midnight, self.now)?
+            .has_event(user, What::EventsDropped, self.midnight(), self.now)?
         {
             true => Ok(()),
             false => self.note(What::EventsDropped, user, None, None),

@@ -26,10 +26,16 @@ pub enum Error {
     Broken(String),
 }
 
+/// The ways in which a transaction's requirement can fail.
+pub(crate) const OTHER_ERA: &str = "the database has been restarted or restored";
+pub(crate) const TOO_LATE: &str = "another request was first";
+
 impl From<sql::Error> for Error {
     fn from(error: sql::Error) -> Self {
         match error {
             sql::Error::Nul => Refusal::Malformed.into(),
+            sql::Error::Unmet(OTHER_ERA) => Refusal::Unavailable.into(),
+            sql::Error::Unmet(TOO_LATE) => Refusal::Expired.into(),
             other => Self::Database(other),
         }
     }

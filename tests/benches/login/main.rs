@@ -23,7 +23,7 @@ const MANY_DEVICES: usize = 100_000;
 
 #[derive(Parser)]
 struct Args {
-    /// An earlier `dta`, to measure in the same run. It gets SQLite.
+    /// An earlier `dta`, to measure in the same run. It needs a release with PostgreSQL for that database.
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
     #[arg(long, value_delimiter = ',', default_value = "sqlite,postgres", value_parser = ["sqlite", "postgres"])]
@@ -36,6 +36,15 @@ struct Args {
     /// For each load.
     #[arg(long, default_value_t = 8)]
     seconds: u64,
+    /// On PostgreSQL. Each has a portal, and the callers are spread over them.
+    #[arg(long, default_value_t = 1)]
+    verifiers: usize,
+    /// Only the chores whose names contain this.
+    #[arg(long, default_value = "")]
+    during: String,
+    /// Also print what `pg_stat_statements` has counted for the last load. That costs the server something.
+    #[arg(long, conflicts_with = "json")]
+    statements: bool,
     /// Print one JSON array.
     #[arg(long)]
     json: bool,
@@ -81,9 +90,14 @@ fn main() {
     let args = Args::parse();
     let mut runs = Vec::new();
     for &devices in &args.devices {
-        let earlier = args.against.iter().map(|path| (Some(&**path), "sqlite"));
-        for (against, database) in earlier.chain(args.databases.iter().map(|one| (None, &**one))) {
-            let scene = Scene::new(against, database == "postgres", devices, args.events);
+        let programs = Vec::from_iter(args.against.as_deref().map(Some).into_iter().chain([None]));
+        let pairs = args.databases.iter().flat_map(|database| {
+            programs
+                .iter()
+                .map(move |against| (*against, database.as_str()))
+        });
+        for (against, database) in pairs {
+            let scene = Scene::new(against, database == "postgres", devices, &args);
             let time = Duration::from_secs(args.seconds);
             let flow = |phone: &Phone, browser: &mut Visitor| {
                 browser.cookies.clear();
@@ -99,11 +113,11 @@ fn main() {
                     load(&scene, "PIN login", 1, time, sign_in),
                     load(&scene, "PIN login", PHONES, time, sign_in),
                     load(&scene, "code flow", 1, time, flow),
-                    load(&scene, "code flow", PHONES, time, flow),
+                    scene.counting_statements(|| load(&scene, "code flow", PHONES, time, flow)),
                 ],
                 waits: Vec::from_iter(
                     (devices >= MANY_DEVICES)
-                        .then(|| waits(&scene, devices))
+                        .then(|| waits(&scene, devices, &args.during))
                         .into_iter()
                         .flatten(),
                 ),
@@ -137,8 +151,8 @@ fn load(
         time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
     };
     let (before, began) = (scene.used(), Instant::now());
-    let caller = |phone| {
-        let (mut browser, mut count, mut pairings) = (Visitor::of(&scene.site), 0, Vec::new());
+    let caller = |(at, phone)| {
+        let (mut browser, mut count, mut pairings) = (scene.visitor(at), 0, Vec::new());
         while began.elapsed() < time {
             once(phone, &mut browser);
             if count % 16 == 0 {
@@ -151,9 +165,11 @@ fn load(
         (count, pairings)
     };
     let (counts, pairings): (Vec<usize>, Vec<_>) = std::thread::scope(|threads| {
+        let caller = &caller;
         let callers = scene.phones[..at_once]
             .iter()
-            .map(|phone| threads.spawn(|| caller(phone)));
+            .enumerate()
+            .map(|phone| threads.spawn(move || caller(phone)));
         Vec::from_iter(callers)
             .into_iter()
             .map(|one| one.join().unwrap())
@@ -175,7 +191,7 @@ fn load(
 }
 
 /// Somebody logs in every 20 ms while each of these goes on.
-fn waits(scene: &Scene, devices: usize) -> Vec<Wait> {
+fn waits(scene: &Scene, devices: usize, only: &str) -> Vec<Wait> {
     let site = &scene.site;
     let names = (0..MANY_DEVICES - PHONES)
         .map(|number| format!("new{number},new{number}@example.com,staff\n"));
@@ -228,7 +244,9 @@ fn waits(scene: &Scene, devices: usize) -> Vec<Wait> {
         }
     };
     // No list is long enough for more.
-    let fits = |(during, _): &(_, _)| *during != "an import" || devices == MANY_DEVICES;
+    let fits = |(during, _): &(&str, _)| {
+        (*during != "an import" || devices == MANY_DEVICES) && during.contains(only)
+    };
     chores.into_iter().filter(fits).map(wait).collect()
 }
 
@@ -249,13 +267,14 @@ fn print(run: &Run, earlier: &[Run]) {
     ] {
         println!("{what:<13}{each:>6.0} us {:>5.1} x", each / pin.pairings_us);
     }
-    let against = earlier
-        .iter()
-        .find(|other| other.program == "against" && other.devices == run.devices);
+    let against = earlier.iter().find(|other| {
+        other.program == "against"
+            && (other.devices, &other.database) == (run.devices, &run.database)
+    });
     println!("           at once  a second  against   P us  verifier  portal  database  syncs");
     for (at, load) in run.loads.iter().enumerate() {
         let times = against.map_or_else(String::new, |other| {
-            format!("{:.1} x", load.per_second / other.loads[at].per_second)
+            format!("{:.2} x", load.per_second / other.loads[at].per_second)
         });
         let [verifier, portal, database] =
             [load.verifier_us, load.portal_us, load.database_us].map(|us| us / load.pairings_us);

@@ -7,14 +7,19 @@ use std::time::{Duration, Instant};
 
 use crate::common::faulty_hsm::compile;
 use crate::common::login_site::{DATABASE, ETC, LoginSite};
+use crate::common::machine::Machine;
 use crate::common::phone::Phone;
-use crate::common::process::{Ran, children_of, wait_for};
+use crate::common::process::{Ran, Server, children_of, wait_for};
+use crate::common::visitor::Visitor;
+use crate::{Args, Load};
 
 pub const PHONES: usize = 32;
 /// No fewer than the D-TAs allow, so that none is fetched.
 const PERMIT_DAYS: usize = 3;
 
 pub struct Scene {
+    others: Vec<Machine>,
+    counts_statements: bool,
     pub site: LoginSite,
     pub phones: Vec<Phone>,
     pub secret: String,
@@ -33,7 +38,7 @@ pub struct Used {
 
 impl Scene {
     /// `against` is an earlier program, which serves in place of this one.
-    pub fn new(against: Option<&Path>, on_postgres: bool, devices: usize, events: usize) -> Self {
+    pub fn new(against: Option<&Path>, on_postgres: bool, devices: usize, args: &Args) -> Self {
         let mut site = LoginSite::prepare("https").with_postgres(on_postgres);
         let (library, count) = (site.path("syncs.so"), site.path("syncs"));
         compile("tests/benches/login/syncs.c", &library);
@@ -45,6 +50,9 @@ impl Scene {
         site.environment.push(("DTA_LOG".into(), "info".into()));
         if let Some(cluster) = &site.postgres {
             cluster.configure("fsync = on\nshared_buffers = 1GB");
+            if args.statements {
+                cluster.configure("shared_preload_libraries = pg_stat_statements");
+            }
         }
         let mut site = site.running();
         let secret = site.app("app --redirect https://app.example/cb");
@@ -52,7 +60,7 @@ impl Scene {
         site.enrolled("sample");
         site.run("user backup --out sample.db").ok();
         site.verifier = None;
-        fill(&site, devices - PHONES, events);
+        fill(&site, devices - PHONES, args.events);
         if let Some(program) = against {
             program.clone_into(&mut site.program);
         }
@@ -86,12 +94,41 @@ impl Scene {
             let invitation = site.run(&format!("user add phone{number}")).ok();
             Phone::enrol(&site, &format!("phone{number}"), &invitation)
         });
+        let phones = phones.collect();
+        let others = (1..args.verifiers).filter(|_| on_postgres);
         Self {
-            phones: phones.collect(),
+            others: others
+                .map(|at| Machine::join(&site, &format!("other{at}")))
+                .collect(),
+            counts_statements: args.statements && on_postgres,
+            phones,
             site,
             secret,
             start,
         }
+    }
+
+    /// The browser of the caller with this number.
+    pub fn visitor(&self, number: usize) -> Visitor {
+        let other = self.others.get(number % (self.others.len() + 1));
+        Visitor::at(&self.site, other.map_or(self.site.port, |other| other.port))
+    }
+
+    pub fn counting_statements(&self, load: impl FnOnce() -> Load) -> Load {
+        if !self.counts_statements {
+            return load();
+        }
+        // The login would refuse an extension in its own database.
+        let ask = |sql: &str| self.site.cluster().sql("postgres", sql);
+        ask("CREATE EXTENSION pg_stat_statements; SELECT pg_stat_statements_reset()");
+        let load = load();
+        let table = ask(&format!(
+            "SELECT round(calls / {0}.0, 2), round(total_exec_time * 1000 / {0}), left(regexp_replace(query, '\\s+', ' ', 'g'), 110)
+             FROM pg_stat_statements WHERE calls * 10 > {0} ORDER BY total_exec_time DESC",
+            load.count
+        ));
+        println!("\nfor each code flow: calls|us of execution|statement\n{table}");
+        load
     }
 
     pub fn used(&self) -> Used {
@@ -99,9 +136,17 @@ impl Scene {
         let postmaster = site.postgres.iter().map(sql::harness::Cluster::postmaster);
         let database = postmaster.flat_map(|id| children_of(id).into_iter().chain([id]));
         let syncs = fs::read(site.path("syncs")).unwrap().try_into().unwrap();
+        let of_role = |first: &Option<Server>, at: usize| {
+            let all = self
+                .others
+                .iter()
+                .map(|other| &other.servers[at])
+                .chain([first]);
+            all.flatten().map(|server| cpu_of(server.id())).sum()
+        };
         Used {
-            verifier: cpu_of(site.verifier.as_ref().unwrap().id()),
-            portal: cpu_of(site.portal.as_ref().unwrap().id()),
+            verifier: of_role(&site.verifier, 0),
+            portal: of_role(&site.portal, 1),
             database: database.map(cpu_of).fold(0.0, |sum, one| sum + one),
             syncs: u64::from_ne_bytes(syncs) as f64,
         }

@@ -11,6 +11,7 @@ pub mod h2;
 pub mod http;
 pub(crate) mod kills;
 pub mod login_site;
+pub mod machine;
 pub mod phone;
 pub mod pki;
 pub mod process;

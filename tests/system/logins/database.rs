@@ -6,8 +6,9 @@ use rustix::process::Signal;
 use serde_json::json;
 use sql::harness::Cluster;
 
-use super::machines::{Machine, at_once, await_health, haproxy, phone};
+use super::machines::{at_once, haproxy, phone};
 use crate::common::login_site::{LoginSite, PIN};
+use crate::common::machine::{Machine, await_health};
 use crate::common::process::{free_port, wait_for};
 use crate::common::visitor::Visitor;
 use crate::common::write_private;

@@ -9,81 +9,14 @@ use serde_json::{Value, json};
 use sql::harness::Cluster;
 
 use crate::common::login_site::{ETC, LoginSite, PIN};
+use crate::common::machine::{Machine, await_health};
 use crate::common::phone::Phone;
-use crate::common::process::{Ran, Server, children_of, dta, free_port, run, wait_for};
+use crate::common::process::{Server, children_of, free_port, run, wait_for};
 use crate::common::visitor::Visitor;
 use crate::common::{pki, write_private};
 use crate::docs::{read_guide, sh_blocks, shell};
 
 const GUIDE: &str = "several-machines.md";
-
-/// One that has joined the site's first machine.
-pub(super) struct Machine {
-    pub(super) root: String,
-    pub(super) port: u16,
-    /// Verifier and portal.
-    pub(super) servers: [Option<Server>; 2],
-}
-
-impl Machine {
-    pub(super) fn join(site: &LoginSite, root: &str) -> Self {
-        let (port, tls) = (free_port(), site.path(ETC).join("tls"));
-        fs::create_dir(site.path(root)).unwrap();
-        site.run(&format!(
-            "setup login --root {root} --join {ETC} --listen 127.0.0.1:{port} --tls-cert {0}.pem --tls-key {0}.key",
-            tls.display()
-        ))
-        .ok();
-        let root = root.to_owned();
-        let mut machine = Self {
-            root,
-            port,
-            servers: [None, None],
-        };
-        for role in ["verifier", "portal"] {
-            let monitor = format!("monitor_listen = '127.0.0.1:{}'", free_port());
-            site.configure_file(&machine.config(role), &monitor);
-        }
-        site.configure_file(&machine.config("portal"), "requests_per_minute = 1000000");
-        machine.start(site);
-        machine
-    }
-
-    /// Starts what is not running.
-    fn start(&mut self, site: &LoginSite) {
-        for (at, role) in ["verifier", "portal"].into_iter().enumerate() {
-            let (config, log) = (
-                self.config(role),
-                site.path(&format!("{}/{role}.log", self.root)),
-            );
-            self.servers[at].get_or_insert_with(|| {
-                Server::start(
-                    site.command(dta(), &format!("{role} --config {config}")),
-                    &log,
-                )
-            });
-        }
-        let (port, portal) = (self.port, self.servers[1].as_mut().unwrap());
-        portal.wait_until("listening", || {
-            std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
-        await_health(site, port, 200);
-    }
-
-    pub(super) fn config(&self, role: &str) -> String {
-        format!("{}/{ETC}/{role}.toml", self.root)
-    }
-
-    pub(super) fn run(&self, site: &LoginSite, line: &str) -> Ran {
-        site.run(&format!("{line} --config {}", self.config("verifier")))
-    }
-}
-
-pub(super) fn await_health(site: &LoginSite, port: u16, status: u16) {
-    wait_for("the health", || {
-        Visitor::at(site, port).get("/health").status == status
-    });
-}
 
 pub(super) fn phone(site: &LoginSite, name: &str) -> Phone {
     Phone::enrol(site, name, &site.run(&format!("user add {name}")).ok())

@@ -10,10 +10,11 @@ use login_server::verifier::Config;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::machines::{Machine, OnDrop, await_health, phone};
+use super::machines::{OnDrop, phone};
 use super::stock::register_stock_customer;
 use crate::common::customer::{Customer, random};
 use crate::common::login_site::{ETC, LoginSite};
+use crate::common::machine::{Machine, await_health};
 use crate::common::phone::Phone;
 use crate::common::process::{Server, dta, wait_for};
 use crate::common::visitor::Visitor;

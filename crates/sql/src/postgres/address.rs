@@ -8,6 +8,7 @@ use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 const PORT: u16 = 5432;
+pub(super) const OUR_NAME: &str = "dta verifier";
 /// A peer that has vanished is noticed after about twice this.
 const SILENCE: Duration = Duration::from_secs(10);
 
@@ -99,7 +100,7 @@ impl Server {
                 .user(&address.user)
                 .dbname(&address.database)
                 .port(*port)
-                .application_name("dta verifier")
+                .application_name(OUR_NAME)
                 .target_session_attrs(TargetSessionAttrs::ReadWrite)
                 .keepalives_idle(SILENCE)
                 .keepalives_interval(SILENCE / 2)

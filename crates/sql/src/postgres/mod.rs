@@ -1,13 +1,17 @@
 //! PostgreSQL, at READ COMMITTED and with advisory locks.
 //!
-//! No statement has a name and no setting outlives a transaction, so a pooler in transaction mode can stand between.
+//! A round trip costs more than most statements. So a session holds back all that it need not hear about, and sends it
+//! with the next query or with the commit.
 
 mod address;
+mod company;
+mod connection;
+mod foresight;
 mod pool;
+mod statement;
 mod trust;
 
 use std::cell::{Cell, RefCell};
-use std::fmt::Write;
 use std::pin::pin;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -18,11 +22,17 @@ use futures_util::{FutureExt, TryStreamExt};
 use tokio::runtime::Runtime;
 use tokio::task::block_in_place;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Row};
+use tokio_postgres::{Client, RowStream};
 
 pub use self::address::{Address, Server};
-use self::pool::{Connection, Connector, Pool, explain};
+use self::company::Company;
+use self::connection::Connection;
+pub(crate) use self::connection::Route;
+use self::foresight::{Foresight, Rows};
+use self::pool::{Connector, Pool, explain};
+#[cfg(test)]
+pub(crate) use self::statement::translated;
+use self::statement::{Statement, owned};
 use crate::{Access, End, Error, Result, Value};
 
 /// For a connection, and for each answer. Longer than a lock may take, so that the server's own message comes first.
@@ -32,42 +42,60 @@ const SCAN_WITHIN: Duration = Duration::from_secs(120);
 const NO_ANSWER: &str = "no answer in time";
 /// How many statements may wait to be sent together.
 const MOST_WAITING: usize = 256;
-/// A frozen process keeps its locks for 10 seconds.
-const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; SET LOCAL lock_timeout = '15s';
-    SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL client_min_messages = warning";
-/// The lock that every writer takes. A pair of keys never meets the single keys of named locks.
-const EVERYBODY: &str = "(1146372428, 0)";
+/// It may scan, so it is planned as the server would by itself.
+const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL idle_in_transaction_session_timeout = '10min';
+    SET LOCAL lock_timeout TO DEFAULT; SET LOCAL plan_cache_mode TO DEFAULT; SET LOCAL enable_seqscan TO DEFAULT";
+/// Every writer takes this lock. A pair of keys never meets the single keys of named locks.
+const ENTER_ALONE: &str = "SELECT pg_advisory_xact_lock(1146372428, 0)";
+const ENTER: &str = "SELECT pg_advisory_xact_lock_shared(1146372428, 0)";
+const ENTER_AND_LOCK: &str =
+    "SELECT pg_advisory_xact_lock_shared(1146372428, 0), pg_advisory_xact_lock(?1)";
 
-/// Drives the sockets, so that callers need no runtime of their own.
+/// Keeps the pools' time, so that callers need no runtime of their own.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("postgres")
-        .enable_all()
+        .enable_time()
         .build()
         .expect("the system starts a thread")
 });
 
-pub struct Postgres(Pool);
+pub struct Postgres {
+    pool: Pool,
+    company: Company,
+}
 
 impl Postgres {
     /// It connects when it is first used.
     pub fn new(server: Server) -> Self {
-        Self(Pool::new(server))
+        Self {
+            pool: Pool::new(server),
+            company: Company::default(),
+        }
     }
 
     /// Further connections are made with this password and these roots.
     pub fn follow(&self, server: Server) {
-        self.0.follow(server);
+        self.pool.follow(server);
     }
 
     pub(crate) fn session(&self) -> Result<Session<'_>> {
-        let connection = block_in_place(|| RUNTIME.block_on(self.0.get(ANSWER_WITHIN)))?;
+        let connection = block_in_place(|| {
+            loop {
+                let connection = RUNTIME.block_on(self.pool.get(ANSWER_WITHIN))?;
+                if !connection.is_closed() {
+                    return Ok::<_, Error>(connection);
+                }
+                Object::take(connection).driver.is_lost = true;
+            }
+        })?;
         Ok(Session {
-            pool: &self.0,
+            database: self,
             connection: Some(connection),
+            transaction: RefCell::default(),
             waiting: RefCell::default(),
-            patience: Cell::new(ANSWER_WITHIN),
+            foresight: RefCell::default(),
             is_clean: Cell::new(true),
             is_lost: Cell::new(false),
         })
@@ -75,21 +103,36 @@ impl Postgres {
 }
 
 pub(crate) struct Session<'d> {
-    pool: &'d Pool,
+    database: &'d Postgres,
     /// `None` only while it is dropped.
     connection: Option<Object<Connector>>,
-    /// Sent with the next query, which saves a round trip for each.
-    waiting: RefCell<Vec<Statement>>,
-    patience: Cell<Duration>,
+    transaction: RefCell<Option<Transaction>>,
+    waiting: RefCell<Vec<Waiting>>,
+    foresight: RefCell<Foresight>,
     /// No transaction is open, so the next caller can have the connection.
     is_clean: Cell<bool>,
     is_lost: Cell<bool>,
 }
 
-enum Statement {
-    Script(String),
-    Typed(String, Vec<Value>),
+struct Transaction {
+    access: Access,
+    /// Whether the server has heard of it.
+    is_begun: bool,
+    /// A named lock that goes with the beginning.
+    first_lock: Option<Value>,
+    is_lazy: bool,
+    /// After an error, all else fails with it. A caller who overlooks one thus commits nothing.
+    failure: Option<Error>,
 }
+
+enum Waiting {
+    Script(String),
+    /// With what its caller has required, if anything.
+    Statement(Statement, Vec<Value>, Option<&'static str>),
+}
+
+/// An error of the driver, with the requirement of its statement.
+type Fault = (tokio_postgres::Error, Option<&'static str>);
 
 impl Session<'_> {
     pub(crate) fn transaction<T, E: From<Error>>(
@@ -99,41 +142,47 @@ impl Session<'_> {
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
         self.is_clean.set(false);
-        let (begin, patience) = match access {
-            Access::Snapshot => (
-                "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL idle_in_transaction_session_timeout = '10min'".to_owned(),
-                SCAN_WITHIN,
-            ),
-            Access::Shared => (
-                format!("{BEGIN}; SELECT pg_advisory_xact_lock_shared{EVERYBODY}"),
-                ANSWER_WITHIN,
-            ),
-            Access::Exclusive => (
-                format!("{BEGIN}; SELECT pg_advisory_xact_lock{EVERYBODY}"),
-                SCAN_WITHIN,
-            ),
-        };
-        self.waiting.replace(vec![Statement::Script(begin)]);
-        self.patience.set(patience);
+        self.foresight.borrow_mut().forget();
+        self.transaction.replace(Some(Transaction {
+            access,
+            is_begun: false,
+            first_lock: None,
+            is_lazy: false,
+            failure: None,
+        }));
         let done = work();
-        self.patience.set(ANSWER_WITHIN);
-        let ended = match (&done, end) {
-            (Ok(_), End::Commit) => self.commit(),
-            _ => {
-                self.waiting.take();
-                self.script("ROLLBACK")
-            }
+        self.foresight.take();
+        let failure = self.in_transaction(|open| open.failure.take()).flatten();
+        if done.is_ok() && end == End::Commit && failure.is_none() {
+            let committed = self.commit(access);
+            self.transaction.take();
+            self.is_clean
+                .set(matches!(committed, Ok(()) | Err(Error::Unmet(_))));
+            committed?;
+            return done;
+        }
+        self.waiting.take();
+        let ended = match self.transaction.take().is_some_and(|open| open.is_begun) {
+            true => self.script("ROLLBACK"),
+            false => Ok(()),
         };
         self.is_clean.set(ended.is_ok());
         let done = done?;
-        ended?;
+        failure.map_or(ended, Err)?;
         Ok(done)
     }
 
     /// The server reports success, with only a warning, if somebody cancels its wait for the standby.
-    fn commit(&self) -> Result<()> {
+    fn commit(&self, access: Access) -> Result<()> {
+        if self.in_transaction(|open| open.is_lazy) == Some(true) {
+            let lazy = Waiting::Script("SET LOCAL synchronous_commit = off".to_owned());
+            self.waiting.borrow_mut().push(lazy);
+        } else if access == Access::Shared {
+            self.database.company.gather(self.database.pool.users());
+        }
         lock(&self.connection().warning).take();
-        self.script("COMMIT").map_err(|error| match error {
+        let committed = self.ask(ANSWER_WITHIN, self.client().batch_execute("COMMIT"));
+        committed.map_err(|error| match error {
             Error::Postgres(why) if why == NO_ANSWER => Error::Postgres(format!(
                 "{why} to a commit; is a standby of `synchronous_standby_names` connected?"
             )),
@@ -145,31 +194,65 @@ impl Session<'_> {
         }
     }
 
+    pub(crate) fn commit_lazily(&self) {
+        self.in_transaction(|open| open.is_lazy = true);
+    }
+
     pub(crate) fn lock(&self, name: &str) -> Result<()> {
+        self.foresight.borrow_mut().forget();
         let hash = base::sha256(name.as_bytes()).0;
-        let key = i64::from_be_bytes(std::array::from_fn(|at| hash[at]));
-        self.run(
-            "SELECT pg_advisory_xact_lock(?1)",
-            vec![Value::Integer(key)],
-        )
+        let key = Value::Integer(i64::from_be_bytes(std::array::from_fn(|at| hash[at])));
+        if let Some(open) = &mut *self.transaction.borrow_mut()
+            && !open.is_begun
+            && open.first_lock.is_none()
+        {
+            open.first_lock = Some(key);
+            return Ok(());
+        }
+        self.hold_back("SELECT pg_advisory_xact_lock(?1)", vec![key], None)
     }
 
     pub(crate) fn run(&self, sql: &str, values: Vec<Value>) -> Result<()> {
-        let statement = Statement::Typed(translated(sql), values);
-        self.waiting.borrow_mut().push(statement);
+        self.foresight.borrow_mut().outdate(sql);
+        self.hold_back(sql, values, None)?;
         if self.waiting.borrow().len() < MOST_WAITING {
             return Ok(());
         }
-        self.ask(async { Ok(()) })
+        self.ask(self.patience(), async { Ok(()) })
+    }
+
+    /// The server itself must fail, since the commit may be on its way too. SQL has no statement for that, but a cast will
+    /// do, and its message tells the reader of the server's log what has happened.
+    pub(crate) fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
+        self.foresight.borrow_mut().outdate(sql);
+        let returning = if sql.starts_with("SELECT") {
+            ""
+        } else {
+            "RETURNING 1"
+        };
+        let sql = format!(
+            "WITH met AS ({sql} {returning}) SELECT (CASE count(*) WHEN 0 THEN 'refused as intended: {what}' ELSE '0' END)::integer FROM met"
+        );
+        self.hold_back(&sql, values, Some(what))
     }
 
     pub(crate) fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
-        let client = &self.connection().client;
-        self.ask(client.execute_typed(&translated(sql), &typed(values)))
+        let statement = self.statement(sql, values)?;
+        self.ask(self.patience(), async {
+            let mut rows = pin!(statement.send(self.client(), values).await?);
+            while rows.try_next().await?.is_some() {}
+            Ok(rows.rows_affected().unwrap_or(0))
+        })
     }
 
     pub(crate) fn script(&self, sql: &str) -> Result<()> {
-        self.ask(self.connection().client.batch_execute(sql))
+        self.ask(self.patience(), self.client().batch_execute(sql))
+    }
+
+    pub(crate) fn foresee(&self, queries: impl FnOnce()) {
+        let before = std::mem::replace(&mut self.foresight.borrow_mut().is_looking, true);
+        queries();
+        self.foresight.borrow_mut().is_looking = before;
     }
 
     pub(crate) fn each<E: From<Error>>(
@@ -178,60 +261,189 @@ impl Session<'_> {
         values: &[Value],
         mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (client, sql) = (&self.connection().client, translated(sql));
-        let mut rows = pin!(self.ask(client.query_typed_raw(&sql, typed(values)))?);
-        while let Some(row) = self.ask(rows.try_next())? {
-            take(self.or_lost(Some(owned(&row)))?)?;
+        let known = self.foresight.borrow_mut().answer(sql, values);
+        if let Some(rows) = known {
+            return rows.into_iter().try_for_each(take);
         }
+        block_in_place(|| {
+            let mut rows = pin!(self.query(sql, values)?);
+            loop {
+                let next = match rows.try_next().now_or_never() {
+                    Some(next) => Some(next),
+                    None => self.connection().wait(self.patience(), rows.try_next()),
+                };
+                let next = next.map(|next| next?.as_ref().map(owned).transpose());
+                match self.judge(next.map(|next| next.map_err(|error| (error, None))))? {
+                    Some(row) => take(row)?,
+                    None => return Ok(()),
+                }
+            }
+        })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn route(&self) -> Route {
+        self.connection().route
+    }
+
+    /// Asks the foreseen queries too.
+    fn query(&self, sql: &str, values: &[Value]) -> Result<RowStream> {
+        let wanted = self.foresight.borrow_mut().take_along_with(sql, values);
+        for (sql, values) in &wanted {
+            self.hold_back(sql, values.clone(), None)?;
+        }
+        let statement = self.statement(sql, values)?;
+        let (mut earlier, rows) =
+            self.exchange(self.patience(), statement.send(self.client(), values))?;
+        let answers = earlier.split_off(earlier.len().saturating_sub(wanted.len()));
+        let answers = answers.iter().map(|rows| rows.iter().map(owned).collect());
+        let answers: Result<Vec<Rows>, _> = answers.collect();
+        let answers = self.judge(Some(answers.map_err(|error| (error, None))))?;
+        self.foresight.borrow_mut().learn(wanted, answers);
+        Ok(rows)
+    }
+
+    fn hold_back(&self, sql: &str, values: Vec<Value>, what: Option<&'static str>) -> Result<()> {
+        let waiting = Waiting::Statement(self.statement(sql, &values)?, values, what);
+        self.waiting.borrow_mut().push(waiting);
         Ok(())
     }
 
+    /// It is prepared only where the planner has our settings.
+    fn statement(&self, sql: &str, values: &[Value]) -> Result<Statement> {
+        let connection = self.connection();
+        let prepared = match (connection.route, self.in_transaction(|open| open.access)) {
+            (_, Some(Access::Snapshot)) | (Route::Forgetting, _) | (Route::Preparing, None) => None,
+            _ => Some(match connection.prepared.get(sql) {
+                Some(known) => known,
+                None => {
+                    self.expect_no_failure()?;
+                    let adding = connection.prepared.add(self.client(), sql, values);
+                    let added = connection.wait(self.patience(), adding);
+                    self.judge(added.map(|added| added.map_err(|error| (error, None))))?
+                }
+            }),
+        };
+        Ok(Statement::new(sql, values, prepared))
+    }
+
+    /// What waits to be sent, after the transaction's beginning if that is still owed.
+    fn outgoing(&self) -> Result<Vec<Waiting>> {
+        let owed = self.in_transaction(|open| {
+            (!open.is_begun).then(|| (open.access, open.first_lock.clone()))
+        });
+        let Some((access, first_lock)) = owed.flatten() else {
+            return Ok(self.waiting.take());
+        };
+        let entry = match (access, &first_lock) {
+            (Access::Snapshot, _) => None,
+            (Access::Exclusive, _) => Some(ENTER_ALONE),
+            (Access::Shared, None) => Some(ENTER),
+            (Access::Shared, Some(_)) => Some(ENTER_AND_LOCK),
+        };
+        let mut all = match entry {
+            None => vec![Waiting::Script(BEGIN_SNAPSHOT.to_owned())],
+            Some(sql) => {
+                let values = Vec::from_iter(first_lock);
+                let entry = Waiting::Statement(self.statement(sql, &values)?, values, None);
+                vec![Waiting::Script(self.connection().beginning()), entry]
+            }
+        };
+        self.in_transaction(|open| open.is_begun = true);
+        all.append(&mut self.waiting.borrow_mut());
+        Ok(all)
+    }
+
+    fn ask<T>(
+        &self,
+        patience: Duration,
+        last: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T> {
+        self.exchange(patience, last).map(|(_, answer)| answer)
+    }
+
     /// Sends the waiting statements and `last`, and only then reads their answers.
-    fn ask<T>(&self, last: impl Future<Output = Result<T, tokio_postgres::Error>>) -> Result<T> {
-        if self.is_lost.get() {
-            return Err(Error::Postgres("the connection is lost".to_owned()));
-        }
-        let (client, waiting) = (&self.connection().client, self.waiting.take());
+    fn exchange<T>(
+        &self,
+        patience: Duration,
+        last: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<(Vec<Vec<tokio_postgres::Row>>, T)> {
+        self.expect_no_failure()?;
+        self.foresight.borrow_mut().forget();
+        let waiting = self.outgoing()?;
         let answers = async {
             let mut sent = Vec::new();
             for statement in &waiting {
-                // The first poll sends it, so this keeps their order.
-                let mut answer = Box::pin(statement.send(client));
-                match (&mut answer).now_or_never() {
-                    Some(early) => early?,
-                    None => sent.push(answer),
-                }
+                // The first poll sends it, so this keeps their order. No answer can have come by then.
+                let mut answer = Box::pin(statement.send(self.client()));
+                (&mut answer).now_or_never().transpose()?;
+                sent.push(answer);
             }
             let earlier = async {
+                let mut answers = Vec::new();
                 for answer in sent {
-                    answer.await?;
+                    answers.push(answer.await?);
                 }
-                Ok(())
+                Ok(answers)
             };
             // The first error is the cause of the others.
             let (earlier, last) = futures_util::future::join(earlier, last).await;
-            earlier.and(last)
+            Ok((earlier?, last.map_err(|error| (error, None))?))
         };
-        self.or_lost(wait(self.patience.get(), answers))
+        self.judge(self.connection().wait(patience, answers))
     }
 
-    /// If this server is gone or no longer the primary, the idle connections lead there too.
-    fn or_lost<T>(&self, answer: Option<Result<T, tokio_postgres::Error>>) -> Result<T> {
-        let (why, is_lost) = match answer {
+    fn expect_no_failure(&self) -> Result<()> {
+        if self.is_lost.get() {
+            return Err(Error::Postgres("the connection is lost".to_owned()));
+        }
+        let failure = self.in_transaction(|open| open.failure.clone());
+        failure.flatten().map_or(Ok(()), Err)
+    }
+
+    /// If this server is gone or no longer the primary, the idle connections lead there too. And if it has lost our
+    /// statements, they go by the same route.
+    fn judge<T>(&self, answer: Option<Result<T, Fault>>) -> Result<T> {
+        let (error, is_lost) = match answer {
             Some(Ok(answer)) => return Ok(answer),
-            Some(Err(error)) => (
-                explain(&error),
-                error
-                    .code()
-                    .is_none_or(|code| *code == SqlState::READ_ONLY_SQL_TRANSACTION),
-            ),
-            None => (NO_ANSWER.to_owned(), true),
+            Some(Err((error, Some(what))))
+                if error.code() == Some(&SqlState::INVALID_TEXT_REPRESENTATION) =>
+            {
+                (Error::Unmet(what), false)
+            }
+            Some(Err((error, _))) => {
+                let hopeless = [
+                    SqlState::READ_ONLY_SQL_TRANSACTION,
+                    SqlState::INVALID_SQL_STATEMENT_NAME,
+                    SqlState::DUPLICATE_PSTATEMENT,
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                ];
+                let is_lost = error.code().is_none_or(|code| hopeless.contains(code));
+                (Error::Postgres(explain(&error)), is_lost)
+            }
+            None => (Error::Postgres(NO_ANSWER.to_owned()), true),
         };
         if is_lost {
             self.is_lost.set(true);
-            self.pool.close_idle();
+            self.database.pool.close_idle();
         }
-        Err(Error::Postgres(why))
+        self.in_transaction(|open| open.failure = Some(error.clone()));
+        Err(error)
+    }
+
+    fn patience(&self) -> Duration {
+        match self.in_transaction(|open| open.access) {
+            Some(Access::Snapshot | Access::Exclusive) => SCAN_WITHIN,
+            _ => ANSWER_WITHIN,
+        }
+    }
+
+    fn in_transaction<T>(&self, work: impl FnOnce(&mut Transaction) -> T) -> Option<T> {
+        self.transaction.borrow_mut().as_mut().map(work)
+    }
+
+    fn client(&self) -> &Client {
+        &self.connection().client
     }
 
     fn connection(&self) -> &Connection {
@@ -243,68 +455,25 @@ impl Drop for Session<'_> {
     fn drop(&mut self) {
         match self.connection.take() {
             Some(connection) if self.is_lost.get() || !self.is_clean.get() => {
-                Object::take(connection).is_lost = true;
+                Object::take(connection).driver.is_lost = true;
             }
-            Some(connection) => self.pool.give_back(connection),
+            Some(connection) => self.database.pool.give_back(connection),
             None => {}
         }
     }
 }
 
-impl Statement {
-    async fn send(&self, client: &Client) -> Result<(), tokio_postgres::Error> {
+impl Waiting {
+    async fn send(&self, client: &Client) -> Result<Vec<tokio_postgres::Row>, Fault> {
         match self {
-            Self::Script(sql) => client.batch_execute(sql).await,
-            Self::Typed(sql, values) => client.execute_typed(sql, &typed(values)).await.map(drop),
+            Self::Script(sql) => {
+                let done = client.batch_execute(sql).await;
+                done.map(|()| Vec::new()).map_err(|error| (error, None))
+            }
+            Self::Statement(statement, values, what) => {
+                let rows = async { statement.send(client, values).await?.try_collect().await };
+                rows.await.map_err(|error| (error, *what))
+            }
         }
     }
-}
-
-/// `None` if it takes longer.
-fn wait<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-    block_in_place(|| RUNTIME.block_on(async { tokio::time::timeout(limit, work).await.ok() }))
-}
-
-/// Turns `?1` into `$1`, and quotes the word `user`. Unquoted, it would be the role's name, without any error.
-pub(crate) fn translated(sql: &str) -> String {
-    let (mut out, mut is_text) = (String::with_capacity(sql.len() + 16), false);
-    let is_in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    for piece in sql.split_inclusive(|c| !is_in_word(c)) {
-        let (word, after) = piece.split_at(piece.trim_end_matches(|c| !is_in_word(c)).len());
-        let _ = match (is_text, word, after) {
-            (false, "user", _) => write!(out, "\"user\"{after}"),
-            (false, _, "?") => write!(out, "{word}$"),
-            _ => write!(out, "{piece}"),
-        };
-        is_text ^= after == "'";
-    }
-    out
-}
-
-fn typed(values: &[Value]) -> Vec<(&(dyn ToSql + Sync), Type)> {
-    fn one(value: &Value) -> (&(dyn ToSql + Sync), Type) {
-        match value {
-            // The server finds its type from the statement.
-            Value::Null => (&None::<&str>, Type::UNKNOWN),
-            Value::Integer(number) => (number, Type::INT8),
-            Value::Text(text) => (text, Type::TEXT),
-            Value::Bytes(bytes) => (bytes, Type::BYTEA),
-        }
-    }
-    values.iter().map(one).collect()
-}
-
-fn owned(row: &Row) -> Result<Vec<Value>, tokio_postgres::Error> {
-    let one = |at: usize| {
-        let value = match *row.columns()[at].type_() {
-            Type::INT8 => row.try_get::<_, Option<_>>(at)?.map(Value::Integer),
-            Type::INT4 => row
-                .try_get::<_, Option<i32>>(at)?
-                .map(|number| Value::Integer(number.into())),
-            Type::BYTEA => row.try_get::<_, Option<_>>(at)?.map(Value::Bytes),
-            _ => row.try_get::<_, Option<_>>(at)?.map(Value::Text),
-        };
-        Ok(value.unwrap_or(Value::Null))
-    };
-    (0..row.len()).map(one).collect()
 }

@@ -3,26 +3,22 @@
 //! The server may allow fewer connections than all pools together may open. Callers then wait in line for those that are
 //! open, and each pool closes what it does not use, so that the others get theirs.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use base::error::causes;
 use base::sync::lock;
-use deadpool::managed::{
-    self, Manager, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult,
-};
+use deadpool::managed::{self, Manager, Metrics, Object, PoolError, QueueMode, RecycleResult};
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
-use tokio_postgres::error::{Severity, SqlState};
-use tokio_postgres::{AsyncMessage, Client, Config};
+use tokio_postgres::error::SqlState;
 
+use super::connection::{Connection, Unopened};
 use super::trust::Flaw;
 use super::{RUNTIME, Server};
 use crate::{Error, Result};
 
-/// For each host. The driver's own limit covers only TCP, and a frozen server still accepts.
-const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 /// How often a full server is asked for one more connection. Each refusal costs it a process.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// A spare connection is closed after this time, or at most twice that.
@@ -46,15 +42,6 @@ pub(super) enum Unconnected {
     /// With the server's words for its limit.
     Full(String),
     Failed(Error),
-}
-
-pub(super) struct Connection {
-    pub(super) client: Client,
-    /// The server's last warning.
-    pub(super) warning: Arc<Mutex<Option<String>>>,
-    /// The server may never answer again.
-    pub(super) is_lost: bool,
-    driver: JoinHandle<()>,
 }
 
 impl Pool {
@@ -115,6 +102,12 @@ impl Pool {
         self.freed.notify_waiters();
     }
 
+    /// How many have a connection, or wait for one.
+    pub(super) fn users(&self) -> usize {
+        let status = self.connections.status();
+        status.size - status.available + status.waiting
+    }
+
     pub(super) fn close_idle(&self) {
         self.connections.retain(|_, _| false);
     }
@@ -140,29 +133,6 @@ async fn close_spares(connections: managed::Pool<Connector>) {
     }
 }
 
-impl Connector {
-    async fn connect(server: &Server, host: &Config) -> Result<Connection, tokio_postgres::Error> {
-        let (client, mut stream) = host.connect(server.tls.clone()).await?;
-        let warning = Arc::default();
-        let noted = Arc::clone(&warning);
-        let driver = tokio::spawn(async move {
-            while let Some(Ok(message)) = std::future::poll_fn(|cx| stream.poll_message(cx)).await {
-                if let AsyncMessage::Notice(notice) = message
-                    && notice.parsed_severity() == Some(Severity::Warning)
-                {
-                    *lock(&noted) = Some(notice.message().to_owned());
-                }
-            }
-        });
-        Ok(Connection {
-            client,
-            warning,
-            is_lost: false,
-            driver,
-        })
-    }
-}
-
 impl Manager for Connector {
     type Type = Connection;
     type Error = Unconnected;
@@ -172,20 +142,23 @@ impl Manager for Connector {
         let (hosts, first) = (&server.hosts, known.unwrap_or(0));
         let (mut reasons, mut remedy, mut is_full) = (Vec::new(), None, false);
         for at in (first..hosts.len()).chain(0..first) {
-            let (name, host) = &hosts[at];
-            match timeout(CONNECT_WITHIN, Self::connect(&server, host)).await {
-                Ok(Ok(connection)) => {
+            let (name, server) = (&hosts[at].0, server.clone());
+            let opened = spawn_blocking(move || Connection::open(&server, &server.hosts[at].1));
+            let panicked = |panic| std::panic::resume_unwind(JoinError::into_panic(panic));
+            match opened.await.unwrap_or_else(panicked) {
+                Ok(connection) => {
                     *lock(&self.primary) = Some(at);
                     return Ok(connection);
                 }
-                Ok(Err(error)) => {
+                Err(Unopened::Refused(error)) => {
                     let flaw = Flaw::behind(&error);
                     let why = flaw.map_or_else(|| explain(&error), Flaw::to_string);
                     reasons.push(format!("{name}: {why}"));
                     remedy = remedy.or(flaw.map(|flaw| flaw.remedy.clone()));
                     is_full |= error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS);
                 }
-                Err(_) => reasons.push(format!("{name}: no answer")),
+                Err(Unopened::Silent) => reasons.push(format!("{name}: no answer")),
+                Err(Unopened::System(error)) => reasons.push(format!("{name}: {error}")),
             }
             if is_full && known == Some(at) {
                 break;
@@ -200,23 +173,9 @@ impl Manager for Connector {
         })
     }
 
-    async fn recycle(&self, idle: &mut Connection, _: &Metrics) -> RecycleResult<Unconnected> {
-        match idle.client.is_closed() {
-            true => Err(RecycleError::message("closed")),
-            false => Ok(()),
-        }
-    }
-}
-
-impl Drop for Connection {
-    /// Closes the socket. It never asks the server to cancel, because a commit whose wait for the standby is cancelled
-    /// still takes effect.
-    fn drop(&mut self) {
-        // Otherwise the driver says goodbye by itself, and the server logs no error.
-        if !self.is_lost {
-            return;
-        }
-        self.driver.abort();
+    /// Only its user can ask [`Connection::is_closed`].
+    async fn recycle(&self, _: &mut Connection, _: &Metrics) -> RecycleResult<Unconnected> {
+        Ok(())
     }
 }
 

@@ -36,27 +36,30 @@ impl Login<'_> {
         // Its thief may have been at the console. A device that was merely replaced has no thief.
         match device.standing() {
             State::Removed => Ok(()),
-            _ => self.end_invitations_by(user, |_| true),
+            _ => self.end_invitations_by(&[user], |_| true),
         }
     }
 
-    /// Ends all that a user has or has made, except the devices.
-    pub(crate) fn end_user(&self, user: UserId) -> Result<()> {
-        self.store.end_sessions(Sessions::Of(user))?;
-        self.end_codes_of(user)
+    /// Ends all that a few users have or have made, except the devices.
+    pub(crate) fn end_users(&self, users: &[UserId]) -> Result<()> {
+        if users.is_empty() {
+            return Ok(());
+        }
+        self.store.end_sessions(Sessions::Of(users))?;
+        self.end_codes_of(users)
     }
 
-    /// Ends the invitations and passwords for a user, and the invitations that the user has made for others.
-    pub(crate) fn end_codes_of(&self, user: UserId) -> Result<()> {
-        self.store.end_codes(Codes::Of(user))?;
-        self.end_invitations_by(user, |_| true)
+    /// Ends the invitations and passwords for these users, and the invitations that they have made for others.
+    pub(crate) fn end_codes_of(&self, users: &[UserId]) -> Result<()> {
+        self.store.end_codes(Codes::Of(users))?;
+        self.end_invitations_by(users, |_| true)
     }
 
     /// Ends what rested on a user's earlier address or groups.
     pub(crate) fn follow_user(&self, old: &User, new: &User) -> Result<()> {
         // An invitation may have gone to the wrong address.
         if old.email != new.email {
-            self.store.end_codes(Codes::Of(new.id))?;
+            self.store.end_codes(Codes::Of(&[new.id]))?;
         }
         if old.groups == new.groups {
             return Ok(());
@@ -66,7 +69,7 @@ impl Login<'_> {
                 self.store.end_access(new.id, &app.id)?;
             }
         }
-        self.end_invitations_by(new.id, |code| {
+        self.end_invitations_by(&[new.id], |code| {
             !self.is_still_a_member(new, &code.made_by, code.made_with.as_deref())
         })?;
         // The user may be out of the help desk's reach now.
@@ -160,19 +163,20 @@ impl Login<'_> {
         })
     }
 
-    /// Ends those of the invitations that a user has made at the help desk for which `is_over` holds.
+    /// Ends those of the invitations that these users have made at the help desk for which `is_over` holds.
     fn end_invitations_by(
         &self,
-        member: UserId,
+        members: &[UserId],
         is_over: impl Fn(&SingleUse) -> bool,
     ) -> Result<()> {
         // Finding them reads the whole table, which an import of many users could not afford for each.
-        if self.can_afford(&[budgets::invitations_by(member)])? {
+        let records = Vec::from_iter(members.iter().copied().map(budgets::invitations_by));
+        if !self.store.is_any_spent(&records, self.now)? {
             return Ok(());
         }
         // Their users are not locked, so an enrolment may take its next step meanwhile, with a new row.
         loop {
-            let mut over = self.store.single_uses_by_members(Some(member))?;
+            let mut over = self.store.single_uses_by_members(Some(members))?;
             over.retain(&is_over);
             if over.is_empty() {
                 return Ok(());

@@ -436,6 +436,26 @@ impl<'s> Login<'s> {
         })
     }
 
+    /// Those of a few users whom an import invites. It needs no locks, since nothing else writes.
+    pub(crate) fn newcomers_to_invite(&self, users: &[UserId]) -> Result<Vec<Invitable<'_, 's>>> {
+        debug_assert!(self.store.is_exclusive());
+        let invitable = |user| Invitable {
+            login: self,
+            user,
+            maker: Maker::Operator,
+            made_with: None,
+        };
+        let found = self.store.newcomers_among(users, self.now)?;
+        let enabled = found.into_iter().filter(|user| !user.is_disabled());
+        Ok(enabled.map(invitable).collect())
+    }
+
+    /// Announces [`Self::check_device`].
+    pub(crate) fn foresee_device(&self, device: DeviceId, user: UserId) {
+        self.store
+            .foresee(|store| (store.device(device), store.find_user(user)));
+    }
+
     /// The rules of [`Locked::recognise`]. `user` comes from the device's name or its session, never from its row.
     pub(crate) fn check_device(
         &self,
@@ -443,6 +463,7 @@ impl<'s> Login<'s> {
         device: DeviceId,
         user: UserId,
     ) -> Result<(User, Device)> {
+        self.foresee_device(device, user);
         let device = self.store.device(device)?.ok_or(Refusal::Removed)?;
         self.check_row(master, device, user)
     }

@@ -418,7 +418,7 @@ impl Service<'_, '_> {
     }
 }
 
-impl Invitable<'_, '_> {
+impl<'tx, 's> Invitable<'tx, 's> {
     /// An invitation with this code.
     pub(crate) fn invitation(
         self,
@@ -449,13 +449,19 @@ impl Invitable<'_, '_> {
         life: Seconds,
         complete: impl FnOnce(&mut SingleUse),
     ) -> Result<SingleUse> {
-        let (login, user, made_by, made_with) = self.into_parts();
-        if let Maker::Member { id, .. } = made_by {
+        let (login, mut made) = self.single_use(code, purpose, life);
+        if let Maker::Member { id, .. } = made.made_by {
             let record = budgets::invitations_by(id);
             login.store.refill(&record)?;
             login.store.spend(&record, login.now, None)?;
         }
-        let mut made = SingleUse {
+        complete(&mut made);
+        keep(login, made)
+    }
+
+    fn single_use(self, code: &Secret, purpose: Use, life: Seconds) -> (&'tx Login<'s>, SingleUse) {
+        let (login, user, made_by, made_with) = self.into_parts();
+        let made = SingleUse {
             hash: login.hash_of(code, purpose),
             user: user.id,
             purpose,
@@ -468,12 +474,28 @@ impl Invitable<'_, '_> {
             attempts: 0,
             made_with,
         };
-        complete(&mut made);
-        keep(login, made)
+        (login, made)
     }
 }
 
 impl Login<'_> {
+    /// An operator's invitations with these codes, for a few users. They replace every earlier one.
+    pub(crate) fn mint_invitations(
+        &self,
+        wanted: Vec<(Invitable<'_, '_>, Secret)>,
+        life: Seconds,
+    ) -> Result<()> {
+        let mint = |(who, code): (Invitable<'_, '_>, Secret)| {
+            Minted(who.single_use(&code, Use::Enrol, life).1)
+        };
+        let codes = Vec::from_iter(wanted.into_iter().map(mint));
+        let users = Vec::from_iter(codes.iter().map(|code| code.user));
+        if !users.is_empty() {
+            self.store.end_codes(Codes::Enrolments(&users))?;
+        }
+        self.store.save_single_uses(&codes)
+    }
+
     /// A logout token lets nobody in, so it needs no answer of the gate.
     pub(crate) fn logout_token(&self, algorithm: Algorithm, claims: Value) -> Result<Secret> {
         let unsigned = Unsigned {
@@ -503,10 +525,10 @@ fn api_token(login: &Login<'_>, api: &App, owner: &str, mut claims: Value) -> Un
 fn keep(login: &Login<'_>, code: SingleUse) -> Result<SingleUse> {
     login.store.end_codes(match code.purpose {
         Use::Password => Codes::Passwords(code.user, &code.made_by),
-        _ => Codes::Enrolments(code.user, Some(&code.made_by)),
+        _ => Codes::EnrolmentsBy(code.user, &code.made_by),
     })?;
     let code = Minted(code);
-    login.store.save_single_use(&code)?;
+    login.store.save_single_uses(std::slice::from_ref(&code))?;
     Ok(code.0)
 }
 

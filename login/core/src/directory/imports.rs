@@ -8,6 +8,8 @@
 //! | after it | applies the remaining batches |
 //! | before the operator has the invitations | withdraws those that no mail carries, so the next import makes new ones |
 
+use std::mem::discriminant;
+
 use serde::{Deserialize, Serialize};
 use sql::Access;
 
@@ -20,9 +22,10 @@ use crate::{Error, Lease, Login, Result, Seconds};
 const IMPORTING: &str = "import";
 const LAST_IMPORT: &str = "last-import";
 const LONGEST_FAILURE: usize = 300;
-const STEPS_IN_A_BATCH: usize = 10;
-/// After so many batches or invitations, the lease is prolonged.
-const BETWEEN_PROLONGINGS: usize = 500;
+/// Steps of one kind in a batch share their statements, and so do as many invitations.
+const STEPS_IN_A_BATCH: usize = 25;
+/// After so many batches, the lease is prolonged.
+const BETWEEN_PROLONGINGS: usize = 200;
 
 /// How an operator's invitations reach people.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -117,12 +120,9 @@ impl Login<'_> {
         self.under(
             lease,
             Access::Exclusive,
-            self.store.newcomers(self.now)?,
-            |user| {
-                // Somebody may have been invited since the list was read.
-                if self.store.is_newcomer(user, self.now)? {
-                    invitations.push(self.invite(user, life, by_mail)?);
-                }
+            self.store.newcomers(self.now)?.chunks(STEPS_IN_A_BATCH),
+            |users| {
+                invitations.extend(self.invite_newcomers(users, life, by_mail)?);
                 Ok(())
             },
         )?;
@@ -155,7 +155,7 @@ impl Login<'_> {
         };
         if let Some(binding) = self.store.batch(0)? {
             self.apply_batches(lease)?;
-            binding.steps.iter().try_for_each(|step| self.apply(step))?;
+            self.apply(&binding.steps)?;
             return self.handed_out(lease);
         }
         self.under(lease, Access::Shared, (1..=last.number).rev(), |number| {
@@ -167,38 +167,34 @@ impl Login<'_> {
     fn apply_batches(&self, lease: &Lease) -> Result<()> {
         let last = self.store.last_batch()?.map_or(0, |batch| batch.number);
         self.under(lease, Access::Exclusive, (1..=last).rev(), |number| {
-            let steps = self.store.batch(number)?.map(|batch| batch.steps);
-            steps
-                .iter()
-                .flatten()
-                .try_for_each(|step| self.apply(step))?;
+            if let Some(batch) = self.store.batch(number)? {
+                self.apply(&batch.steps)?;
+            }
             self.store.drop_batch(number)
         })
     }
 
-    fn apply(&self, step: &Step) -> Result<()> {
-        let applied = match step {
-            Step::Add(person) => self.add(person).map(drop),
-            Step::Update(user, person) => self.update(*user, person).map(drop),
-            Step::Disable(user) => self.unlist(*user),
-            Step::Enable(user) => match self
-                .store
-                .find_user(*user)?
-                .is_some_and(|user| user.is_unlisted())
-            {
-                true => self.enable(*user),
-                false => Ok(()),
-            },
-            Step::HandOut(handout) => self.store.withdraw_invitations(handout),
-        };
-        // The plan was checked, and a change since then must not jam the rest.
-        applied.or_else(|error| {
-            if error.is_failure() {
-                Err(error)
-            } else {
-                Ok(())
+    fn apply(&self, steps: &[Step]) -> Result<()> {
+        for alike in steps.chunk_by(|one, next| discriminant(one) == discriminant(next)) {
+            let (mut added, mut gone) = (Vec::new(), Vec::new());
+            for step in alike {
+                match step {
+                    Step::Add(person) => added.push(person),
+                    Step::Disable(user) => gone.push(*user),
+                    Step::Update(user, person) => unless_outdated(self.update(*user, person))?,
+                    Step::Enable(user) => {
+                        let found = self.store.find_user(*user)?;
+                        if found.is_some_and(|user| user.is_unlisted()) {
+                            self.enable(*user)?;
+                        }
+                    }
+                    Step::HandOut(handout) => self.store.withdraw_invitations(handout)?,
+                }
             }
-        })
+            self.add_all(&added)?;
+            self.unlist(&gone)?;
+        }
+        Ok(())
     }
 
     /// As [`Self::in_turns`], for as long as nobody else has taken the import over.
@@ -218,5 +214,13 @@ impl Login<'_> {
             }
             work(item)
         })
+    }
+}
+
+/// The plan was checked, and a change since then must not jam the rest.
+fn unless_outdated<T>(applied: Result<T>) -> Result<()> {
+    match applied {
+        Err(error) if error.is_failure() => Err(error),
+        _ => Ok(()),
     }
 }

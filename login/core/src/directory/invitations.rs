@@ -62,14 +62,51 @@ impl Login<'_> {
         by_mail: bool,
     ) -> Result<Invitation> {
         self.as_user(user, |_| {
-            let letter = self.letter(&self.store.user(user)?, None);
-            let letter = letter.filter(|_| by_mail).map(|letter| Letter {
-                due: None,
-                ..letter
-            });
-            self.store.end_codes(Codes::Enrolments(user, None))?;
+            let letter = self.held_letter(&self.store.user(user)?, by_mail);
+            self.store.end_codes(Codes::Enrolments(&[user]))?;
             self.invite_by(inviter, user, life, letter, Extras::default())
         })
+    }
+
+    /// As [`Self::invite`], for those of a few users who still have neither a device nor an invitation. Nothing else may
+    /// write.
+    pub(super) fn invite_newcomers(
+        &self,
+        users: &[UserId],
+        life: Seconds,
+        by_mail: bool,
+    ) -> Result<Vec<Invitation>> {
+        let (mut wanted, mut letters, mut invitations) = (Vec::new(), Vec::new(), Vec::new());
+        for invitable in self.newcomers_to_invite(users)? {
+            let letter = self.held_letter(invitable.user(), by_mail);
+            let code = self.code_for(letter.as_ref());
+            invitations.push(Invitation {
+                user: invitable.user().clone(),
+                url: self.address_of(&code, invitable.user()),
+                expires: self.now + life,
+                letter: letter.as_ref().map(|letter| letter.id),
+            });
+            letters.extend(letter);
+            wanted.push((invitable, code));
+        }
+        self.mint_invitations(wanted, life)?;
+        self.store.save_letters(&letters)?;
+        let ids = Vec::from_iter(invitations.iter().map(|one| one.user.id));
+        self.note_all(What::Invited, &ids, Some(&Maker::Operator.for_people()))?;
+        Ok(invitations)
+    }
+
+    /// A letter that the caller sends itself.
+    fn held_letter(&self, user: &User, by_mail: bool) -> Option<Letter> {
+        let letter = self.letter(user, None).filter(|_| by_mail)?;
+        Some(Letter {
+            due: None,
+            ..letter
+        })
+    }
+
+    fn code_for(&self, letter: Option<&Letter>) -> Secret {
+        letter.map_or_else(Secret::long, |letter| self.code_of(letter))
     }
 
     /// A site's invitation.
@@ -340,9 +377,7 @@ impl Login<'_> {
         self.as_user(user, |locked| {
             let invitable = locked.invitable(inviter)?;
             check_life(life)?;
-            let code = letter
-                .as_ref()
-                .map_or_else(Secret::long, |letter| self.code_of(letter));
+            let code = self.code_for(letter.as_ref());
             let user = invitable.user().clone();
             let made = invitable.invitation(&code, life, extras)?;
             if let Some(letter) = &letter {

@@ -55,7 +55,7 @@ impl Login<'_> {
                 }
             };
             let chosen: Vec<_> = if wanted.is_empty() {
-                self.end_codes_of(user.id)?;
+                self.end_codes_of(&[user.id])?;
                 all.iter().filter(|one| may_end(one)).collect()
             } else {
                 wanted.iter().map(find).collect::<Result<_>>()?

@@ -1,5 +1,7 @@
 //! Users. Only an operator, or a site that verifies people itself, can define them.
 
+use std::collections::BTreeSet;
+
 use crate::events::What;
 use crate::ids::UserId;
 use crate::names::{
@@ -242,6 +244,29 @@ impl Login<'_> {
         })
     }
 
+    /// The same for a few people of an import, whom its plan has checked. It leaves out those whose names have been taken
+    /// since. Nothing else may write.
+    pub(crate) fn add_all(&self, people: &[&Person]) -> Result<()> {
+        let forms = |person: &Person| [folded_as_before(&person.name), folded(&person.name)];
+        let wanted = BTreeSet::from_iter(people.iter().flat_map(|person| forms(person)));
+        let found = self.store.users_named(&Vec::from_iter(wanted))?;
+        let mut taken = BTreeSet::from_iter(found.into_iter().map(|user| user.folded));
+        let mut users = Vec::new();
+        for person in people {
+            if forms(person).iter().any(|name| taken.contains(name))
+                || self.is_a_sub(&person.name)?
+            {
+                continue;
+            }
+            let user = self.newcomer(&person.name)?;
+            taken.insert(user.folded.clone());
+            users.push(person.applied_to(user));
+        }
+        let ids = Vec::from_iter(users.iter().map(|user| user.id));
+        self.note_all(What::UserAdded, &ids, None)?;
+        self.store.save_users(&users)
+    }
+
     /// Adds or updates the user with this name.
     pub fn save(&self, person: &Person) -> Result<User> {
         person.check().map_err(Error::Mistake)?;
@@ -262,6 +287,7 @@ impl Login<'_> {
         self.atomically(|| {
             self.lock_for_name(&person.name)?;
             self.store.lock_user(user)?;
+            self.store.foresee(|_| self.find_user(&person.name));
             let before = self.store.user(user)?;
             if let Some(other) = self
                 .find_user(&person.name)?
@@ -313,7 +339,7 @@ impl Login<'_> {
                     "a D-TA has not confirmed the revocation of a device of {name}; disable the user until it has"
                 )));
             }
-            self.end_user(user)?;
+            self.end_users(&[user])?;
             self.store.forget_user(user)?;
             self.note_with(What::UserRemoved, user, &name)
         })
@@ -321,28 +347,26 @@ impl Login<'_> {
 
     /// Ends the user's sessions, tokens and invitations, also those that they made for others. The devices stay, and work again if the user is enabled.
     pub fn disable(&self, user: UserId) -> Result<()> {
-        self.shut_out_user(user, false)
-    }
-
-    /// The same for an import, which leaves alone whom an operator has disabled.
-    pub(crate) fn unlist(&self, user: UserId) -> Result<()> {
-        self.shut_out_user(user, true)
-    }
-
-    fn shut_out_user(&self, user: UserId, by_import: bool) -> Result<()> {
         self.as_user(user, |_| {
-            let before = self.store.user(user)?;
-            if by_import && before.is_disabled() {
-                return Ok(());
-            }
-            self.store.save_user(&User {
-                disabled_at: Some(self.now),
-                unlisted_at: by_import.then_some(self.now),
-                ..before
-            })?;
-            self.end_user(user)?;
-            self.note(What::UserDisabled, user, None, None)
+            self.shut_out_users(vec![self.store.user(user)?], false)
         })
+    }
+
+    /// The same for a few users of an import, which leaves alone whom an operator has disabled. Nothing else may write.
+    pub(crate) fn unlist(&self, users: &[UserId]) -> Result<()> {
+        let mut users = self.store.users_among(users)?;
+        users.retain(|user| !user.is_disabled());
+        self.shut_out_users(users, true)
+    }
+
+    fn shut_out_users(&self, mut users: Vec<User>, by_import: bool) -> Result<()> {
+        for user in &mut users {
+            (user.disabled_at, user.unlisted_at) = (Some(self.now), by_import.then_some(self.now));
+        }
+        let ids = Vec::from_iter(users.iter().map(|user| user.id));
+        self.store.save_users(&users)?;
+        self.end_users(&ids)?;
+        self.note_all(What::UserDisabled, &ids, None)
     }
 
     /// Also forgets the user's wrong PINs without a proof.
@@ -351,7 +375,7 @@ impl Login<'_> {
             let before = self.store.user(user)?;
             if before.is_disabled() {
                 // Version 1 of the database kept a disabled user's tokens.
-                self.end_user(user)?;
+                self.end_users(&[user])?;
             }
             self.store.save_user(&User {
                 disabled_at: None,

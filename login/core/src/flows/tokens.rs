@@ -9,9 +9,10 @@ use serde_json::Value;
 use crate::access::{Chain, Code, Flow, Issued, Locked};
 use crate::applications::{Form, credentials};
 use crate::events::What;
+use crate::ids::UserId;
 use crate::records::Grant;
 use crate::settings::App;
-use crate::{Error, Login, OAuth, Result, unless_refused};
+use crate::{Error, Login, OAuth, Result, budgets, unless_refused};
 
 const DEAD_CODE: Error = OAuth::InvalidGrant.because("the code is unknown, used or expired");
 const DEAD_REFRESH: Error =
@@ -101,7 +102,7 @@ impl Login<'_> {
                 Err(error) => self.store.end_grant(&code.hash).map(|()| Err(error)),
             }
         };
-        self.with_locked(|| self.code(code), |code| code.user, redeem)?
+        self.with_locked(|| self.code(code), |code| self.owner_to_serve(code), redeem)?
             .transpose()
     }
 
@@ -129,8 +130,18 @@ impl Login<'_> {
             };
             issued.for_audience(api).map(Ok)
         };
-        self.with_locked(find, |chain| chain.user, refresh)?
+        self.with_locked(find, |chain| self.owner_to_serve(chain), refresh)?
             .unwrap_or(Err(DEAD_REFRESH))
+    }
+
+    /// The user to lock. It announces what the gate and the mint then read.
+    fn owner_to_serve(&self, grant: &Grant) -> UserId {
+        self.foresee_device(grant.device, grant.user);
+        self.store.foresee(|store| {
+            let surplus = store.surplus_grants(grant.user, true, budgets::TOKENS);
+            (surplus, self.events_today(grant.user))
+        });
+        grant.user
     }
 }
 

@@ -8,7 +8,7 @@ use crate::api::Account;
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Session, User};
 use crate::secrets::Label;
-use crate::{Login, Result, Secret};
+use crate::{Login, Result, Secret, budgets};
 
 /// A browser's cookies.
 #[derive(Clone, Debug, Default)]
@@ -78,7 +78,13 @@ impl Login<'_> {
             let who = locked.recognise(&self.settings.master, session.device);
             crate::unless_refused(who)?.map_or(Ok(None), |who| work(who, &session))
         };
-        self.with_locked(|| self.awake_session(browser), |one| one.user, enter)
+        let user_of = |session: &Session| {
+            self.foresee_device(session.device, session.user);
+            self.store
+                .foresee(|store| store.surplus_grants(session.user, false, budgets::OPEN_CODES));
+            session.user
+        };
+        self.with_locked(|| self.awake_session(browser), user_of, enter)
             .map(Option::flatten)
     }
 

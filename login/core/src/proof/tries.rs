@@ -95,18 +95,23 @@ impl Login<'_> {
             is_unproven: attempt.proof == Proof::Missing,
         };
         // The pledge comes before the commit, which may take effect although it fails.
+        let mut pledge = None;
         let spent = self.as_user(attempt.user, |_| {
             let left = self.spend_try(master, &attempt, refund.receipt)?;
-            Ok((left, self.store.pledge(refund)))
+            pledge = Some(self.store.pledge(refund));
+            Ok(left)
         });
+        if let (Err(Error::Refused(_)), Some(pledge)) = (&spent, &mut pledge) {
+            pledge.release();
+        }
         match spent {
             Err(Error::Refused(Refusal::ProofRequired)) => {
                 self.refuse(&attempt, Refusal::ProofRequired, What::ProofRequired)
             }
-            spent => spent.map(|(left, pledge)| Spent {
+            spent => spent.map(|left| Spent {
                 attempt,
                 left,
-                pledge,
+                pledge: pledge.expect("a transaction that commits has made it"),
             }),
         }
     }
@@ -161,6 +166,8 @@ impl Login<'_> {
     }
 
     fn spend_try(&self, master: &Master, attempt: &Try, receipt: Hash) -> Result<u32> {
+        let lately = budgets::tries(attempt.device);
+        self.store.foresee(|store| store.left_of(&lately, self.now));
         let (_, before) = self.check_device(master, attempt.device, attempt.user)?;
         self.store.answer_once(attempt.challenge, attempt.expires)?;
         if attempt.proof == Proof::Missing {
@@ -176,7 +183,6 @@ impl Login<'_> {
                 Some(receipt),
             )?;
         }
-        let lately = budgets::tries(attempt.device);
         let left = MOST_IN_A_ROW
             .saturating_sub(before.wrong_in_a_row)
             .min(self.store.left_of(&lately, self.now)?)
@@ -192,9 +198,7 @@ impl Login<'_> {
             proves: before.proves || attempt.proof == Proof::Checked,
             ..before.clone()
         };
-        if !self.store.change_device(&before, &after)? {
-            return Err(Refusal::Expired.into());
-        }
+        self.store.change_device(&before, &after)?;
         self.store.spend(&lately, self.now, Some(receipt))?;
         Ok(left)
     }
@@ -250,7 +254,7 @@ impl Login<'_> {
             },
             ..before.clone()
         };
-        self.store.change_device(&before, &after).map(drop)
+        self.store.change_device(&before, &after)
     }
 
     fn refund_budgets(&self, refund: &Refund) -> Result<()> {
@@ -271,6 +275,15 @@ impl Login<'_> {
         master: &Master,
         refund: &Refund,
     ) -> Result<(Recognised<'tx, 's>, Finished)> {
+        self.store.foresee(|store| {
+            let (user, kept) = (refund.user, budgets::SESSIONS - 1);
+            (
+                store.find_user(user),
+                store.take_news(refund.device),
+                self.events_today(user),
+                store.surplus_sessions(user, kept),
+            )
+        });
         let (before, after) = self.refund(refund)?;
         // The device or its user may have ended during the pairing.
         let who = locked.recognise_row(master, after)?;
@@ -292,9 +305,7 @@ impl Login<'_> {
             last_login: Some(self.now),
             ..device.clone()
         };
-        if !self.store.change_device(&before, &after)? {
-            return Err(Refusal::Expired.into());
-        }
+        self.store.change_device(&before, &after)?;
         self.note_routine(What::Login, user.id, Some(device.identity), None)?;
         Ok((who, finished))
     }

@@ -7,14 +7,21 @@ use serde::{Deserialize, Serialize};
 use sql::{Postgres, Server};
 
 use super::catalogue::ConnectionLimit;
-use super::columns::column;
+use super::columns::{column, to_columns};
 use super::database::{Database, Found, Past};
 use super::home::Home;
 use super::schema::VERSION;
 use super::{Head, Store, no_meta};
+use crate::error::OTHER_ERA;
 use crate::ids::Era;
 use crate::settings::Settings;
 use crate::{Error, Result, unless_refused};
+
+macro_rules! era {
+    () => {
+        "era || extract(epoch FROM pg_postmaster_start_time())"
+    };
+}
 
 /// The server's settings that decide what a crash can lose, and how many may connect.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -141,8 +148,11 @@ impl Database {
 impl Store<'_> {
     /// A restart, a fail-over and a restore each begin a new era. All verifiers go by the server's clock.
     pub(super) fn cluster_head(&self) -> Result<Head> {
-        let sql = "SELECT floor(extract(epoch FROM clock_timestamp()))::bigint, era || extract(epoch FROM pg_postmaster_start_time()),
-                   generation, epoch, needs, pg_is_in_recovery()::integer FROM meta";
+        let sql = concat!(
+            "SELECT floor(extract(epoch FROM clock_timestamp()))::bigint, ",
+            era!(),
+            ", generation, epoch, needs, pg_is_in_recovery()::integer FROM meta"
+        );
         let read = |row: &[sql::Value]| {
             let (era, needs): (String, i64) = (column(row, 1)?, column(row, 4)?);
             if needs > VERSION {
@@ -158,15 +168,27 @@ impl Store<'_> {
                     "the database's server is a standby".to_owned(),
                 ));
             }
-            let era = base::sha256(era.as_bytes()).0;
+            let hash = base::sha256(era.as_bytes()).0;
+            self.era.replace(era);
             Ok(Head {
                 now: column(row, 0)?,
-                era: Era(Hex(std::array::from_fn(|at| era[at]))),
+                era: Era(Hex(std::array::from_fn(|at| hash[at]))),
                 generation: column(row, 2)?,
                 epoch: column(row, 3)?,
             })
         };
         self.rows(sql, &[], read)?.pop().ok_or_else(no_meta)
+    }
+
+    /// The open transaction fails unless [`Self::cluster_head`] would find the same era again.
+    pub(super) fn require_era(&self) -> Result<()> {
+        let sql = concat!(
+            "SELECT FROM meta WHERE ",
+            era!(),
+            " = ?1 AND needs <= ?2 AND NOT pg_is_in_recovery()"
+        );
+        let values = to_columns(&[&*self.era.borrow(), &VERSION]);
+        Ok(self.sql.require(sql, values, OTHER_ERA)?)
     }
 
     fn upgrade_cluster(&self) -> Result<()> {

@@ -188,6 +188,7 @@ impl Database {
             sql: self.sql.session()?,
             key: Arc::clone(&lock(&self.key).1),
             head: None,
+            era: RefCell::default(),
             epoch: Cell::new(None),
             locked: RefCell::default(),
         })

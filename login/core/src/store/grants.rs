@@ -1,7 +1,7 @@
 //! The queries about what lets somebody in for a while: invitations, sessions, codes and tokens.
 
-use super::Store;
 use super::columns::Values;
+use super::{Store, among};
 use crate::access::Minted;
 use crate::ids::{DeviceId, Maker, SessionId, UserId};
 use crate::records::{Grant, Handout, Session, SingleUse, Via};
@@ -11,10 +11,12 @@ use crate::{Refusal, Result, Seconds};
 #[derive(Clone, Copy)]
 pub(crate) enum Codes<'a> {
     One(&'a SingleUse),
-    Of(UserId),
+    /// Of a few users, and at least one.
+    Of(&'a [UserId]),
     MadeBy(UserId, &'a Maker),
-    /// The user's enrolments, at whatever step: those that one maker began, or all.
-    Enrolments(UserId, Option<&'a Maker>),
+    /// The enrolments of such users, at whatever step.
+    Enrolments(&'a [UserId]),
+    EnrolmentsBy(UserId, &'a Maker),
     Passwords(UserId, &'a Maker),
     PasswordsFor(UserId, &'a str),
     // The rest read the whole table.
@@ -25,10 +27,11 @@ pub(crate) enum Codes<'a> {
 
 /// Which sessions to end.
 #[derive(Clone, Copy)]
-pub(crate) enum Sessions {
+pub(crate) enum Sessions<'a> {
     One(UserId, SessionId),
     On(UserId, DeviceId),
-    Of(UserId),
+    /// Of a few users, and at least one.
+    Of(&'a [UserId]),
     BegunUntil(Seconds),
 }
 
@@ -41,12 +44,15 @@ impl Store<'_> {
         self.all_with("user", &user)
     }
 
-    /// What members of the help desk have made, or this one. It reads the whole table.
-    pub(crate) fn single_uses_by_members(&self, only: Option<UserId>) -> Result<Vec<SingleUse>> {
-        let id = only.map_or("%".to_owned(), |id| id.to_string());
+    /// What members of the help desk have made, or these. It reads the whole table.
+    pub(crate) fn single_uses_by_members(&self, only: Option<&[UserId]>) -> Result<Vec<SingleUse>> {
+        let id = match only {
+            Some([id]) => id.to_string(),
+            _ => "%".to_owned(),
+        };
         let mut found: Vec<SingleUse> =
             self.select("WHERE made_by LIKE ?1", &[&format!("app:%:{id}:%")])?;
-        found.retain(|code| matches!(code.made_by, Maker::Member { id, .. } if only.is_none_or(|only| only == id)));
+        found.retain(|code| matches!(code.made_by, Maker::Member { id, .. } if only.is_none_or(|only| only.contains(&id))));
         Ok(found)
     }
 
@@ -54,9 +60,10 @@ impl Store<'_> {
         self.one_with("device", &device)
     }
 
-    pub(crate) fn save_single_use(&self, code: &Minted<SingleUse>) -> Result<()> {
-        self.expect_lock(code.user);
-        self.put(&**code)
+    /// A few.
+    pub(crate) fn save_single_uses(&self, codes: &[Minted<SingleUse>]) -> Result<()> {
+        codes.iter().for_each(|code| self.expect_lock(code.user));
+        self.put_all(codes.iter().map(|code| &**code))
     }
 
     /// Records that `device` has begun to enrol by this code. It refuses if the code has just ended with its maker, who
@@ -78,10 +85,16 @@ impl Store<'_> {
         };
         match which {
             Codes::One(code) => end("hash = ?1", &[&code.hash]),
-            Codes::Of(user) => end("user = ?1", &[&user]),
+            Codes::Of(users) => {
+                let (among, users) = among(1, users);
+                end(&format!("user {among}"), &users)
+            }
             Codes::MadeBy(user, maker) => end("user = ?1 AND made_by = ?2", &[&user, maker]),
-            Codes::Enrolments(user, None) => end("user = ?1 AND purpose != 'password'", &[&user]),
-            Codes::Enrolments(user, Some(maker)) => end(
+            Codes::Enrolments(users) => {
+                let (among, users) = among(1, users);
+                end(&format!("user {among} AND purpose != 'password'"), &users)
+            }
+            Codes::EnrolmentsBy(user, maker) => end(
                 "user = ?1 AND made_by = ?2 AND purpose != 'password'",
                 &[&user, maker],
             ),
@@ -165,7 +178,7 @@ impl Store<'_> {
 
     /// The one way to end sessions. Their codes and tokens end with them, and their applications are told, also where the
     /// session has gone idle. Offline access outlasts one session, but not its device.
-    pub(crate) fn end_sessions(&self, which: Sessions) -> Result<()> {
+    pub(crate) fn end_sessions(&self, which: Sessions<'_>) -> Result<()> {
         let end = |scope: &str, filter: &str, values: Values<'_>| {
             let own = format!("{scope} AND {filter}");
             let theirs =
@@ -185,7 +198,10 @@ impl Store<'_> {
         self.atomically(|| match which {
             Sessions::One(user, sid) => end("user = ?1", "sid = ?2", &[&user, &sid]),
             Sessions::On(user, device) => end("user = ?1", "device = ?2", &[&user, &device]),
-            Sessions::Of(user) => end("user = ?1", "true", &[&user]),
+            Sessions::Of(users) => {
+                let (among, users) = among(1, users);
+                end(&format!("user {among}"), "true", &users)
+            }
             Sessions::BegunUntil(time) => end("true", "began <= ?1", &[&time]),
         })
     }
@@ -201,14 +217,24 @@ impl Store<'_> {
     /// Keeps at most `most` of the user's grants at this stage, code or token. The oldest makes room.
     pub(crate) fn save_grant(&self, grant: &Minted<Grant>, most: u32) -> Result<()> {
         self.expect_lock(grant.user);
-        let stage = grant.token_hash.as_ref().map_or("NULL", |_| "NOT NULL");
-        let sql = format!(
-            "SELECT hash FROM code WHERE user = ?1 AND token_hash IS {stage} ORDER BY expires DESC LIMIT ?2 OFFSET ?2"
-        );
-        for hash in self.column::<String>(&sql, &[&grant.user, &(most - 1)])? {
+        for hash in self.surplus_grants(grant.user, grant.token_hash.is_some(), most)? {
             self.end_grant(&hash)?;
         }
         self.put(&**grant)
+    }
+
+    /// The hashes of the user's tokens, or else codes, that must go if one more is to be among the `most`.
+    pub(crate) fn surplus_grants(
+        &self,
+        user: UserId,
+        of_tokens: bool,
+        most: u32,
+    ) -> Result<Vec<String>> {
+        let stage = if of_tokens { "NOT NULL" } else { "NULL" };
+        let sql = format!(
+            "SELECT hash FROM code WHERE user = ?1 AND token_hash IS {stage} ORDER BY expires DESC LIMIT ?2 OFFSET ?2"
+        );
+        self.column(&sql, &[&user, &(most - 1)])
     }
 
     /// Ends the user's refresh tokens at one application. Their access tokens last their time.

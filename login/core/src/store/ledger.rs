@@ -2,8 +2,8 @@
 
 use base::Hash;
 
-use super::columns::{Values, column};
-use super::{AT_ONCE, Store};
+use super::columns::{ToColumn, Values, column, to_columns};
+use super::{AT_ONCE, Store, places, rows_of};
 use crate::events::What;
 use crate::ids::{DeviceId, Epoch, LetterId, UserId};
 use crate::names::visible;
@@ -40,21 +40,29 @@ pub(crate) struct Budget {
 }
 
 impl Store<'_> {
-    pub(crate) fn record(&self, note: &Note<'_>, at: Seconds, address: &str) -> Result<()> {
-        let sql = "INSERT INTO event (at, what, user, device, client, address, detail) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
-        let user = note.user.map(|user| user.to_string()).unwrap_or_default();
-        self.run(
-            sql,
-            &[
-                &at,
-                &note.what.name(),
-                &user,
-                &note.device,
-                &note.client,
-                &address,
-                &note.detail,
-            ],
-        )
+    /// A few, in one statement.
+    pub(crate) fn record(&self, notes: &[Note<'_>], at: Seconds, address: &str) -> Result<()> {
+        if notes.is_empty() {
+            return Ok(());
+        }
+        let row = |note: &Note<'_>| {
+            let user = note.user.map(|user| user.to_string()).unwrap_or_default();
+            let (
+                what,
+                Note {
+                    device,
+                    client,
+                    detail,
+                    ..
+                },
+            ) = (note.what.name(), note);
+            to_columns(&[&at, &what, &user, device, client, &address, detail])
+        };
+        let sql = format!(
+            "INSERT INTO event (at, what, user, device, client, address, detail) VALUES {}",
+            rows_of(7, notes.len())
+        );
+        self.write(&sql, notes.iter().flat_map(row).collect())
     }
 
     /// The last `most` events, for all users or for this one, oldest first.
@@ -144,6 +152,20 @@ impl Store<'_> {
             .saturating_sub(self.value(sql, &[&budget.who, &budget.what, &now])?))
     }
 
+    /// For a few budgets of one kind: whether anything is spent of any.
+    pub(crate) fn is_any_spent(&self, budgets: &[Budget], now: Seconds) -> Result<bool> {
+        let Some(first) = budgets.first() else {
+            return Ok(false);
+        };
+        let sql = format!(
+            "SELECT count(*) FROM spent WHERE who IN ({}) AND what = ?1 AND expires > ?2",
+            places(3, budgets.len())
+        );
+        let mut values: Vec<&dyn ToColumn> = vec![&first.what, &now];
+        values.extend(budgets.iter().map(|one| &one.who as &dyn ToColumn));
+        self.value(&sql, &values)
+    }
+
     /// Only what has a `receipt` can be refunded.
     pub(crate) fn spend(&self, budget: &Budget, now: Seconds, receipt: Option<Hash>) -> Result<()> {
         let sql = "INSERT INTO spent (what, who, at, expires, receipt) VALUES (?1, ?2, ?3, ?4, ?5)";
@@ -209,6 +231,11 @@ impl Store<'_> {
 
     pub(crate) fn save_letter(&self, letter: &Letter) -> Result<()> {
         self.put(letter)
+    }
+
+    /// A few.
+    pub(crate) fn save_letters(&self, letters: &[Letter]) -> Result<()> {
+        self.put_all(letters)
     }
 
     pub(crate) fn drop_letter(&self, id: LetterId) -> Result<()> {

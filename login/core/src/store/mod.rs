@@ -44,7 +44,7 @@ use sql::{Access, End, Session, Unconfirmed, Value};
 pub use self::backup::{Restored, Trust};
 pub use self::catalogue::ConnectionLimit;
 pub use self::cluster::Durability;
-use self::columns::{FromColumn, Values, column, to_columns};
+use self::columns::{FromColumn, ToColumn, Values, column, to_columns};
 pub use self::crew::Lease;
 pub use self::database::{Database, Found, Past, Place};
 pub(crate) use self::grants::{Codes, Sessions};
@@ -53,6 +53,7 @@ pub(crate) use self::pending::Room;
 pub(crate) use self::refunds::{Pledge, Refund};
 use self::row_key::RowKey;
 pub(crate) use self::visits::Visit;
+use crate::error::TOO_LATE;
 use crate::ids::{Epoch, Era, UserId};
 use crate::{Error, Result, Seconds};
 
@@ -66,6 +67,8 @@ pub(crate) struct Store<'d> {
     key: Arc<RowKey>,
     /// `None` while the database is being opened.
     head: Option<Head>,
+    /// What PostgreSQL has said, and [`Head::era`] is the hash of.
+    era: RefCell<String>,
     epoch: Cell<Option<Epoch>>,
     /// The users whom the open transaction has locked.
     locked: RefCell<Vec<UserId>>,
@@ -105,13 +108,21 @@ impl Store<'_> {
         self.locked.take();
         self.sql.transaction(access, end, || {
             // A restore or a migration may have had the exclusive lock since the decision began.
-            if let Some(head) = self.head.filter(|_| self.is_shared())
-                && self.cluster_head()?.era != head.era
-            {
-                return Err(crate::Refusal::Unavailable.into());
+            if self.head.is_some() && self.is_shared() {
+                self.require_era()?;
             }
             work()
         })
+    }
+
+    /// The open transaction makes only what ends with the era anyway, so it need not be on disk before its answer.
+    pub(crate) fn commit_lazily(&self) {
+        self.sql.commit_lazily();
+    }
+
+    /// See [`Session::foresee`].
+    pub(crate) fn foresee<T>(&self, queries: impl FnOnce(&Self) -> T) {
+        self.sql.foresee(|| drop(queries(self)));
     }
 
     pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
@@ -158,6 +169,11 @@ impl Store<'_> {
         self.atomically(|| Ok(self.sql.run(sql, values)?))
     }
 
+    /// Unless the statement changes a row, the transaction is refused as expired. That may show only at its end.
+    fn require(&self, sql: &str, values: Values<'_>) -> Result<()> {
+        self.atomically(|| Ok(self.sql.require(sql, to_columns(values), TOO_LATE)?))
+    }
+
     /// Whether the statement has changed a row.
     fn changes(&self, sql: &str, values: Values<'_>) -> Result<bool> {
         self.atomically(|| Ok(self.sql.count(sql, &to_columns(values))? > 0))
@@ -193,4 +209,19 @@ fn no_meta() -> Error {
 /// `?FIRST, ...`: the places for `count` parameters.
 fn places(first: usize, count: usize) -> String {
     Vec::from_iter((first..first + count).map(|number| format!("?{number}"))).join(", ")
+}
+
+/// `(?1, ?2), (?3, ?4), ...`: the places for `count` rows.
+fn rows_of(width: usize, count: usize) -> String {
+    let row = |at| format!("({})", places(1 + at * width, width));
+    Vec::from_iter((0..count).map(row)).join(", ")
+}
+
+/// `IN (?FIRST, ...)`, and the values for it.
+fn among(first: usize, users: &[UserId]) -> (String, Vec<&dyn ToColumn>) {
+    let values = users.iter().map(|user| user as &dyn ToColumn);
+    (
+        format!("IN ({})", places(first, users.len())),
+        values.collect(),
+    )
 }

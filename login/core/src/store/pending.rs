@@ -20,13 +20,11 @@ pub(crate) struct Room<'a> {
 }
 
 impl Store<'_> {
-    /// Refuses a challenge, or another value that works once, when it comes a second time.
+    /// Refuses a challenge, or another value that works once, when it comes a second time. That may show only at
+    /// the end of the transaction.
     pub(crate) fn answer_once(&self, challenge: Hash, expires: Seconds) -> Result<()> {
         let sql = "INSERT INTO answered VALUES (?1, ?2) ON CONFLICT DO NOTHING";
-        match self.changes(sql, &[&expires, &challenge])? {
-            true => Ok(()),
-            false => Err(Refusal::Expired.into()),
-        }
+        self.require(sql, &[&expires, &challenge])
     }
 
     /// Refuses if there is no room. Each kind has its own, so strangers cannot take that of applications.

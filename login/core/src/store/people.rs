@@ -3,8 +3,8 @@
 use base::Hex;
 use unicode_normalization::UnicodeNormalization;
 
-use super::columns::column;
-use super::{AT_ONCE, Store};
+use super::columns::{ToColumn, column};
+use super::{AT_ONCE, Store, among};
 use crate::ids::{DeviceId, MasterId, UserId};
 use crate::names::{folded, mailbox};
 use crate::records::{Device, State, User};
@@ -14,7 +14,7 @@ use crate::{Error, Refusal, Result, Seconds};
 const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
     AND EXISTS (SELECT 1 FROM user WHERE id = device.user AND disabled_at IS NULL)";
 /// The enabled users who have never had a device and have no invitation.
-const NEWCOMERS: &str = "SELECT id FROM user WHERE disabled_at IS NULL
+const NEWCOMERS: &str = "disabled_at IS NULL
     AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND last_login IS NOT NULL)
     AND NOT EXISTS (SELECT 1 FROM invitation WHERE invitation.user = id AND expires > ?1)";
 
@@ -36,6 +36,14 @@ impl Store<'_> {
 
     pub(crate) fn user_named(&self, folded: &str) -> Result<Option<User>> {
         self.one_with("folded", &folded)
+    }
+
+    pub(crate) fn users_among(&self, ids: &[UserId]) -> Result<Vec<User>> {
+        self.all_among("id", ids)
+    }
+
+    pub(crate) fn users_named(&self, folded: &[String]) -> Result<Vec<User>> {
+        self.all_among("folded", folded)
     }
 
     /// A few of the users who have this address, as far as the index finds them. It knows the case of ASCII only.
@@ -61,7 +69,7 @@ impl Store<'_> {
                 Ok::<_, Error>(())
             })?;
             ids.retain(|id| found.iter().all(|user| user.id != *id));
-            found.extend(self.all_among("id", &ids)?);
+            found.extend(self.users_among(&ids)?);
         }
         Ok(found)
     }
@@ -119,18 +127,30 @@ impl Store<'_> {
 
     /// By name.
     pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<UserId>> {
-        self.column(&format!("{NEWCOMERS} ORDER BY folded"), &[&now])
+        self.column(
+            &format!("SELECT id FROM user WHERE {NEWCOMERS} ORDER BY folded"),
+            &[&now],
+        )
     }
 
-    pub(crate) fn is_newcomer(&self, user: UserId, now: Seconds) -> Result<bool> {
-        let found: Vec<UserId> =
-            self.column(&format!("{NEWCOMERS} AND id = ?2"), &[&now, &user])?;
-        Ok(!found.is_empty())
+    /// Those of a few users who still are newcomers.
+    pub(crate) fn newcomers_among(&self, users: &[UserId], now: Seconds) -> Result<Vec<User>> {
+        let (among, ids) = among(2, users);
+        let values = [&[&now as &dyn ToColumn][..], &ids].concat();
+        self.select(
+            &format!("WHERE {NEWCOMERS} AND id {among} ORDER BY folded"),
+            &values,
+        )
     }
 
     pub(crate) fn save_user(&self, user: &User) -> Result<()> {
-        self.expect_lock(user.id);
-        self.put(user)
+        self.save_users(std::slice::from_ref(user))
+    }
+
+    /// A few.
+    pub(crate) fn save_users(&self, users: &[User]) -> Result<()> {
+        users.iter().for_each(|user| self.expect_lock(user.id));
+        self.put_all(users)
     }
 
     /// With the devices, whose identities nobody can have again: they contain the user's id.
@@ -202,10 +222,11 @@ impl Store<'_> {
         self.put(device)
     }
 
-    /// One conditional write: of several tries that read the same row, one is granted.
-    pub(crate) fn change_device(&self, before: &Device, after: &Device) -> Result<bool> {
+    /// One conditional write: of several tries that read the same row, one is granted. The others' transactions are
+    /// refused as expired.
+    pub(crate) fn change_device(&self, before: &Device, after: &Device) -> Result<()> {
         self.expect_lock(before.user);
-        self.swap(before, after)
+        self.swap_by(Self::require, before, after)
     }
 
     /// Only for a device that never logged in. The others stay, so that no identity gets a second share.

@@ -6,7 +6,7 @@ use sql::Value;
 
 use super::columns::{ToColumn, Values, column};
 use super::row_key::RowKey;
-use super::{AT_ONCE, Store, places};
+use super::{AT_ONCE, Store, places, rows_of};
 use crate::records::{Batch, Device, Grant, Letter, Session, SingleUse, SiteValue, User, Waiting};
 use crate::{Error, Result};
 
@@ -146,22 +146,47 @@ impl Store<'_> {
 
     /// Adds the row, or replaces the one with its key.
     pub(super) fn put<R: Sealed>(&self, record: &R) -> Result<()> {
-        let (table, mut values) = (&R::TABLE, record.values());
-        values.push(Value::Text(table.mac(&self.key, &values)));
+        self.put_all([record])
+    }
+
+    /// The same for a few rows with different keys, in one statement.
+    pub(super) fn put_all<'r, R: Sealed + 'r>(
+        &self,
+        records: impl IntoIterator<Item = &'r R>,
+    ) -> Result<()> {
+        let (table, mut values) = (&R::TABLE, Vec::new());
+        for record in records {
+            let row = record.values();
+            let mac = Value::Text(table.mac(&self.key, &row));
+            values.extend(row.into_iter().chain([mac]));
+        }
+        if values.is_empty() {
+            return Ok(());
+        }
+        let width = table.columns.len() + 1;
         let sql = format!(
-            "INSERT INTO {} ({}, mac) VALUES ({}) ON CONFLICT ({}) DO UPDATE SET {}",
+            "INSERT INTO {} ({}, mac) VALUES {} ON CONFLICT ({}) DO UPDATE SET {}",
             table.name,
             table.columns.join(", "),
-            places(1, values.len()),
+            rows_of(width, values.len() / width),
             table.columns[0],
             table.replace
         );
         self.write(&sql, values)
     }
 
-    /// Replaces a row only if it is still `old`, and returns whether it did. It writes only the columns that differ,
-    /// which spares their indexes.
+    /// Replaces a row only if it is still `old`, and returns whether it did.
     pub(super) fn swap<R: Sealed>(&self, old: &R, new: &R) -> Result<bool> {
+        self.swap_by(Self::changes, old, new)
+    }
+
+    /// Gives `write` the statement for that. It has only the columns that differ, which spares their indexes.
+    pub(super) fn swap_by<R: Sealed, T>(
+        &self,
+        write: impl FnOnce(&Self, &str, Values<'_>) -> Result<T>,
+        old: &R,
+        new: &R,
+    ) -> Result<T> {
         let (table, old, new) = (&R::TABLE, old.values(), new.values());
         let macs = [&old, &new].map(|values| table.mac(&self.key, values));
         let mut values: Vec<&dyn ToColumn> = vec![&old[0], &macs[0], &macs[1]];
@@ -173,7 +198,7 @@ impl Store<'_> {
             }
         }
         sql += &format!(" WHERE {} = ?1 AND mac = ?2", table.columns[0]);
-        self.changes(&sql, &values)
+        write(self, &sql, &values)
     }
 
     /// Checks every MAC, one row at a time.

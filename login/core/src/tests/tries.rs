@@ -35,12 +35,9 @@ fn of_two_tries_that_read_the_same_row_one_is_granted() {
         wrong_in_a_row: 1,
         ..before.clone()
     };
-    assert_eq!(
-        [(); 2].map(|()| login
-            .as_user(before.user, |_| login.store.change_device(&before, &after))
-            .unwrap()),
-        [true, false]
-    );
+    let change = || login.as_user(before.user, |_| login.store.change_device(&before, &after));
+    change().unwrap();
+    refused(change(), Refusal::Expired);
 }
 
 #[test]

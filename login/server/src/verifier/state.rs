@@ -369,14 +369,19 @@ impl Context {
 
     fn with_login<T>(&self, work: impl FnOnce(&Login<'_>) -> login::Result<T>) -> login::Result<T> {
         let verifier = &self.verifier;
-        let login = Login::new(&verifier.database, &self.settings, &self.address);
-        self.noting(login.and_then(|login| {
+        let decide = || {
+            let login = Login::new(&verifier.database, &self.settings, &self.address)?;
             if login.era() != self.hearing.era {
                 verifier.enter(login.era());
             }
             *lock(&verifier.epoch) = login.epoch();
             work(&login)
-        }))
+        };
+        // Each query waits for PostgreSQL, and freeing the thread once costs less than for each.
+        self.noting(match verifier.database.is_shared() {
+            true => block_in_place(decide),
+            false => decide(),
+        })
     }
 
     pub(super) fn noting<T>(&self, done: login::Result<T>) -> login::Result<T> {

@@ -1,0 +1,192 @@
+//! One connection. Whoever uses it also drives its socket, so no answer has to pass from thread to thread.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base::sync::lock;
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::{JoinHandle, block_in_place, yield_now};
+use tokio::time::timeout;
+use tokio_postgres::error::Severity;
+use tokio_postgres::types::Type;
+use tokio_postgres::{AsyncMessage, Client, Config, Error};
+
+use super::address::OUR_NAME;
+use super::statement::Prepared;
+use super::{RUNTIME, Server};
+
+/// For each host. The driver's own limit covers only TCP, and a frozen server still accepts.
+const CONNECT_WITHIN: Duration = Duration::from_secs(4);
+
+/// A frozen process keeps its locks for 10 seconds.
+///
+/// A statement is planned once, perhaps while its table is empty. So the planner must take an index wherever there is
+/// one. Where there is none, the price that it then assumes would start the compiler.
+const SETTINGS: [&str; 7] = [
+    "synchronous_commit = on",
+    "lock_timeout = '15s'",
+    "idle_in_transaction_session_timeout = '10s'",
+    "client_min_messages = warning",
+    "plan_cache_mode = force_generic_plan",
+    "enable_seqscan = off",
+    "jit = off",
+];
+
+/// What stands between a connection and the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// Nothing, so settings and prepared statements last.
+    Direct,
+    /// A pooler that prepares our statements on whichever connection it lends us: PgBouncer 1.21 or later, with
+    /// `max_prepared_statements`.
+    Preparing,
+    /// Any other pooler. Nothing outlasts a transaction.
+    Forgetting,
+}
+
+pub(super) struct Connection {
+    /// It goes first, so that the driver says goodbye and closes no statement one by one.
+    pub(super) client: Client,
+    pub(super) route: Route,
+    pub(super) prepared: Prepared,
+    /// The server's last warning.
+    pub(super) warning: Arc<Mutex<Option<String>>>,
+    pub(super) driver: Driver,
+}
+
+pub(super) struct Driver {
+    /// `None` only while it is dropped.
+    running: Option<(Runtime, JoinHandle<()>)>,
+    /// The server may never answer again.
+    pub(super) is_lost: bool,
+}
+
+pub(super) enum Unopened {
+    Refused(Error),
+    Silent,
+    System(std::io::Error),
+}
+
+impl Connection {
+    /// It blocks.
+    pub(super) fn open(server: &Server, host: &Config) -> Result<Self, Unopened> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let (runtime, warning) = (runtime.map_err(Unopened::System)?, Arc::default());
+        let noted = Arc::clone(&warning);
+        let opening = async {
+            let (client, mut stream) = host.connect(server.tls.clone()).await?;
+            let task = tokio::spawn(async move {
+                while let Some(Ok(message)) =
+                    std::future::poll_fn(|cx| stream.poll_message(cx)).await
+                {
+                    if let AsyncMessage::Notice(notice) = message
+                        && notice.parsed_severity() == Some(Severity::Warning)
+                    {
+                        *lock(&noted) = Some(notice.message().to_owned());
+                    }
+                }
+            });
+            let route = Route::of(&client).await?;
+            if route == Route::Direct {
+                client.batch_execute(&settings("SET")).await?;
+            }
+            Ok((client, task, route))
+        };
+        let opened = runtime.block_on(async { timeout(CONNECT_WITHIN, opening).await });
+        match opened {
+            Ok(Ok((client, task, route))) => Ok(Self {
+                client,
+                route,
+                prepared: Prepared::default(),
+                warning,
+                driver: Driver {
+                    running: Some((runtime, task)),
+                    is_lost: false,
+                },
+            }),
+            Ok(Err(error)) => Err(Unopened::Refused(error)),
+            Err(_) => {
+                // The search for the host's address may still hang.
+                runtime.shutdown_background();
+                Err(Unopened::Silent)
+            }
+        }
+    }
+
+    /// `None` if it takes longer.
+    pub(super) fn wait<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+        let work = async { timeout(limit, work).await.ok() };
+        block_in_place(|| self.driver.runtime().block_on(work))
+    }
+
+    /// Whether the server has closed it while it was idle. It waits for nothing.
+    pub(super) fn is_closed(&self) -> bool {
+        // The first turn looks at the socket, and the second reads what has come.
+        self.driver.runtime().block_on(async {
+            yield_now().await;
+            yield_now().await;
+        });
+        self.client.is_closed()
+    }
+
+    /// How a transaction that writes begins.
+    pub(super) fn beginning(&self) -> String {
+        let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+        match self.route {
+            Route::Direct => begin.to_owned(),
+            _ => format!("{begin}; {}", settings("SET LOCAL")),
+        }
+    }
+}
+
+impl Route {
+    async fn of(client: &Client) -> Result<Self, Error> {
+        // A pooler has opened the server's connection under its own name, and sets ours afterwards.
+        let sql = "SELECT FROM pg_catalog.pg_settings WHERE name OPERATOR(pg_catalog.=) 'application_name'
+                   AND source OPERATOR(pg_catalog.=) 'client' AND reset_val OPERATOR(pg_catalog.=) $1";
+        let name = (&OUR_NAME as _, Type::TEXT);
+        if !client.query_typed(sql, &[name]).await?.is_empty() {
+            return Ok(Self::Direct);
+        }
+        // One that carries prepared statements gives them names of its own. In a transaction, any pooler stays with one
+        // connection, so this statement is closed where it was prepared.
+        let sql = "SELECT FROM pg_catalog.pg_prepared_statements
+                   WHERE statement OPERATOR(pg_catalog.=) pg_catalog.current_query() AND pg_catalog.starts_with(name, 'PGBOUNCER_')";
+        client.batch_execute("BEGIN").await?;
+        let renamed = client.query(sql, &[]).await;
+        client.batch_execute("ROLLBACK").await?;
+        Ok(match renamed.is_ok_and(|rows| !rows.is_empty()) {
+            true => Self::Preparing,
+            false => Self::Forgetting,
+        })
+    }
+}
+
+fn settings(set: &str) -> String {
+    SETTINGS
+        .map(|setting| format!("{set} {setting}"))
+        .join("; ")
+}
+
+impl Driver {
+    fn runtime(&self) -> &Runtime {
+        &self.running.as_ref().expect("only `drop` takes it").0
+    }
+}
+
+impl Drop for Driver {
+    /// Closes the socket. It never asks the server to cancel, because a commit whose wait for the standby is cancelled
+    /// still takes effect.
+    fn drop(&mut self) {
+        let Some((runtime, task)) = self.running.take() else {
+            return;
+        };
+        if self.is_lost {
+            return runtime.shutdown_background();
+        }
+        // After a goodbye, the server logs no error.
+        RUNTIME.spawn_blocking(move || {
+            drop(runtime.block_on(async { timeout(CONNECT_WITHIN, task).await }));
+        });
+    }
+}
