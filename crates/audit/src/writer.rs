@@ -85,7 +85,7 @@ pub(crate) enum Inspection {
 /// The longest that the writer pauses for the HSM and the disk.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
-/// How long an entry waits for announced ones, so that they share one sync and one wake-up, unless its caller says.
+/// The usual time that an entry waits for announced ones, so that they share one sync and one wake-up.
 pub const PATIENCE: Duration = Duration::from_millis(2);
 /// A batch this large does not wait for more entries.
 const FULL_BATCH: usize = 64;

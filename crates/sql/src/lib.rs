@@ -176,8 +176,8 @@ impl Session<'_> {
         }
     }
 
-    /// The same for a statement that must change a row, or on PostgreSQL find one. If it does not, the transaction fails
-    /// with [`Error::Unmet`] and `what`, which must have no apostrophe.
+    /// As [`Self::run`], for a statement that must change a row. On PostgreSQL it may also be a query that must find one.
+    /// Otherwise the transaction fails with [`Error::Unmet`] and `what`, which must have no apostrophe.
     pub fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(&values)?;
@@ -190,7 +190,7 @@ impl Session<'_> {
         }
     }
 
-    /// A crash of the server may lose the open transaction. So PostgreSQL answers its commit before it is durable.
+    /// Lets PostgreSQL answer the open transaction's commit before it is durable. A crash of the server may then lose it.
     pub fn commit_lazily(&self) {
         if let Link::Postgres(session) = &self.link {
             session.commit_lazily();

@@ -80,11 +80,8 @@ impl Comb {
         // The comb has multiplied by `half | 1`.
         let unless_odd = |half: &u128| {
             let mut excess = blst_p1_affine::default();
-            take_in(
-                &mut excess,
-                &self.opposite,
-                mask_of(Choice::from(!*half as u8 & 1)),
-            );
+            let if_even = mask_of(Choice::from(!*half as u8 & 1));
+            take_in(&mut excess, &self.opposite, if_even);
             excess
         };
         add(&sum, [low, high].map(unless_odd))
@@ -129,7 +126,7 @@ fn mask_of(choice: Choice) -> limb_t {
     limb_t::from(choice.unwrap_u8()).wrapping_neg()
 }
 
-/// Makes a `point` of zeros `other`, or with a mask of zeros leaves any `point` as it is.
+/// ORs `other` into `point` under `mask`. A mask of ones thus copies it into a point of zeros.
 fn take_in(point: &mut blst_p1_affine, other: &blst_p1_affine, mask: limb_t) {
     for (limbs, others) in [(&mut point.x.l, &other.x.l), (&mut point.y.l, &other.y.l)] {
         for (limb, other) in limbs.iter_mut().zip(others) {

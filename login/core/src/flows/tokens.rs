@@ -134,7 +134,7 @@ impl Login<'_> {
             .unwrap_or(Err(DEAD_REFRESH))
     }
 
-    /// The user to lock. It announces what the gate and the mint then read.
+    /// Returns the user to lock, and announces what the gate and the mint will read under that lock.
     fn owner_to_serve(&self, grant: &Grant) -> UserId {
         self.foresee_device(grant.device, grant.user);
         self.store.foresee(|store| {

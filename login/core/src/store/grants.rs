@@ -14,7 +14,7 @@ pub(crate) enum Codes<'a> {
     /// Of a few users, and at least one.
     Of(&'a [UserId]),
     MadeBy(UserId, &'a Maker),
-    /// The enrolments of such users, at whatever step.
+    /// The enrolments of a few users, at whatever step.
     Enrolments(&'a [UserId]),
     EnrolmentsBy(UserId, &'a Maker),
     Passwords(UserId, &'a Maker),
@@ -60,7 +60,7 @@ impl Store<'_> {
         self.one_with("device", &device)
     }
 
-    /// A few.
+    /// In one statement, so only a few at a time.
     pub(crate) fn save_single_uses(&self, codes: &[Minted<SingleUse>]) -> Result<()> {
         codes.iter().for_each(|code| self.expect_lock(code.user));
         self.put_all(codes.iter().map(|code| &**code))

@@ -233,7 +233,7 @@ impl Store<'_> {
         self.put(letter)
     }
 
-    /// A few.
+    /// In one statement, so only a few at a time.
     pub(crate) fn save_letters(&self, letters: &[Letter]) -> Result<()> {
         self.put_all(letters)
     }

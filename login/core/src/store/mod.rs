@@ -67,7 +67,7 @@ pub(crate) struct Store<'d> {
     key: Arc<RowKey>,
     /// `None` while the database is being opened.
     head: Option<Head>,
-    /// What PostgreSQL has said, and [`Head::era`] is the hash of.
+    /// The era as PostgreSQL spells it. [`Head::era`] is its hash.
     era: RefCell<String>,
     epoch: Cell<Option<Epoch>>,
     /// The users whom the open transaction has locked.

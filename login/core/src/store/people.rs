@@ -147,7 +147,7 @@ impl Store<'_> {
         self.save_users(std::slice::from_ref(user))
     }
 
-    /// A few.
+    /// In one statement, so only a few at a time.
     pub(crate) fn save_users(&self, users: &[User]) -> Result<()> {
         users.iter().for_each(|user| self.expect_lock(user.id));
         self.put_all(users)
