@@ -306,10 +306,12 @@ fn place<'a>(
         let mut staying = holders.remove(&mark).unwrap_or_default();
         if let Some(at) = places.remove(&mark).filter(|at| left_out.insert(*at)) {
             let (person, user) = known[at];
-            skipped.push(format!(
-                "{} has the name or the id of a skipped entry or its user",
-                person.name
-            ));
+            let is_kept = |user: &User| kept.iter().any(|one| one.name == user.name);
+            let why = match user.is_some_and(is_kept) {
+                true => "is left unchanged, so that the console keeps an administrator",
+                false => "has the name or the id of a skipped entry or its user",
+            };
+            skipped.push(format!("{} {why}", person.name));
             staying.extend(user);
         }
         for user in staying.into_iter().filter(|user| held.insert(user.id)) {

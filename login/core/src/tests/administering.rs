@@ -340,5 +340,6 @@ fn an_import_shuts_the_last_administrator_out_only_by_force() {
     enter(&world, "abe", &["root"]);
     let changes = plan(&demoted, Some(&[]), false).unwrap();
     assert_eq!(changes.disabled, ["abe", "leaver"]);
+    assert!(changes.skipped[1].starts_with("ada is left unchanged"));
     assert!(changes.skipped[0].contains("such as ada"));
 }
