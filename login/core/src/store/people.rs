@@ -14,9 +14,12 @@ use crate::{Error, Refusal, Result, Seconds};
 const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
     AND EXISTS (SELECT 1 FROM user WHERE id = device.user AND disabled_at IS NULL)";
 /// The enabled users who have never had a device and have no invitation.
+///
+/// PostgreSQL looks a count up for each user. It would make a join of `NOT EXISTS`, and a plan from a time when
+/// `invitation` was empty would read that whole table for each batch of an import.
 const NEWCOMERS: &str = "disabled_at IS NULL
-    AND NOT EXISTS (SELECT 1 FROM device WHERE device.user = id AND last_login IS NOT NULL)
-    AND NOT EXISTS (SELECT 1 FROM invitation WHERE invitation.user = id AND expires > ?1)";
+    AND (SELECT count(*) FROM device WHERE device.user = id AND last_login IS NOT NULL) = 0
+    AND (SELECT count(*) FROM invitation WHERE invitation.user = id AND expires > ?1) = 0";
 
 impl Store<'_> {
     /// The next few users by name. The first page comes after the empty name.

@@ -41,6 +41,20 @@ fn import_list(world: &World, list: List<'_>) -> Result<(Changes, Vec<Invitation
 }
 
 #[test]
+fn a_plan_for_empty_tables_does_not_read_all_invitations_for_each_batch() {
+    let mut world = World::on_postgres();
+    world.enrol(&world.invite("u000"));
+    world.change("DELETE FROM invitation; VACUUM ANALYZE");
+    import(&world, &people(450)).unwrap();
+    // A server process reports its counts when it ends.
+    world.store = None;
+    let others = "pg_stat_activity WHERE datname = current_database() AND pid != pg_backend_pid()";
+    while world.count(others) > 0 {}
+    let read = "pg_stat_user_indexes WHERE indexrelname = 'invitation_by_user' AND idx_scan > 0 AND idx_tup_read < 450";
+    assert_eq!(world.count(read), 1);
+}
+
+#[test]
 fn it_does_what_its_dry_run_said_and_nothing_after_a_mistake() {
     let (world, mut list) = (World::new(), people(450));
     let gone = world.user("gone");
