@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Barrier};
 use std::thread::scope;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::Access::{Exclusive, Shared, Snapshot};
 use crate::End::{Commit, RollBack};
 use crate::harness::{Cluster, Pooler};
@@ -286,6 +288,31 @@ fn a_connection_that_the_server_has_closed_meanwhile_is_not_used() {
     let end = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'dta'";
     assert_eq!(cluster.sql("postgres", end), "t");
     assert_eq!(balance(&database.session().unwrap()), 0);
+}
+
+#[test]
+fn a_crash_loses_a_lazy_commit_only_if_no_other_has_followed_it() {
+    let mut cluster = Cluster::running("fsync = off\nautovacuum = off");
+    let database = on_postgres(&cluster);
+    // With this process frozen, only a commit that waits for the log writes it.
+    let writer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'";
+    let writer = Pid::from_raw(cluster.sql("postgres", writer).parse().unwrap()).unwrap();
+    kill_process(writer, Signal::STOP).unwrap();
+    for (amount, is_lazy) in [(1, true), (10, false), (100, true)] {
+        let session = database.session().unwrap();
+        let add = || {
+            if is_lazy {
+                session.commit_lazily();
+            }
+            let sql = "UPDATE account SET user = user + ?1";
+            session.run(sql, vec![Value::Integer(amount)])
+        };
+        session.transaction(Shared, Commit, add).unwrap();
+    }
+    assert_eq!(balance(&database.session().unwrap()), 111);
+    kill_process(writer, Signal::KILL).unwrap();
+    cluster.start(&[]);
+    assert_eq!(balance(&database.session().unwrap()), 11);
 }
 
 #[test]

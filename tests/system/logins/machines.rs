@@ -318,13 +318,14 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
     // The new password must be the one with which it finds the promoted standby.
     primary.sql("postgres", "ALTER ROLE dta PASSWORD 'hunter4'");
     write_private(&site.path(ETC).join("database.password"), "hunter4");
-    site.app("reloaded --redirect https://app.example/cb");
+    let secret = site.app("app --redirect https://app.example/cb");
     let other = Machine::join(&site, "two");
     let [busy, lost] = ["busy", "lost"].map(|name| phone(&site, name));
     let victims = Vec::from_iter((0..6).map(|number| format!("victim{number}")));
     victims.iter().for_each(|name| site.enrolled(name));
     let mut browser = Visitor::at(&site, other.port);
-    busy.sign_in(&mut browser, None).unwrap();
+    // Its commit is the one that waits for no standby.
+    let code = busy.code(&mut browser, &secret).unwrap();
     // The D-TAs do not hear of this one, so only the database can keep it.
     site.run("user revoke lost --all --replaced").ok();
     let sign_in = json!({ "to": "sign-in" });
@@ -373,7 +374,9 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
     await_health(&site, other.port, 200);
     assert!(browser.is_signed_in());
     assert_eq!(browser.api("finish", &open)["error"], "expired");
-    busy.sign_in(&mut browser, None).unwrap();
+    let refusal = browser.send("POST /token", &[], &code).json();
+    assert_eq!(refusal["error"], "invalid_grant");
+    busy.code_flow(&mut browser, &secret).unwrap();
     assert_eq!(
         lost.sign_in(&mut browser, None).unwrap_err().json()["error"],
         "removed"

@@ -146,7 +146,8 @@ impl Database {
 }
 
 impl Store<'_> {
-    /// A restart, a fail-over and a restore each begin a new era. All verifiers go by the server's clock.
+    /// A restart of the whole server, a fail-over and a restore each begin a new era. All verifiers go by the server's
+    /// clock.
     pub(super) fn cluster_head(&self) -> Result<Head> {
         let sql = concat!(
             "SELECT floor(extract(epoch FROM clock_timestamp()))::bigint, ",

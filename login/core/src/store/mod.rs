@@ -115,7 +115,8 @@ impl Store<'_> {
         })
     }
 
-    /// The open transaction makes only what ends with the era anyway, so it need not be on disk before its answer.
+    /// Only for a transaction that grants nothing until a later, durable one uses what it has written. A crash then loses
+    /// both or neither. The era is no help here: it outlasts the crash of a single server process.
     pub(crate) fn commit_lazily(&self) {
         self.sql.commit_lazily();
     }
