@@ -538,7 +538,7 @@ fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> Result {
         Exit::Refused,
         format!("these differ: {}", differing.join(" ")),
     )
-    .remedy_is("if the portal runs this release, treat it as a break-in (docs/login.md)"))
+    .remedy_is("if the portal runs this release, treat it as a break-in (docs/login/break-in.md)"))
 }
 
 fn time(text: &str) -> Result<Seconds, &'static str> {

@@ -151,7 +151,6 @@ fn no_guide_shows_a_block_of_commands_that_is_not_run() {
         "api.md",
         "clients.md",
         "tickets.md",
-        "login.md",
         "users.md",
         "console.md",
         "integrate.md",
@@ -159,6 +158,7 @@ fn no_guide_shows_a_block_of_commands_that_is_not_run() {
     ];
     let mut guides = pages_of("ceremony");
     guides.extend(pages_of("operations"));
+    guides.extend(pages_of("login"));
     guides.extend(others.map(String::from));
     for guide in guides {
         assert_eq!(commands_not_run(&guide), Vec::<String>::new(), "{guide}");
@@ -364,6 +364,11 @@ fn every_command_of_the_logins_guides_works() {
     }
     let guides = [
         "login.md",
+        "login/devices.md",
+        "login/backup.md",
+        "login/keys.md",
+        "login/watching.md",
+        "login/break-in.md",
         "users.md",
         "console.md",
         "integrate.md",

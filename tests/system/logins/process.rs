@@ -71,7 +71,7 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
     site.run("user invite alice").ok();
     let (mut served, documented) = (
         words(&site.monitored("/metrics").concat(), "dta_"),
-        words_in("docs/login.md", "dta_"),
+        words_in("docs/login/watching.md", "dta_"),
     );
     let is_new = served.insert("dta_login_dtas_spare".to_owned());
     assert!(is_new, "only a group has this gauge");
