@@ -22,14 +22,15 @@ pub fn golden(name: &str, said: &str) {
     );
 }
 
-/// Masks hashes, keys, serial numbers, firmware and times with `#`, and hashes in words with `...`. Everything else
-/// must match exactly.
+/// Masks hashes, keys, serial numbers, firmware, times and the program's version with `#`, and hashes in words with
+/// `...`. Everything else must match exactly.
 pub fn masked(said: &str) -> String {
-    let firmware = said
+    let without_versions = said
+        .replace(env!("CARGO_PKG_VERSION"), "#.#.#")
         .replace("firmware 2.5", "firmware #")
         .replace("firmware 2.6", "firmware #");
     let mut text = String::new();
-    for line in firmware.lines() {
+    for line in without_versions.lines() {
         let words: Vec<_> = line.split_whitespace().collect();
         let in_words = words.len() == 6
             && words
