@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 # The first would put the program for tests in the place of the one for users. The second changes the instruction counts.
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
-.PHONY: help release program package clients demo demo-clean test-tools test-programs test test-login test-login-core test-long fuzz bench lint docs licences advisories
+.PHONY: help release program package dist book clients demo demo-clean test-tools test-programs test test-login test-login-core test-long fuzz bench lint docs links workflows licences advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --locked
@@ -23,6 +23,15 @@ program:
 package: ## the Debian package, in target/deb
 	@packaging/scripts/prerequisites.sh package
 	@packaging/build.sh
+
+dist: ## all that a release consists of, with checksums, in target/dist (PROGRAM=FILE: a trial with that program)
+	@packaging/scripts/prerequisites.sh dist
+	@packaging/scripts/dist.sh $(PROGRAM)
+
+book: ## the manual as a book with search: target/book/index.html
+	@packaging/scripts/prerequisites.sh book
+	@packaging/scripts/ci-tools.sh mdbook mdbook-mermaid
+	@packaging/scripts/book.py target/book
 
 clients: ## mpin.wasm, page.wasm, and the type declarations of the Python and JavaScript packages
 	@packaging/scripts/clients.sh build
@@ -77,6 +86,13 @@ lint: ## formatting, clippy, and the linters and type checkers of the packages
 
 docs: ## the API documentation, warnings denied
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CHECKED) --no-deps --document-private-items
+
+links: book ## every link and anchor of the manual, and that docs/SUMMARY.md lists every page
+	@packaging/scripts/ci-tools.sh lychee
+	@packaging/scripts/links.sh
+
+workflows: ## the GitHub workflows, with actionlint
+	@packaging/scripts/workflows.sh
 
 licences: ## licences, sources and duplicates of all dependencies
 	@packaging/scripts/ci-tools.sh cargo-deny

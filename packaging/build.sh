@@ -1,25 +1,34 @@
 #!/usr/bin/env bash
 # Builds target/deb/dta_VERSION_ARCHITECTURE.deb, and beside it SHA256SUMS with the hashes of package and program.
-# The build is reproducible in any directory, with the same commit, Rust version and Debian version.
+# The build is reproducible in any directory, with the same commit and the same versions of Rust, Debian and mdBook.
+#   build.sh           compiles the program
+#   build.sh PROGRAM   packs a ready program, with little compression. That is for trials, and the version ends in ~trial
 set -euo pipefail
+program=${1:+$(realpath -e "$1")}
 cd -P "$(dirname "$0")/.."
 umask 022
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 DTA_COMMIT=$(git rev-parse --short=12 HEAD)$(git diff --quiet HEAD || echo -modified)
 export SOURCE_DATE_EPOCH DTA_COMMIT LC_ALL=C TZ=UTC
 
-# Panic and assertion messages contain source paths, and each registry mirror has its own directory.
-cargo fetch --locked
-export RUSTFLAGS="--remap-path-prefix=$PWD=/dta" CFLAGS="-ffile-prefix-map=$PWD=/dta"
-for crates in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
-  RUSTFLAGS+=" --remap-path-prefix=$crates=/crates" CFLAGS+=" -ffile-prefix-map=$crates=/crates"
-done
-cargo build --release --locked --bin dta --target-dir target/reproducible
+packaging/scripts/ci-tools.sh mdbook mdbook-mermaid
+if [ -n "$program" ]; then
+  suffix='~trial' compression=(-Zgzip -z1)
+else
+  suffix='' compression=(-Zxz --threads-max=1) program=target/reproducible/release/dta
+  # Panic and assertion messages contain source paths, and each registry mirror has its own directory.
+  cargo fetch --locked
+  export RUSTFLAGS="--remap-path-prefix=$PWD=/dta" CFLAGS="-ffile-prefix-map=$PWD=/dta"
+  for crates in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
+    RUSTFLAGS+=" --remap-path-prefix=$crates=/crates" CFLAGS+=" -ffile-prefix-map=$crates=/crates"
+  done
+  cargo build --release --locked --bin dta --target-dir target/reproducible
+fi
 
 out=target/deb root=target/deb/root
 doc=$root/usr/share/doc/dta
 rm -rf "$out"
-install -Dt "$root/usr/bin" target/reproducible/release/dta
+install -D "$program" "$root/usr/bin/dta"
 install -Dt "$root/usr/lib/dta" packaging/chore
 install -Dt "$root/DEBIAN" packaging/{postinst,prerm}
 install -Dm644 -t "$root/lib/systemd/system" systemd/*.{service,socket,target,timer}
@@ -30,6 +39,9 @@ echo /etc/needrestart/conf.d/dta.conf >"$root/DEBIAN/conffiles"
 install -Dm644 -t "$root/usr/share/dta" packaging/monitoring/{alerts.yml,dashboard.json}
 git ls-files docs | while read -r file; do install -Dm644 "$file" "$doc/${file#docs/}"; done
 chmod 755 "$doc/examples/request.sh"
+packaging/scripts/book.py "$doc/book"
+# mdBook copies the modes of the checkout, which depend on who made it.
+chmod -R u=rwX,go=rX "$doc/book"
 install -Dm644 -t "$doc" CHANGELOG.md
 install -Dm644 LICENSE "$doc/copyright"
 "$root/usr/bin/dta" manual --out "$root/usr/share"
@@ -40,7 +52,7 @@ linked=$(cargo tree --locked --package dta --edges normal --prefix none | cut -d
 cargo metadata --locked --format-version 1 |
   jq --arg linked "$linked" --arg sha256 "$sha256" -f packaging/parts.jq >"$root/usr/share/dta/dta.cdx.json"
 
-version=$("$root/usr/bin/dta" --version | cut -d' ' -f2)+$(date -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)
+version=$("$root/usr/bin/dta" --version | cut -d' ' -f2)+$(date -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)$suffix
 architecture=$(dpkg --print-architecture)
 size=$(($(find "$root" -type f -exec cat {} + | wc -c) / 1024))
 sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/" \
@@ -48,5 +60,5 @@ sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/"
 (cd "$root" && find lib usr -type f | sort | xargs md5sum) >"$root/DEBIAN/md5sums"
 find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 package=dta_${version}_$architecture.deb
-dpkg-deb --root-owner-group -Zxz --threads-max=1 --build "$root" "$out/$package"
+dpkg-deb --root-owner-group "${compression[@]}" --build "$root" "$out/$package"
 (cd "$out" && sha256sum "$package" && echo "$sha256  /usr/bin/dta") | tee "$out/SHA256SUMS"

@@ -17,5 +17,6 @@ elif [ -n "${CI:-}" ] && GIT_TERMINAL_PROMPT=0 timeout 30 git ls-remote "$url" H
   echo "advisories: no archive at $archive; fetching RustSec's database"
   cargo audit --deny warnings
 else
-  echo "advisories: NOT CHECKED, there is no archive at $archive (name one in ADVISORIES, or run 'cargo audit')"
+  echo "advisories: NOT CHECKED, there is no archive at $archive (name one in ADVISORIES, or run 'cargo audit')" |
+    tee -a "${DTA_SKIPPED:-/dev/null}"
 fi

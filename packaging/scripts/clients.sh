@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The Python and JavaScript packages, and the PIN page.
 #   install   what their tests and checks need, in the pinned versions
+#   python    only the Python part of that
 #   lint      linters and type checkers, and whether the generated files are up to date
 #   build     mpin.wasm and the type declarations
 set -euo pipefail
@@ -23,6 +24,7 @@ declarations() { cd "$root/clients/javascript"; npm ci --ignore-scripts; npx tsc
 
 case ${1:-} in
   install) python_tools; page_tools ;;
+  python) python_tools ;;
   lint)
     packaging/scripts/wasm.sh check
     python_tools
@@ -30,7 +32,7 @@ case ${1:-} in
     (cd login/page; npx prettier --log-level warn --check web/*.js tests/*.js; npx tsc; npx eslint --max-warnings 0 .)
     "$home/bin/ruff" check --no-cache tests/system/logins tests/system/hardware_keys/age-plugin-stick
     cd clients/python
-    sources=(src tests "$root/tests/system/packages")
+    sources=(src tests "$root/tests/system/packages" "$root/packaging/scripts/book.py")
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"
     "$home/bin/ruff" check --no-cache --config pyproject.toml "${sources[@]}"
     "$home/bin/mypy" --cache-dir "$home/mypy" "${sources[@]}"
@@ -43,5 +45,5 @@ case ${1:-} in
     packaging/scripts/wasm.sh build
     declarations
     install -D -m 644 -t types "$root"/target/types/{index,errors}.d.ts ;;
-  *) echo "usage: $0 install|lint|build" >&2; exit 2 ;;
+  *) echo "usage: $0 install|python|lint|build" >&2; exit 2 ;;
 esac

@@ -34,9 +34,11 @@ if [ "${1:-}" = long-tests ]; then
     dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || needs+=("$package:/nonexistent")
   done
 fi
-if [ "${1:-}" = package ] || [ "${1:-}" = long-tests ]; then
-  needs+=("git:git" "jq:jq")
-fi
+case ${1:-} in
+  book) needs+=("python3:python3") ;;
+  package | long-tests) needs+=("git:git" "jq:jq" "python3:python3") ;;
+  dist) needs+=("git:git" "jq:jq" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "npm:npm") ;;
+esac
 
 missing=()
 for need in "${needs[@]}"; do

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Builds all that a release consists of into target/dist: the Debian package, the Python and JavaScript packages, the
+# book, the source, and SHA256SUMS. A second build of the same commit with the same tools gives the same bytes.
+#   dist.sh           the release
+#   dist.sh PROGRAM   a trial, whose Debian package has this ready program (see packaging/build.sh)
+set -euo pipefail
+program=${1:+$(realpath -e "$1")}
+cd -P "$(dirname "$0")/../.."
+umask 022
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+export SOURCE_DATE_EPOCH LC_ALL=C TZ=UTC
+out=$PWD/target/dist
+version=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo.toml)
+
+refuse() { printf 'error: %s\ntry: %s\n' "$1" "$2" >&2; exit 1; }
+[ -n "$program" ] || [ -z "$(git status --porcelain)" ] ||
+  refuse "the tree differs from its commit, so the packages would not match the source" "commit or remove what 'git status' lists"
+for file in package.json clients/javascript/package{,-lock}.json clients/python/pyproject.toml docs/openapi.json; do
+  grep -m1 -E '^ *"?version"?( =|:) ' "$file" | grep -qF "\"$version\"" ||
+    refuse "$file does not have the version $version of Cargo.toml" "set it there, and commit"
+done
+grep -q "^## ${version//./\\.}\b" CHANGELOG.md || refuse "CHANGELOG.md has no heading for $version" "write that section, and commit"
+
+rm -rf "$out"
+mkdir -p "$out"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+git -c tar.umask=022 archive --prefix="dta-$version/" HEAD | gzip -9n >"$out/dta-$version.tar.gz"
+# The clients are packed from that archive, so that no stray file and no file's mode here gets into them.
+tar -xzf "$out/dta-$version.tar.gz" -C "$work"
+clients=$work/dta-$version/clients
+packaging/scripts/clients.sh python
+python=$PWD/target/clients/bin/python
+(cd "$clients/python" && "$python" -B -c 'import sys, flit_core.buildapi as flit; flit.build_wheel(sys.argv[1])' "$out")
+(cd "$clients/javascript" && npm pack --offline --ignore-scripts --silent --pack-destination "$out" >/dev/null)
+
+packaging/build.sh ${program:+"$program"} >&2
+cp target/deb/*.deb "$out"
+tar -c -C target/deb/root/usr/share/doc/dta --transform "s/^book/dta-book-$version/" \
+  --sort=name --owner=0 --group=0 --numeric-owner book | gzip -9n >"$out/dta-book-$version.tar.gz"
+
+cd "$out"
+chmod 644 ./*
+sha256sum -- * >"$work/SHA256SUMS"
+cp "$work/SHA256SUMS" .
+printf '\n== target/dist/SHA256SUMS\n'
+cat SHA256SUMS
