@@ -19,6 +19,10 @@ DOCS = ROOT / "docs"
 GUESTS = {ROOT / "README.md": Path("index.md"), ROOT / "CHANGELOG.md": Path("CHANGELOG.md")}
 LINK = re.compile(r"\[(?P<text>[^][]*)\]\((?P<path>[^()#:\s]+)(?P<anchor>#[^()\s]*)?\)")
 WARNING = re.compile(r"^( *)> \*\*Warning\.\*\* ", re.MULTILINE)
+# The script that mdbook-mermaid brings for this looks for buttons that mdBook 0.5 has renamed, and fails.
+DRAW_DIAGRAMS = """document.querySelectorAll('.mermaid').forEach((diagram) => (diagram.style.background = 'white'));
+mermaid.initialize({ startOnLoad: true });
+"""
 
 
 def main(out: Path) -> None:
@@ -30,6 +34,7 @@ def main(out: Path) -> None:
             (book / "src" / place_in_book(page)).write_text(adapted(page), encoding="utf-8")
         # This puts Mermaid's script into the book, so that diagrams are drawn without a network.
         run("mdbook-mermaid", "install", book)
+        (book / "mermaid-init.js").write_text(DRAW_DIAGRAMS)
         run("mdbook", "build", book, "--dest-dir", out.resolve())
 
 
