@@ -4,7 +4,22 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import * as oidc from 'openid-client';
-import { ISSUER, PHONE, PORT, browser, click, device, dta, enrol, examine, sees, type } from './stage.js';
+import {
+  ISSUER,
+  PHONE,
+  PORT,
+  browser,
+  click,
+  device,
+  dta,
+  enrol,
+  examine,
+  forTheManual,
+  pictureOf,
+  sees,
+  sideBySide,
+  type,
+} from './stage.js';
 
 const [PIN, APP, TEXT] = [
   '904711',
@@ -43,11 +58,18 @@ async function newCode() {
   await click(screen, 'Use my phone');
   return shownOn(screen);
 }
-async function approve(code) {
+/** @param {string} code @param {(caption: string, page: import('playwright-core').Page) => unknown} [atEachStep] */
+async function approve(code, atEachStep = () => {}) {
+  await atEachStep('The screen shows a code', screen);
   await phone.goto(`${ISSUER}/#approve=${code}`);
+  await sees(phone, 'Sign another screen in to Bank?');
+  await atEachStep('The phone says who asks', phone);
   await click(phone, 'Continue');
-  await type(phone, 'sign the other screen in to Bank', PIN);
+  await sees(phone, 'sign the other screen in to Bank');
+  await atEachStep('It asks for the PIN', phone);
+  await phone.keyboard.type(`${PIN}\n`);
   await sees(phone, 'Type these digits');
+  await atEachStep('Its digits go to the screen', phone);
   return shownOn(phone);
 }
 
@@ -68,7 +90,9 @@ await examine(phone, 'approve', 'Sign another screen in to Bank?');
 await click(phone, 'Not me');
 await sees(phone, 'Nobody was signed in');
 
-const digits = await approve(await newCode());
+const steps = [];
+const digits = await approve(await newCode(), async (caption, page) => steps.push([caption, await pictureOf(page)]));
+forTheManual('phone', await sideBySide(steps));
 await examine(phone, 'digits', 'Never send them');
 await screen.getByRole('textbox').pressSequentially('123456789012');
 assert.equal(await screen.getByRole('textbox').inputValue(), '123456');

@@ -5,7 +5,21 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
-import { ISSUER, PORT, browser, click, device, dta, enrol, examine, sees, serve, type } from './stage.js';
+import {
+  ISSUER,
+  PORT,
+  browser,
+  click,
+  device,
+  dta,
+  enrol,
+  examine,
+  forTheManual,
+  pictureOf,
+  sees,
+  serve,
+  type,
+} from './stage.js';
 
 const [PIN, DESK, EVE] = ['904711', `http://localhost:${PORT}`, '<i>eve</i> & "co"'];
 const VERIFIER = 'etc/dta/login/verifier.toml';
@@ -31,6 +45,7 @@ await sees(other, 'only for members of the group desk');
 await hana.goto(DESK);
 await examine(hana, 'console-overview', 'D-TA two');
 assert.match(await hana.locator('.chart').ariaSnapshot(), /[12] logins, 0 wrong PINs/);
+if (!EARLIER) forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(3)'));
 
 // A night whose export has left no list.
 const notice = hana.getByRole('listitem').filter({ hasText: 'Import of users' });

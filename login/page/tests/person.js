@@ -1,6 +1,6 @@
 // Alice at a desktop, in English and by keyboard alone; and on a phone, in German and by touch.
 import assert from 'node:assert/strict';
-import { ISSUER, PORT, browser, device, dta, examine, sees, serve, type } from './stage.js';
+import { ISSUER, PORT, browser, device, dta, examine, forTheManual, pictureOf, sees, serve, type } from './stage.js';
 
 const [PIN, APP] = ['904711', `http://localhost:${PORT}/`];
 dta('app', 'add', 'example', '--public', '--redirect', APP, '--logout-redirect', APP);
@@ -64,7 +64,10 @@ await examine(desktop, 'wrong', 'Wrong PIN. 2 tries left on this device.');
 assert.match(await desktop.locator('main').ariaSnapshot(), /textbox "PIN \(6 digits\)".*\n.*alert: Wrong PIN/);
 await type(desktop, 'Wrong PIN', PIN);
 await examine(desktop, 'news', '1 wrong PIN was typed');
-await type(tab, 'Alice, your PIN', PIN);
+await sees(tab, 'Alice, your PIN');
+await tab.keyboard.type(PIN);
+forTheManual('pin-page', await pictureOf(tab));
+await tab.keyboard.press('Enter');
 await sees(tab, 'You are logged in as Alice');
 await tab.close();
 await choose('Continue');

@@ -1,6 +1,7 @@
 // Chromium and `dta`, for the stories that tests/system/logins starts in the directory of a running service.
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { setTimeout } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -71,6 +72,55 @@ export async function examine(page, name, text) {
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth)) <= 320, name);
   await shoot('zoom');
   await page.setViewportSize(size);
+}
+
+/**
+ * Keeps a picture that the manual shows. Ports, codes and dates differ in each run, so no test compares it.
+ * @param {string} name @param {Buffer} png
+ */
+export function forTheManual(name, png) {
+  const place = process.env.DTA_UPDATE_GOLDEN === undefined ? 'target/screenshots' : 'docs/images';
+  const directory = new URL(`../../../${place}/`, import.meta.url);
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(new URL(`${name}.png`, directory), png);
+}
+
+/**
+ * A picture of the page's card and the site's name above it, without the empty window around them.
+ * @param {import('playwright-core').Page} page
+ * @param {string} [last] Selects the element below which the picture ends.
+ * @returns {Promise<Buffer>}
+ */
+export async function pictureOf(page, last = 'main') {
+  const MARGIN = 12;
+  await page.mouse.move(0, 0);
+  const clip = await page.evaluate(
+    ([selectors, margin]) => {
+      const [header, card, end] = selectors.map((one) => document.querySelector(one).getBoundingClientRect());
+      const [x, y] = [card.left + window.scrollX - margin, header.top + window.scrollY - margin];
+      return { x, y, width: card.width + 2 * margin, height: end.bottom - header.top + 2 * margin };
+    },
+    [['header', 'main', last], MARGIN],
+  );
+  return page.screenshot({ clip, fullPage: true, caret: 'initial' });
+}
+
+/**
+ * One picture of several, from left to right, each under its numbered caption.
+ * @param {[caption: string, png: Buffer][]} steps
+ * @returns {Promise<Buffer>}
+ */
+export async function sideBySide(steps) {
+  const sheet = await device({ viewport: { width: 1240, height: 200 } });
+  const figures = steps.map(
+    ([caption, png], at) =>
+      `<div><p>${at + 1}. ${caption}</p><img width="290" src="data:image/png;base64,${png.toString('base64')}"></div>`,
+  );
+  await sheet.setContent(
+    `<body style="display: flex; justify-content: space-evenly; margin: 0 0 8px; background: #f3f5f4;
+      font: bold 16px system-ui; text-align: center">${figures.join('')}`,
+  );
+  return sheet.screenshot({ fullPage: true }).finally(() => sheet.context().close());
 }
 
 /** Into whatever has the focus, once the page says `text`. */
