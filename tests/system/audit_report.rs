@@ -292,12 +292,17 @@ fn a_month_of_three_customers_is_drawn_and_a_hostile_name_stays_text() {
         );
     }
     assert!(!anomalies.contains(">killed</td>"), "{anomalies}");
-    if std::env::var_os("DTA_TEST_LONG").is_some() {
+    if std::env::var_os("DTA_TEST_LONG").is_some() || renews_the_manual() {
         a_browser_shows(&path, directory.path());
     }
 }
 
-/// Headless Chromium renders and prints the page, without running scripts or making requests.
+fn renews_the_manual() -> bool {
+    std::env::var_os("DTA_UPDATE_GOLDEN").is_some()
+}
+
+/// Headless Chromium renders and prints the page, without running scripts or making requests. With `DTA_UPDATE_GOLDEN`,
+/// the top of the page becomes the manual's picture.
 fn a_browser_shows(page: &Path, directory: &Path) {
     let browser = crate::common::process::chromium();
     let run = |arguments: &[String]| {
@@ -355,6 +360,13 @@ fn a_browser_shows(page: &Path, directory: &Path) {
     );
     if let Some(keep) = std::env::var_os("DTA_KEEP_SCREENSHOT") {
         std::fs::copy(&picture, keep).unwrap();
+    }
+    if renews_the_manual() {
+        let root = env!("CARGO_MANIFEST_DIR");
+        run(&[
+            "--window-size=1040,1110".to_owned(),
+            format!("--screenshot={root}/docs/images/audit-report.png"),
+        ]);
     }
 }
 
