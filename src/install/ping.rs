@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 #[command(after_help = "Example: dta ping proxy --config /etc/dta/east/proxy.toml")]
 pub(crate) struct PingArgs {
     /// The process to check.
-    #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal"])]
+    #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal", "console"])]
     role: String,
     /// Its configuration file; by default the one that the process itself reads.
     #[arg(long, value_name = "FILE")]
@@ -36,7 +36,7 @@ pub(crate) struct PingArgs {
 
 pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
     let path = config.clone().unwrap_or_else(|| match role.as_str() {
-        "verifier" | "portal" => format!("/etc/dta/login/{role}.toml").into(),
+        "verifier" | "portal" | "console" => format!("/etc/dta/login/{role}.toml").into(),
         _ => format!("/etc/dta/{role}.toml").into(),
     });
     match role.as_str() {
@@ -55,6 +55,10 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
         }
         "portal" => {
             let address = portal::Config::read(&path)?.listen;
+            knock(role, address, connect_tcp(address))?;
+        }
+        "console" => {
+            let address = login_console::Config::read(&path)?.listen;
             knock(role, address, connect_tcp(address))?;
         }
         _ => {

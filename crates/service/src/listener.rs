@@ -49,6 +49,13 @@ const MAX_RESETS_UNSEEN: usize = 20;
 /// Limit on HTTP/2 streams reset through the peer's fault. One more ends the connection.
 const MAX_RESETS_EARNED: usize = 100;
 
+/// The connections of all peers that [`Host::expects`] denies. They stay only to hear their refusal.
+const UNEXPECTED: Limits = Limits {
+    places: 16,
+    places_each: 2,
+    turns: 1,
+};
+
 /// The maximum size of a request head, in bytes.
 pub const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
@@ -63,6 +70,11 @@ pub trait Host: Send + Sync + 'static {
         request: Request<Incoming>,
         visitor: &Visitor,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
+
+    /// `false` if [`Self::handle`] refuses every request of this peer. Such a peer takes none of the others' places.
+    fn expects(&self, _peer: IpAddr) -> bool {
+        true
+    }
 }
 
 impl<H: Host> Host for Arc<H> {
@@ -70,6 +82,10 @@ impl<H: Host> Host for Arc<H> {
 
     async fn handle(&self, request: Request<Incoming>, visitor: &Visitor) -> Response<H::Body> {
         H::handle(self, request, visitor).await
+    }
+
+    fn expects(&self, peer: IpAddr) -> bool {
+        H::expects(self, peer)
     }
 }
 
@@ -131,6 +147,7 @@ pub async fn serve<H: Host>(
     current: impl Fn() -> (Terms, H),
 ) {
     let (mut open, refused) = (JoinSet::new(), Seldom::default());
+    let unexpected = Fair::new(UNEXPECTED);
     loop {
         let (stream, peer) = tokio::select! {
             biased;
@@ -139,7 +156,11 @@ pub async fn serve<H: Host>(
             accepted = listeners.accept() => accepted,
         };
         let (terms, host) = current();
-        let Ok(place) = terms.connections.enter(Party::Network(peer.ip().into()), 1) else {
+        let places = match host.expects(peer.ip()) {
+            true => &terms.connections,
+            false => &unexpected,
+        };
+        let Ok(place) = places.enter(Party::Network(peer.ip().into()), 1) else {
             if let Some(count) = refused.count() {
                 tracing::warn!(%peer, count, "refused connections: too many are open");
             }

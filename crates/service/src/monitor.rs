@@ -1,4 +1,4 @@
-//! `/health` and `/metrics` on a loopback listener. docs/monitoring.md lists the names.
+//! `/health` and `/metrics` on a loopback listener, or for listed callers. docs/monitoring.md lists the names.
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -17,12 +17,14 @@ use prometheus::{
 };
 use tokio::task::JoinHandle;
 use wire::Problem;
+use wire::address::IpRange;
 use wire::api::JSON_MEDIA_TYPE;
 
 use crate::http::{Reply, reply};
 use crate::link::Health;
 use crate::listen::Inherited;
 use crate::routes::Call;
+use crate::seldom::Seldom;
 use crate::{logs, process};
 
 /// The commit that the program is built from. The program sets it, so that a new commit does not rebuild the servers.
@@ -46,8 +48,31 @@ pub trait Monitored: Send + Sync + 'static {
     fn measure(self: &Arc<Self>, scrape: &mut Scrape) -> impl Future<Output = ()> + Send;
 }
 
+/// Checks the keys `monitor_listen` and `monitor_callers` of a role that has both.
+pub fn check(address: Option<SocketAddr>, callers: Option<&[IpRange]>) -> Result<(), &'static str> {
+    match (address, callers) {
+        (_, Some([])) => Err("`monitor_callers` is empty"),
+        (None, Some(_)) => Err("`monitor_callers` needs `monitor_listen`"),
+        (Some(address), None) if !address.ip().is_loopback() => Err(
+            "`monitor_listen` must be a loopback address, unless `monitor_callers` lists who may ask",
+        ),
+        _ => Ok(()),
+    }
+}
+
 /// Serves for as long as the runtime lives. If the port is in use, the process carries on without monitoring.
 pub async fn serve(
+    inherited: Inherited,
+    address: Option<SocketAddr>,
+    process: Arc<impl Monitored>,
+) {
+    serve_to(None, inherited, address, process).await;
+}
+
+/// Like [`serve`]. If there are `callers`, it hangs up on everybody else. The list lasts as long as the listener, so
+/// that no reload can leave a public address without one.
+pub async fn serve_to(
+    callers: Option<Vec<IpRange>>,
     inherited: Inherited,
     address: Option<SocketAddr>,
     process: Arc<impl Monitored>,
@@ -63,8 +88,17 @@ pub async fn serve(
     }
     let started = Instant::now();
     let mut open = VecDeque::<JoinHandle<_>>::new();
+    let refused = Seldom::default();
     loop {
-        let (stream, _) = listeners.accept().await;
+        let (stream, peer) = listeners.accept().await;
+        if let Some(callers) = &callers
+            && !callers.iter().any(|range| range.contains(peer.ip()))
+        {
+            if let Some(count) = refused.count() {
+                tracing::warn!(%peer, count, "refused a caller that is not in `monitor_callers`");
+            }
+            continue;
+        }
         open.retain(|connection| !connection.is_finished());
         if open.len() >= MAX_CONNECTIONS
             && let Some(oldest) = open.pop_front()

@@ -37,8 +37,8 @@ const MOST_CONNECTIONS: u32 = 256;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    listen: SocketAddr,
-    url: Origin,
+    pub listen: SocketAddr,
+    pub url: Origin,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     issuer: Origin,

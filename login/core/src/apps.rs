@@ -46,6 +46,8 @@ pub struct App {
     #[serde(default)]
     pub logout_redirect: Vec<String>,
     pub backchannel_logout: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plain_backchannel: bool,
     #[serde(default)]
     pub groups: Vec<String>,
     #[serde(default)]
@@ -159,9 +161,13 @@ impl App {
         if let Some(bad) = self
             .backchannel_logout
             .iter()
-            .chain(&self.password_form)
-            .find(|text| !is_reachable(text))
+            .find(|text| !(is_reachable(text) || (self.plain_backchannel && is_plain_http(text))))
         {
+            return Some(format!(
+                "{bad:?} must be a full https URL (http only on localhost, or with `plain_backchannel` on a private network), without #"
+            ));
+        }
+        if let Some(bad) = self.password_form.iter().find(|text| !is_reachable(text)) {
             return Some(format!(
                 "{bad:?} must be a full https URL (http only on localhost), without #"
             ));
@@ -290,9 +296,17 @@ fn is_address(text: &str) -> bool {
             || !(BROWSERS_SCHEMES.contains(&url.scheme())
                 || url.path().starts_with(|c: char| c.is_ascii_digit()))
     };
-    text.bytes()
-        .all(|byte| byte.is_ascii_graphic() && !b"#*".contains(&byte))
-        && Url::parse(text).is_ok_and(|url| is_safe(&url) || is_own(&url))
+    exact_url(text).is_some_and(|url| is_safe(&url) || is_own(&url))
+}
+
+/// Only the verifier's call shows whether the host is on a private network.
+fn is_plain_http(text: &str) -> bool {
+    exact_url(text).is_some_and(|url| url.scheme() == "http")
+}
+
+fn exact_url(text: &str) -> Option<Url> {
+    let is_exact = |byte: u8| byte.is_ascii_graphic() && !b"#*".contains(&byte);
+    Url::parse(text).ok().filter(|_| text.bytes().all(is_exact))
 }
 
 /// An address on loopback, without its port (RFC 8252, section 7.3).

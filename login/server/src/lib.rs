@@ -7,5 +7,6 @@
 
 pub mod link;
 pub mod portal;
+mod private;
 pub mod verifier;
 pub mod web;

@@ -2,6 +2,7 @@
 //! call a portal.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use service::http::exchange;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
+use crate::private;
+
 pub const FORM: &str = "application/x-www-form-urlencoded";
 const REPLY_WITHIN: Duration = Duration::from_secs(45);
 const LONGEST_REPLY: usize = 8 << 20;
@@ -23,6 +26,8 @@ const MOST_REDIRECTS: usize = 10;
 #[derive(Clone)]
 pub struct Agent {
     ca: Option<String>,
+    /// Whether plain HTTP may leave this machine, for a private network.
+    pub(crate) calls_neighbours: bool,
     /// By origin, then by name.
     cookies: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -34,6 +39,7 @@ impl Agent {
             .transpose()?;
         Ok(Self {
             ca: ca.map(|pem| pem.to_string()),
+            calls_neighbours: false,
             cookies: BTreeMap::new(),
         })
     }
@@ -87,7 +93,7 @@ impl Agent {
         body: Vec<u8>,
     ) -> Result<Response<Bytes>> {
         let origin = url.origin().ascii_serialization();
-        if !is_safe(url) {
+        if !(is_safe(url) || (self.calls_neighbours && url.scheme() == "http")) {
             return Err(failed(format!(
                 "{origin} is neither https nor on this machine"
             )));
@@ -122,7 +128,7 @@ impl Agent {
                 }
                 _ => {
                     exchange(
-                        TcpStream::connect(&*url.socket_addrs(|| None)?).await?,
+                        TcpStream::connect(&*private_addresses(url).await?).await?,
                         request,
                         LONGEST_REPLY,
                     )
@@ -149,5 +155,41 @@ impl Agent {
             cookies.insert(name.to_owned(), value.to_owned());
         }
         Ok(reply)
+    }
+}
+
+/// Where plain HTTP for this URL may go. The caller connects to these very addresses, so a second answer of the DNS
+/// cannot lead elsewhere.
+async fn private_addresses(url: &Url) -> Result<Vec<SocketAddr>> {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    let found = tokio::net::lookup_host((host, url.port_or_known_default().unwrap_or_default()));
+    only_private(found.await.map_err(failed)?)
+}
+
+fn only_private(found: impl Iterator<Item = SocketAddr>) -> Result<Vec<SocketAddr>> {
+    let addresses = found
+        .filter(|address| private::has(address.ip()))
+        .map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()));
+    Some(Vec::from_iter(addresses))
+        .filter(|addresses| !addresses.is_empty())
+        .ok_or_else(|| failed("the host is not on a private network, so it needs https"))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_goes_only_to_the_private_addresses_of_a_host() {
+        let [public, private] = ["192.0.2.1:80", "10.89.0.3:80"].map(|text| text.parse().unwrap());
+        assert_eq!(
+            only_private([public, private].into_iter()).unwrap(),
+            [private]
+        );
+        assert_eq!(
+            only_private([public].into_iter()).unwrap_err().to_string(),
+            "the host is not on a private network, so it needs https"
+        );
     }
 }

@@ -3,6 +3,7 @@
 mod apis;
 mod applications;
 mod around;
+mod containers;
 mod core;
 mod database;
 mod group;

@@ -342,7 +342,7 @@ fn whichever_setting_is_wrong_at_one_verifier_of_three_the_others_serve_and_name
     let other = Customer::of(&[&site.dtas[0], &site.dtas[1]], "other");
     let mut cases = wrong_values(&site, &other);
     cases.sort_by_key(|(key, _)| dice(key));
-    let own = "portal_socket portal_users operator_socket state_dir database monitor_listen";
+    let own = "portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers";
     assert_eq!(
         BTreeSet::from_iter(cases.iter().map(|(key, _)| *key).chain(own.split(' '))),
         BTreeSet::from_iter(base::config::field_names::<Config>().iter().copied())

@@ -80,7 +80,9 @@ impl FileError {
             Self::Exists(_) => {
                 Some("choose another name or directory; nothing is ever overwritten")
             }
-            Self::Exposed { .. } => Some("run chmod 600 on the file"),
+            Self::Exposed { path, .. } => {
+                Some(remedy_for_mounted_secret(path).unwrap_or("run chmod 600 on the file"))
+            }
             Self::Io { verb, source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => {
                     Some("check the path: the file or directory does not exist")
@@ -281,6 +283,14 @@ pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileEr
         });
     }
     read_from(&file, path, limit)
+}
+
+/// How to hide a secret from other users if Kubernetes has mounted it, where `chmod` fails. Kubernetes keeps the files
+/// of a volume behind the link `..data`.
+pub fn remedy_for_mounted_secret(path: &Path) -> Option<&'static str> {
+    path.with_file_name("..data").is_symlink().then_some(
+        "give the secret's volume `defaultMode: 0440`, and the pod an `fsGroup` that this process is in",
+    )
 }
 
 /// Asks the system to drop the synced pages of `path` from the page cache, so the next read comes from the medium.

@@ -4,12 +4,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use http::HeaderMap;
+use http::uri::Authority;
 use serde::Deserialize;
-use service::config::{ConfigError, Loopback, UpTo, load};
+use service::config::{ConfigError, UpTo, load};
+use service::monitor;
 use service::tls::Oldest;
 use wire::address::IpRange;
 
 use crate::link::Audience;
+use crate::private;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -21,9 +24,13 @@ pub struct Config {
     pub tls_key: Option<PathBuf>,
     #[serde(default)]
     allow_tls12: bool,
+    #[serde(default)]
+    plain_http: bool,
     pub verifier_socket: PathBuf,
     pub(super) behind: Option<Behind>,
-    pub(super) monitor_listen: Option<Loopback>,
+    internal: Option<Internal>,
+    pub(super) monitor_listen: Option<SocketAddr>,
+    pub(super) monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<1_200>")]
     pub(super) requests_per_minute: UpTo<10_000_000>,
     #[serde(default = "UpTo::usual::<4_096>")]
@@ -38,6 +45,14 @@ pub struct Config {
 pub(super) struct Behind {
     proxies: Vec<IpRange>,
     header: String,
+}
+
+/// The names by which applications on a private network call the portal directly, and where those applications are.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Internal {
+    names: Vec<String>,
+    callers: Vec<IpRange>,
 }
 
 impl Config {
@@ -60,18 +75,86 @@ impl Config {
         {
             *file = path.with_file_name("").join(&*file);
         }
-        let message = match (&config.tls_cert, &config.tls_key) {
-            _ if config.serves.is_empty() => "`serves` is empty",
-            (Some(_), None) | (None, Some(_)) => "`tls_cert` and `tls_key` must be set together",
-            (None, None) if !config.listen.ip().is_loopback() => {
-                "without `tls_cert`, `listen` must be a loopback address"
-            }
-            _ => return Ok(config),
-        };
-        Err(ConfigError::Invalid {
+        config.check().map_err(|message| ConfigError::Invalid {
             path: path.to_owned(),
-            message: message.to_owned(),
+            message,
+        })?;
+        Ok(config)
+    }
+
+    /// Whether the portal may listen on an address that other machines reach.
+    pub(super) fn may_face_a_network(&self) -> bool {
+        self.tls_cert.is_some() || self.plain_http
+    }
+
+    /// With `plain_http`, only the listed peers may speak to the portal.
+    pub(super) fn expects(&self, peer: IpAddr) -> bool {
+        !self.plain_http || self.listed_peers().any(|range| range.contains(peer))
+    }
+
+    /// Whether this peer may use the public names. With `plain_http`, those requests must come through a proxy.
+    pub(super) fn is_public_way(&self, peer: IpAddr) -> bool {
+        !self.plain_http || self.behind.iter().any(|behind| behind.has(peer))
+    }
+
+    /// Whether a listed application calls by an internal name.
+    pub(super) fn is_internal(&self, host: &str, caller: IpAddr) -> bool {
+        self.internal.iter().any(|Internal { names, callers }| {
+            names.iter().any(|name| name.eq_ignore_ascii_case(host))
+                && callers.iter().any(|range| range.contains(caller))
         })
+    }
+
+    fn listed_peers(&self) -> impl Iterator<Item = &IpRange> {
+        let proxies = self.behind.iter().flat_map(|behind| &behind.proxies);
+        proxies.chain(self.internal.iter().flat_map(|internal| &internal.callers))
+    }
+
+    fn check(&self) -> Result<(), String> {
+        monitor::check(self.monitor_listen, self.monitor_callers.as_deref())?;
+        let internal = self.internal.as_ref();
+        let is_host =
+            |name: &String| name.parse::<Authority>().is_ok() && !name.contains(['@', '*']);
+        let mistakes = [
+            (self.serves.is_empty(), "`serves` is empty"),
+            (
+                self.tls_cert.is_some() != self.tls_key.is_some(),
+                "`tls_cert` and `tls_key` must be set together",
+            ),
+            (
+                !self.may_face_a_network() && !self.listen.ip().is_loopback(),
+                "without `tls_cert`, `listen` must be a loopback address; for a proxy on a private network, set `plain_http`",
+            ),
+            (
+                self.plain_http && self.tls_cert.is_some(),
+                "set either `plain_http` or `tls_cert`",
+            ),
+            (
+                self.plain_http && self.listed_peers().next().is_none(),
+                "`plain_http` needs `behind.proxies` or `internal.callers`, since it refuses everybody else",
+            ),
+            (
+                internal.is_some_and(|one| one.names.is_empty() || one.callers.is_empty()),
+                "`internal` needs at least one of its `names` and one of its `callers`",
+            ),
+            (
+                internal.is_some_and(|one| !one.names.iter().all(is_host)),
+                "each of `internal.names` must be HOST or HOST:PORT, as applications write it in their URL",
+            ),
+            (
+                internal.is_some() && !self.serves.contains(&Audience::Applications),
+                "`internal` needs \"applications\" in `serves`",
+            ),
+        ];
+        if let Some((_, mistake)) = mistakes.iter().find(|(is_made, _)| *is_made) {
+            return Err((*mistake).to_owned());
+        }
+        match (self.listed_peers()).find(|range| self.plain_http && !private::has_all(range)) {
+            Some(range) => Err(format!(
+                "`plain_http` is only for private networks, and {range} is not one; list fewer addresses, or use `tls_cert`"
+            )),
+            None => Ok(()),
+        }
     }
 }
 

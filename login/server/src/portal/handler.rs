@@ -18,16 +18,18 @@ use hyper::body::Incoming;
 use login::Refusal;
 use login::ids::Epoch;
 use login::settings::Origin;
+use serde_json::{Map, Value};
 use service::http::{Reply, discard_body, read_body, reply, with, without_body};
 use service::listener::{Host, Visitor};
 use service::party::Party;
 use tokio::time::timeout;
+use url::Url;
 
 use super::files::{self, CURE, FILES, File, POLICY, SCRIPT};
 use super::state::Portal;
 use super::upstream::Lost;
 use crate::link::{
-    Audience, HTML, LONGEST_BODY, PEER, Part, REFUSAL, clearing_cache, fetches_shares,
+    Audience, Endpoint, HTML, LONGEST_BODY, PEER, Part, REFUSAL, clearing_cache, fetches_shares,
     refusal_reply,
 };
 
@@ -101,6 +103,10 @@ impl Host for Portal {
             answer
         }
     }
+
+    fn expects(&self, peer: IpAddr) -> bool {
+        self.settings().config.expects(peer)
+    }
 }
 
 impl Portal {
@@ -110,6 +116,23 @@ impl Portal {
         unread: &mut Option<Incoming>,
         visitor: &Visitor,
     ) -> Result<Reply, Refusal> {
+        let settings = self.settings();
+        let (config, part) = (&settings.config, Part::of(head.uri.path()));
+        let proxy = config
+            .behind
+            .as_ref()
+            .filter(|behind| behind.has(visitor.from));
+        let caller = proxy.map_or(visitor.from, |behind| {
+            behind.caller(visitor.from, &head.headers)
+        });
+        let host = host_of(head);
+        // The caller counts, not the peer: a proxy may pass on an internal name that a stranger has sent.
+        let is_internal = matches!(part, Some(Part::Applications(_)))
+            && config.expects(visitor.from)
+            && config.is_internal(host, caller);
+        if !is_internal && !config.is_public_way(visitor.from) {
+            return Ok(self.refuse_stranger(visitor.from));
+        }
         // A load balancer names the machine, not the site.
         if head.uri.path() == "/health" {
             return Ok(match self.is_ready().await {
@@ -117,8 +140,6 @@ impl Portal {
                 false => reply(503, "text/plain", b"not ready\n".into(), None),
             });
         }
-        let settings = self.settings();
-        let (config, part) = (&settings.config, Part::of(head.uri.path()));
         let audience = if matches!(part, Some(Part::Applications(_))) {
             Audience::Applications
         } else {
@@ -132,13 +153,6 @@ impl Portal {
                 None,
             ));
         }
-        let proxy = config
-            .behind
-            .as_ref()
-            .filter(|behind| behind.has(visitor.from));
-        let caller = proxy.map_or(visitor.from, |behind| {
-            behind.caller(visitor.from, &head.headers)
-        });
         let is_admitted = || {
             lock(&self.rates).admit(
                 caller,
@@ -147,9 +161,9 @@ impl Portal {
                 unix_seconds(),
             )
         };
-        let host = host_of(head);
         // Until the verifier has reported the host name, skip the check so that the page can still report the outage.
-        if let Some(site) = self.site().await
+        if !is_internal
+            && let Some(site) = self.site().await
             && !is_for(host, site.origin(audience))
             && !(proxy.is_some() && is_upstream(host, config.listen))
         {
@@ -215,9 +229,50 @@ impl Portal {
             asked => asked.map_err(|_| Refusal::Unavailable)?,
         };
         answer.headers_mut().remove(CONNECTION);
+        if is_internal
+            && matches!(part, Some(Part::Applications(route)) if route.endpoint == Endpoint::Discovery)
+        {
+            let scheme = if config.tls_cert.is_some() {
+                "https"
+            } else {
+                "http"
+            };
+            answer = with_endpoints_at(&format!("{scheme}://{host}"), answer);
+        }
         let has_proxy = config.behind.is_some() || config.tls_cert.is_none();
         Ok(if has_proxy { shortened(answer) } else { answer }.map(Full::new))
     }
+
+    fn refuse_stranger(&self, peer: IpAddr) -> Reply {
+        if let Some(count) = self.strangers.count() {
+            tracing::warn!(%peer, count, "refused plain HTTP; see `behind.proxies` and `internal`");
+        }
+        let text = format!(
+            "{peer} is not a listed proxy, and this is not a listed application's call by an internal name\n"
+        );
+        with(
+            reply(403, "text/plain", text.into(), None),
+            CONNECTION,
+            "close",
+        )
+    }
+}
+
+/// Rewrites a discovery document for an application that has asked by an internal name. The issuer, and the addresses
+/// that a browser opens, stay the public ones.
+fn with_endpoints_at(origin: &str, mut answer: Response<Bytes>) -> Response<Bytes> {
+    let Ok(mut document) = serde_json::from_slice::<Map<String, Value>>(answer.body()) else {
+        return answer;
+    };
+    for value in document.values_mut() {
+        if let Some(url) = value.as_str().and_then(|text| Url::parse(text).ok())
+            && matches!(Part::of(url.path()), Some(Part::Applications(_)))
+        {
+            *value = format!("{origin}{}", url.path()).into();
+        }
+    }
+    answer.headers_mut().remove(CONTENT_LENGTH);
+    answer.map(|_| Value::Object(document).to_string().into())
 }
 
 fn host_of(head: &Parts) -> &str {

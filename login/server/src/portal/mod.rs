@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use base::Result;
 use base::error::failed;
-use service::config::Loopback;
 use service::listen::Inherited;
 use service::process::{self, Shutdown};
 use service::{listener, monitor};
@@ -50,8 +49,8 @@ async fn serve(
         monitor_listen,
         ..
     } = portal.settings().config;
-    let monitor_listen = monitor_listen.map(Loopback::get);
-    tokio::spawn(monitor::serve(
+    tokio::spawn(monitor::serve_to(
+        portal.settings().config.monitor_callers.clone(),
         inherited.at(monitor_listen),
         monitor_listen,
         Arc::clone(&portal),
@@ -61,11 +60,7 @@ async fn serve(
             .remedy_is("check that the `listen` address is free and that this user may bind it")
     })?;
     for address in listeners.addresses() {
-        if portal.terms().tls.is_none() && !address.ip().is_loopback() {
-            return Err(failed(format!(
-                "the socket unit listens on {address}, but `tls_cert` is not set"
-            )));
-        }
+        portal.listens_on(address)?;
         tracing::info!(%address, "listening");
     }
     tokio::spawn(keep_up(Arc::clone(&portal), hangups));

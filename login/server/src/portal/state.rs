@@ -1,13 +1,13 @@
 //! The state of a running portal: its settings, and the verifier's latest report.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::Result;
-use base::error::causes;
+use base::error::{causes, failed};
 use base::sync::lock;
 use bytes::Bytes;
 use http::Request;
@@ -19,6 +19,7 @@ use service::link::Health;
 use service::listener::{self, Terms};
 use service::monitor::{Monitored, Scrape, counter};
 use service::party::Party;
+use service::seldom::Seldom;
 use service::tls::PublicServer;
 
 use super::config::Config;
@@ -46,6 +47,9 @@ pub(super) struct Portal {
     site: Mutex<Option<Arc<Site>>>,
     ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
     reload_failed: AtomicBool,
+    /// One of the listeners' addresses that is not on loopback.
+    facing: OnceLock<SocketAddr>,
+    pub(super) strangers: Seldom,
     connections: Arc<Fair<Party>>,
     pub(super) in_work: Arc<Fair<Party>>,
     pub(super) enrolling: Arc<Fair<Party>>,
@@ -88,6 +92,8 @@ impl Portal {
             site: Mutex::default(),
             ready: tokio::sync::Mutex::default(),
             reload_failed: AtomicBool::default(),
+            facing: OnceLock::new(),
+            strangers: Seldom::default(),
             in_work: Fair::new(IN_WORK),
             enrolling: Fair::new(ENROLLING),
             upstream: Upstream::default(),
@@ -98,6 +104,26 @@ impl Portal {
                 &["status"],
             ),
         })
+    }
+
+    /// A socket unit can name another address than `listen`, and a reload moves no listener.
+    pub(super) fn listens_on(&self, address: SocketAddr) -> Result {
+        if !address.ip().is_loopback() {
+            self.facing.get_or_init(|| address);
+        }
+        self.suits_the_listeners(&self.settings().config)
+    }
+
+    fn suits_the_listeners(&self, config: &Config) -> Result {
+        match self.facing.get() {
+            Some(address) if !config.may_face_a_network() => Err(failed(format!(
+                "the portal listens on {address}, but neither `tls_cert` nor `plain_http` is set"
+            ))
+            .remedy_is(
+                "set one of them, or restart the portal and its socket unit on a loopback address",
+            )),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn settings(&self) -> Arc<Settings> {
@@ -117,7 +143,9 @@ impl Portal {
     pub(super) fn reload(&self) {
         let site = lock(&self.site).clone();
         let read = tokio::task::block_in_place(|| {
-            Settings::new(Config::read(&self.path)?, site.as_deref())
+            let config = Config::read(&self.path)?;
+            self.suits_the_listeners(&config)?;
+            Settings::new(config, site.as_deref())
         });
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
         match read {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +20,8 @@ use login::{DAY, HOUR, Key, MINUTE, Seconds};
 use mpin::ServerShare;
 use mpin::server::PermitPolicy;
 use serde::Deserialize;
-use service::config::{ConfigError, Loopback, UpTo, load};
+use service::config::{ConfigError, UpTo, load};
+use service::monitor;
 use wire::address::IpRange;
 use zeroize::Zeroizing;
 
@@ -48,7 +50,8 @@ pub struct Config {
     server_share: PathBuf,
     previous: Option<PreviousKey>,
     id_token_keys: Vec<PathBuf>,
-    pub(super) monitor_listen: Option<Loopback>,
+    pub(super) monitor_listen: Option<SocketAddr>,
+    pub(super) monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<6>")]
     pin_digits: UpTo<8>,
     #[serde(default)]
@@ -324,6 +327,7 @@ impl Config {
         {
             return Err(format!("`url` in `[database]`: {why}"));
         }
+        monitor::check(self.monitor_listen, self.monitor_callers.as_deref())?;
         let mistakes = [
             (self.pin_digits.get() < 4, "`pin_digits` must be 4 to 8"),
             (
@@ -537,7 +541,7 @@ impl Loaded {
         };
         let desk = settings.help_desk.as_ref();
         let all = keys! {
-            own: portal_socket portal_users operator_socket state_dir database monitor_listen app;
+            own: portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers app;
             alike: issuer pin_digits permits session_idle_minutes session_hours refresh_days site_name help_contact words
                 event_days verify_at mail_from phone_networks third_factor mail_recovery mails_per_hour require_proof
                 stock_clients;
@@ -617,7 +621,7 @@ fn read_secret(path: &Path) -> Result<base::text::Text> {
             "every user on this machine can read {}",
             path.display()
         ))
-        .remedy_is("chmod 600 the file"));
+        .remedy_is(files::remedy_for_mounted_secret(path).unwrap_or("chmod 600 the file")));
     }
     base::text::read(path)
         .map(|text| base::text::trimmed(&text))

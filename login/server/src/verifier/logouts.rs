@@ -36,7 +36,7 @@ impl Context {
             let Ok(Some(logout)) = self.on_store(|login| login.next_logout(app)) else {
                 return false;
             };
-            let outcome = self.post(address, &logout.token).await;
+            let outcome = self.post(app, address, &logout.token).await;
             if self
                 .on_store(|login| login.told(app, &logout, &outcome))
                 .is_err()
@@ -48,11 +48,12 @@ impl Context {
         true
     }
 
-    async fn post(&self, address: &str, token: &Secret) -> Result<(), String> {
+    async fn post(&self, app: &App, address: &str, token: &Secret) -> Result<(), String> {
         let (mut agent, url) = (
             self.loaded.agent.clone(),
             address.parse().map_err(|_| "the address is no URL")?,
         );
+        agent.calls_neighbours = app.plain_backchannel;
         let posting = agent.post(&url, FORM, format!("logout_token={}", token.0).into());
         let reply = timeout(TAKEN_WITHIN, posting)
             .await

@@ -37,7 +37,6 @@ use http::request::Parts;
 use http_body_util::Either;
 use login::applications::{Form, bearer};
 use login::{Error, Refusal};
-use service::config::Loopback;
 use service::http::{
     Reply, ReplyBody, file_reply, json_reply, parts_reply, reply, serve_one, serve_until,
 };
@@ -81,9 +80,10 @@ async fn serve(
     let shutdown = Shutdown::on_signals().map_err(failed)?;
     let first = verifier.context("d-ta");
     let config = &first.loaded.config;
-    tokio::spawn(monitor::serve(
+    tokio::spawn(monitor::serve_to(
+        config.monitor_callers.clone(),
         inherited,
-        config.monitor_listen.map(Loopback::get),
+        config.monitor_listen,
         Arc::clone(&verifier),
     ));
     // The kernel identifies the caller, so the portals' users need no common group.

@@ -1,0 +1,307 @@
+//! What a container needs. Each permission is off until the operator asks for it, and then refuses everybody else.
+//!
+//! Addresses of the loopback network stand for the containers. `tests/package/image.sh` runs real ones.
+
+use std::fs::{self, Permissions};
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::common::http::connect_from;
+use crate::common::login_site::{ETC, LoginSite};
+use crate::common::phone::Phone;
+use crate::common::process::{free_port, wait_for};
+use crate::common::visitor::Visitor;
+
+const PROXY: [u8; 4] = [127, 0, 0, 2];
+const APPLICATION: [u8; 4] = [127, 0, 0, 3];
+const STRANGER: [u8; 4] = [127, 0, 0, 4];
+const BEHIND: &str = "behind = { proxies = ['127.0.0.2'], header = 'X-Forwarded-For' }";
+const INTERNAL: &str = "internal = { names = ['portal:8080'], callers = ['127.0.0.2/31'] }";
+
+/// The whole reply to a request in plain HTTP, or nothing if the server hangs up.
+fn ask(from: [u8; 4], port: u16, line: &str, fields: &str, body: &str) -> String {
+    let (mut stream, mut reply) = (connect_from(from, port).unwrap(), String::new());
+    let length = body.len();
+    let request = format!(
+        "{line} HTTP/1.1\r\n{fields}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+    );
+    let _ = stream
+        .write_all(request.as_bytes())
+        .and_then(|()| stream.read_to_string(&mut reply));
+    reply
+}
+
+#[track_caller]
+fn has(reply: &str, status: u16, text: &str) {
+    assert!(
+        reply.starts_with(&format!("HTTP/1.1 {status} ")) && reply.contains(text),
+        "{reply}"
+    );
+}
+
+#[track_caller]
+fn json_of(reply: &str) -> Value {
+    has(reply, 200, "");
+    reply.split_once("\r\n\r\n").unwrap().1.parse().unwrap()
+}
+
+/// What a process says when it does not start with these further keys.
+#[track_caller]
+fn refusal_of(site: &LoginSite, role: &str, keys: &str) -> String {
+    let file = format!("{ETC}/{role}.toml");
+    let good = site.read(&file);
+    site.configure(role, keys);
+    let said = site.run(&format!("ping {role} --config {file}")).failed(2);
+    site.write(&file, &good);
+    said
+}
+
+/// Replaces the portal's TLS by plain HTTP on all addresses.
+fn speak_plainly(site: &mut LoginSite, keys: &str) {
+    let (port, socket) = (site.port, site.path("run/dta-login/login/verifier.sock"));
+    site.write(
+        &format!("{ETC}/portal.toml"),
+        &format!(
+            "listen = '0.0.0.0:{port}'\nverifier_socket = {socket:?}\nplain_http = true\n{keys}"
+        ),
+    );
+    site.start_portal();
+}
+
+#[test]
+fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others() {
+    let mut site = LoginSite::start();
+    let both = refusal_of(&site, "portal", &format!("plain_http = true\n{BEHIND}"));
+    assert!(both.contains("either `plain_http` or `tls_cert`"), "{both}");
+    speak_plainly(&mut site, &format!("{BEHIND}\nmax_connections = 8"));
+    for (keys, reason) in [
+        ("plain_http = false", "`listen` must be a loopback address"),
+        (
+            "behind = { proxies = [], header = 'X' }",
+            "needs `behind.proxies`",
+        ),
+        (
+            "behind = { proxies = ['0.0.0.0/0'], header = 'X' }",
+            "0.0.0.0/0 is not one",
+        ),
+        (
+            "internal = { names = ['a'], callers = ['192.0.2.1'] }",
+            "192.0.2.1/32 is not one",
+        ),
+        (
+            "internal = { names = ['a'], callers = [] }",
+            "one of its `callers`",
+        ),
+        (
+            "internal = { names = ['http://a/'], callers = ['::1'] }",
+            "HOST or HOST:PORT",
+        ),
+    ] {
+        let said = refusal_of(&site, "portal", keys);
+        assert!(said.contains(reason), "{said}");
+    }
+
+    let port = site.port;
+    let fields = format!("host: localhost:{port}\r\nx-forwarded-for: 127.0.0.2");
+    let only_the_proxy_is_served = || {
+        for line in ["GET /", "GET /health", "GET /jwks"] {
+            has(&ask(PROXY, port, line, &fields, ""), 200, "");
+            has(
+                &ask(STRANGER, port, line, &fields, ""),
+                403,
+                "127.0.0.4 is not a listed proxy",
+            );
+        }
+    };
+    // More than `max_connections`, and they take none of the proxy's places.
+    let _idle = [(); 12].map(|()| connect_from(APPLICATION, port).unwrap());
+    only_the_proxy_is_served();
+    site.run(&format!("ping portal --config {ETC}/portal.toml"))
+        .ok();
+
+    let portal = site.portal.as_ref().unwrap();
+    site.configure(
+        "portal",
+        &format!("plain_http = false\nlisten = '127.0.0.1:{port}'"),
+    );
+    portal.signal(Signal::HUP);
+    wait_for("the refusal of the reload", || {
+        portal
+            .log()
+            .contains("neither `tls_cert` nor `plain_http` is set")
+    });
+    only_the_proxy_is_served();
+    assert!(portal.log().contains("refused plain HTTP"));
+}
+
+#[test]
+fn a_listed_application_redeems_a_code_by_an_internal_name_and_gets_nothing_else_there() {
+    let mut site = LoginSite::start();
+    let secret = site.app("app --redirect https://app.example/cb");
+    let phone = Phone::enrol(&site, "alice", &site.run("user add alice").ok());
+    let form = phone.code(&mut Visitor::of(&site), &secret).unwrap();
+    let (port, inside) = (site.port, "host: portal:8080");
+    let get = |from, path: &str, fields: &str| ask(from, port, &format!("GET {path}"), fields, "");
+
+    speak_plainly(&mut site, BEHIND);
+    has(&get(APPLICATION, "/jwks", inside), 403, "not a listed");
+    has(&get(PROXY, "/jwks", inside), 421, "this is served at");
+
+    speak_plainly(&mut site, &format!("{BEHIND}\n{INTERNAL}"));
+    let found = json_of(&get(
+        APPLICATION,
+        "/.well-known/openid-configuration",
+        inside,
+    ));
+    assert_eq!(found["issuer"], site.issuer);
+    assert_eq!(
+        found["authorization_endpoint"],
+        format!("{}/authorize", site.issuer)
+    );
+    assert_eq!(found["token_endpoint"], "http://portal:8080/token");
+    assert_eq!(found["jwks_uri"], "http://portal:8080/jwks");
+    let public = format!("host: localhost:{port}");
+    let found = json_of(&get(PROXY, "/.well-known/openid-configuration", &public));
+    assert_eq!(found["token_endpoint"], format!("{}/token", site.issuer));
+
+    has(
+        &ask(STRANGER, port, "POST /token", inside, &form),
+        403,
+        "not a listed",
+    );
+    let tokens = json_of(&ask(APPLICATION, port, "POST /token", inside, &form));
+    let token = tokens["access_token"].as_str().unwrap();
+    let bearer = format!("{inside}\r\nauthorization: Bearer {token}");
+    has(&get(APPLICATION, "/userinfo", &bearer), 200, "\"sub\"");
+    has(&get(APPLICATION, "/jwks", inside), 200, "\"keys\"");
+
+    for path in ["/", "/authorize", "/api/context"] {
+        has(&get(APPLICATION, path, inside), 403, "not a listed");
+        has(&get(PROXY, path, inside), 421, "this is served at");
+    }
+    has(&get(APPLICATION, "/jwks", &public), 403, "not a listed");
+    let passed_on = format!("{inside}\r\nx-forwarded-for: 192.0.2.1");
+    has(&get(PROXY, "/jwks", &passed_on), 421, "this is served at");
+    let posing = format!("{inside}\r\nx-forwarded-for: 127.0.0.3");
+    has(&get(STRANGER, "/jwks", &posing), 403, "not a listed");
+}
+
+#[test]
+fn health_and_metrics_leave_loopback_only_for_listed_callers() {
+    let mut site = LoginSite::start();
+    let ports = ["verifier", "portal"].map(|role| {
+        let port = free_port();
+        let everywhere = format!("monitor_listen = '0.0.0.0:{port}'");
+        let said = refusal_of(&site, role, &everywhere);
+        assert!(said.contains("unless `monitor_callers` lists"), "{said}");
+        let said = refusal_of(&site, role, "monitor_callers = []");
+        assert!(said.contains("`monitor_callers` is empty"), "{said}");
+        site.configure(
+            role,
+            &format!("{everywhere}\nmonitor_callers = ['127.0.0.2']"),
+        );
+        port
+    });
+    site.start_verifier();
+    site.start_portal();
+    for (port, server) in ports.into_iter().zip([&site.verifier, &site.portal]) {
+        wait_for("the listener", || connect_from(PROXY, port).is_ok());
+        for (line, text) in [("GET /health", "true"), ("GET /metrics", "dta_build_info")] {
+            has(&ask(PROXY, port, line, "host: pod", ""), 200, text);
+            assert_eq!(ask(STRANGER, port, line, "host: pod", ""), "");
+        }
+        let log = || server.as_ref().unwrap().log();
+        wait_for("the warning", || log().contains("not in `monitor_callers`"));
+    }
+}
+
+#[test]
+fn a_back_channel_is_plain_only_for_an_application_that_asks_for_it() {
+    let (mut site, neighbour) = (
+        LoginSite::start(),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    // This spelling reaches the listener, and does not count as localhost.
+    let port = neighbour.local_addr().unwrap().port();
+    let address = format!("http://[::ffff:127.0.0.1]:{port}/out");
+    let secret = site.app("app --redirect https://app.example/cb");
+    let said = site.run(&format!("app set app --backchannel-logout {address}"));
+    assert!(
+        said.stderr.contains("or with `plain_backchannel`"),
+        "{}",
+        said.stderr
+    );
+    assert_ne!(said.code, 0);
+
+    let file = format!("{ETC}/verifier.toml");
+    let asked = format!("{}plain_backchannel = true\n", site.read(&file));
+    for (key, value) in [
+        ("logout_redirect", format!("['{address}']")),
+        ("radius = true\npassword_form", format!("'{address}'")),
+        ("backchannel_logout", "'ftp://wiki/out'".to_owned()),
+    ] {
+        site.write(&file, &format!("{asked}{key} = {value}\n"));
+        let said = refusal_of(&site, "verifier", "");
+        assert!(said.contains("must be a full https URL"), "{said}");
+    }
+    site.write(&file, &format!("{asked}backchannel_logout = '{address}'\n"));
+    site.start_verifier();
+    site.run("app apply").ok();
+    let phone = Phone::enrol(&site, "alice", &site.run("user add alice").ok());
+    phone.code_flow(&mut Visitor::of(&site), &secret).unwrap();
+    site.run("user disable alice").ok();
+    let (mut stream, mut start) = (neighbour.accept().unwrap().0, [0; 10]);
+    stream.read_exact(&mut start).unwrap();
+    assert_eq!(&start, b"POST /out ");
+}
+
+#[test]
+fn a_verifier_on_postgresql_runs_from_mounted_secrets_and_forgets_its_disk() {
+    let mut site = LoginSite::prepare("https").with_postgres(true).running();
+    site.enrolled("alice");
+    site.verifier.take().unwrap().terminate();
+    // As the kubelet lays a volume out: each name leads through `..data` to a dated directory.
+    let etc = site.path(ETC);
+    let secrets = [
+        "customer.key",
+        "server-share",
+        "id-token-rs256.pem",
+        "id-token-es256.pem",
+    ];
+    fs::create_dir(etc.join("..2030_01_01")).unwrap();
+    symlink("..2030_01_01", etc.join("..data")).unwrap();
+    for name in secrets.iter().chain(&["verifier.toml", "customer.toml"]) {
+        fs::rename(etc.join(name), etc.join("..data").join(name)).unwrap();
+        symlink(format!("..data/{name}"), etc.join(name)).unwrap();
+    }
+    let chmod =
+        |name, mode| fs::set_permissions(etc.join(name), Permissions::from_mode(mode)).unwrap();
+    let start = format!("verifier --config {ETC}/verifier.toml");
+    for name in secrets {
+        chmod(name, 0o644);
+        let said = site.run(&start).stderr;
+        assert!(said.contains(name) && said.contains(" 0440"), "{said}");
+        // A group may read the signing key only if root owns it, as in a pod.
+        let is_for_the_group = name != "customer.key" || rustix::process::geteuid().is_root();
+        chmod(name, if is_for_the_group { 0o440 } else { 0o400 });
+    }
+
+    let state = site.path("var/lib/dta-login/login");
+    fs::remove_dir_all(&state).unwrap();
+    site.start_verifier();
+    site.log_in("alice", "pin").ok();
+
+    // The file `database-made` is all that tells a lost database from a new login.
+    site.verifier.take().unwrap().terminate();
+    fs::remove_dir_all(&state).unwrap();
+    site.empty_postgres();
+    let said = site.run(&start).failed(1);
+    assert!(
+        said.contains("the database in `[database]` is empty"),
+        "{said}"
+    );
+}
