@@ -1,81 +1,163 @@
 #!/usr/bin/env bash
-# The second half of image.sh: follows the guides in containers, from an empty directory to a share and a login.
+# The second half of image.sh: follows the guide to containers, from an empty directory to a login behind nginx.
+# The address 192.0.2.10 is this namespace's own, and all the guide's host names lead there.
 set -Eeuo pipefail
-docs=$PWD/docs commands=$1/commands
-cd "$1/root"
+source=$PWD work=$1
+export HOME=$work/root DOCKER_HOST=unix://$work/podman.sock
+unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+mount -t tmpfs tmpfs /run
 ip link set lo up
+ip address add 192.0.2.10/32 dev lo
 exec 3>&2
 trap 'report "$BASH_COMMAND" >&3 2>&3' ERR
-report() { tail -n 25 ./*.log || true; for name in $(podman ps --all --quiet); do podman logs --names --tail 15 "$name"; done; echo "failed: $1"; }
+report() { tail -n 25 "$log" || true; for name in $(podman ps --all --quiet); do podman logs --names --tail 15 "$name"; done; echo "failed: $1"; }
 trap 'podman rm --all --force --time 0 >/dev/null' EXIT
-roles=(authority hsm proxy verifier portal) # in the order of their user ids
+log=$work/guide.log
 ok() { echo "ok $*"; }
 says() { local said; said=$("${@:2}" 2>&1) || true; grep -q -- "$1" <<<"$said" || { echo "$said"; false; }; }
-await() { for _ in $(seq 300); do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
-# Runs the lines of the containers' guide that match.
-guide() { eval "$(grep -E "$1" "$commands")" >/dev/null; }
+await() { local end=$((SECONDS + 90)); while ((SECONDS < end)); do "$@" >/dev/null 2>&1 && return; sleep 0.3; done; "$@"; }
 
-# What the guides for a host call, as it is done with containers.
-install() { podman exec dta-tools install "$@"; }
-dta() {
-  case "$1 ${2:-}" in
-    "holder new" | "unlock "*) set -- "$@" --passphrase-file passphrase ;;
-    "ceremony run") set -- "$@" --holder-key alice.holder --passphrase-file passphrase ;;
+# guide HEADING N: runs the Nth block of commands below that heading.
+guide() {
+  local commands
+  commands=$(awk -v heading="$1" -v wanted="$2" '
+    /^```/ { block += !open && here && /console/; open = !open; next }
+    !open && /^#/ { here = substr($0, index($0, " ") + 1) == heading }
+    open && here && block == wanted { print substr($0, 3) }' "$source/docs/operations/containers.md")
+  [ -n "$commands" ]
+  eval "$commands" >"$log" 2>&1
+}
+# The guide's `docker`, with what a person would type at the prompts.
+docker() {
+  [ "$1" = compose ] || { podman "$@"; return; }
+  case "$*" in
+    *"tools holder new"* | *"tools unlock"*) set -- "$@" --passphrase-file passphrase ;;
+    *"tools ceremony run"*) set -- "$@" --holder-key alice.holder --passphrase-file passphrase ;;
   esac
-  podman exec dta-tools dta "$@"
+  docker-compose "${@:2}" </dev/null
+  # The authority is still sealed here.
+  [[ $* != "compose up"* ]] || for name in $(podman ps --quiet --filter label=com.docker.compose.project=dta); do await podman healthcheck run "$name"; done
 }
-systemctl() {
-  local role started=(hsm authority proxy)
-  [[ $* != *login* ]] || started=(verifier portal)
-  for role in "${started[@]}"; do
-    guide "^server=|--name dta-$role "
-    # The authority is still sealed here.
-    await podman healthcheck run "dta-$role"
-  done
+container() { podman ps --all --quiet --filter "label=com.docker.compose.service=$1"; }
+outside() { curl --silent --show-error --cacert ~/person/ca.pem --resolve login.example:443:192.0.2.10 "https://login.example$1" "${@:2}"; }
+# A person's device, outside all container networks.
+device() { podman run --rm --network host --user root -v "$HOME/person:/root" -w /root dta device "$@"; }
+# enrol NAME: with the invitation in the log.
+enrol() {
+  grep -o 'https://login.example/#[[:graph:]]*' "$log" >"$HOME/person/invitation"
+  device enroll --invitation invitation --device "$1.device" --pin-file pin --ca-file ca.pem >"$log"
 }
-(umask 077; echo "a horse that counts to seven" >passphrase; echo 904711 >pin; echo 117409 >wrong-pin)
 
-guide '^volumes=|--name dta-tools '
-eval "$(sed -n '/^## A trial/,/^## A real/ s/^# //p' "$docs/operations/install.md" | grep -v ^apt-get)" >share.log 2>&1
-grep -q '^share ' share.log
-ok "HSM process, authority and proxy issue a share: $(dta --version)"
+# start_wiki FLAGS: an application in a neighbour container. It shows the code that it gets, and logs each logout.
+start_wiki() {
+  cat >"$work/wiki.conf" <<'NGINX'
+server { listen 9443 ssl; ssl_certificate /tls/fullchain.pem; ssl_certificate_key /tls/privkey.pem; return 200 "code=$arg_code"; }
+server { listen 8000; access_log /tmp/logouts; return 200; }
+NGINX
+  podman run --detach --name wiki -p 9443:9443 -v "$work/wiki.conf:/etc/nginx/conf.d/wiki.conf:ro" -v "$HOME/tls:/tls:ro" "$@" "$nginx" >/dev/null
+}
+wiki() { podman exec --interactive wiki curl --silent --show-error --max-time 20 "$@"; }
+# sign_in USER INTERNAL_URL: through the public name. The wiki then redeems the code, with the secret in $secret.
+sign_in() {
+  local back=https://wiki.example:9443/callback code found token
+  code=$(device login --device "$1.device" --pin-file pin \
+    --at "https://login.example/authorize?client_id=wiki&response_type=code&scope=openid+profile&redirect_uri=$back" | grep ^code=)
+  found=$(wiki "$2/.well-known/openid-configuration" </dev/null)
+  says "^https://login.example $2/token$" jq -r '.issuer + " " + .token_endpoint' <<<"$found"
+  token=$(wiki --data @- "$2/token" <<<"grant_type=authorization_code&client_id=wiki&client_secret=$secret&redirect_uri=$back&$code" | jq -er .access_token)
+  says "\"preferred_username\":\"$1\"" wiki --header @- "$2/userinfo" <<<"authorization: Bearer $token"
+  says '"keys"' wiki "$2/jwks" </dev/null
+}
+secret_in_log() { sed -n 's/.*client secret  *//p' "$log"; }
 
-openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=login.example -addext subjectAltName=DNS:login.example \
-  -addext basicConstraints=CA:FALSE -keyout privkey.pem -out fullchain.pem 2>/dev/null
-eval "$(sed -n '/^## Install/,/^```$/p' "$docs/login.md" | sed '1,/^```sh/d; $d')" >login.log 2>&1
-grep '^https://login.example/' login.log >invitation
+podman system service --time 0 "$DOCKER_HOST" 2>"$work/service.log" &
+await test -S "$work/podman.sock"
+nginx=$(sed -n 's/^ *image: \(nginx.*\)/\1/p' packaging/containers/login/compose.yaml)
+cp -r packaging/containers ~
+# Compose 1, which Debian 12 has, takes a network for changed when Podman reports this option.
+[[ $(docker-compose version --short) != 1.* ]] || sed -i '/ipam:/a\      options: { driver: host-local }' ~/containers/login/compose.yaml
+mkdir ~/person ~/tls
+(umask 077; echo "a horse that counts to seven" >~/containers/dta/passphrase; echo 904711 >~/person/pin; echo 117409 >~/person/wrong-pin)
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=login.example -addext basicConstraints=CA:FALSE \
+  -addext subjectAltName=DNS:login.example,DNS:wiki.example,DNS:console.example,DNS:db.example \
+  -keyout ~/tls/privkey.pem -out ~/tls/fullchain.pem 2>/dev/null
+cp ~/tls/fullchain.pem ~/person/ca.pem
+cp -r ~/tls ~/containers/login
+
+guide "A D-TA" 1
+guide "A D-TA" 2
+dta backup --out east.backup >"$log" 2>&1
+dta doctor >"$log" 2>&1
+ok "a D-TA is founded and unlocked with $(docker-compose version --short), and the doctor is content: $(dta --version 2>/dev/null)"
+
+guide "The login on one machine" 1
 await dta user status
-dta device enroll --invitation invitation --device alice.device --pin-file pin --ca-file fullchain.pem >/dev/null
-says "tries left" dta device login --device alice.device --pin-file wrong-pin
-dta device login --device alice.device --pin-file pin
-ok "verifier and portal refuse a wrong PIN, and let the right one in"
+guide "The login on one machine" 2
+secret=$(secret_in_log)
+enrol alice
+says "tries left" device login --device alice.device --pin-file wrong-pin
+start_wiki --network dta-login-apps
+sign_in alice http://portal:8080
+ok "a person logs in through nginx, and a neighbour redeems the code by the internal name"
 
-dta backup --out east.backup >>tools.log 2>&1
-dta user backup --out login.db >>tools.log 2>&1
-dta app add shop --redirect https://shop.example/callback >>tools.log 2>&1
-dta doctor >>tools.log 2>&1
-ok "the operator's commands work from the tools' container, and the doctor is content"
+says "not a listed proxy" wiki http://portal:8080/ </dev/null
+says "not a listed proxy" curl --silent --header "host: login.example" http://10.89.6.3:8080/jwks
+says "this is served at" outside /jwks --header "host: portal:8080"
+ok "the portal refuses plain HTTP from the host, pages for a neighbour, and the internal name from outside"
 
+# The guide's two keys for a back channel land in the last table, which is the wiki's.
+docker compose run --rm --entrypoint cp tools /etc/dta/login/verifier.toml . 2>"$log"
+sed -n '/^```toml/,/^```$/ { /=/p }' "$source/docs/operations/containers.md" | tee "$work/backchannel.toml" >>verifier.toml
+printf '%s\n' '[help_desk]' 'group = "helpdesk"' >>verifier.toml
+docker compose run --rm --entrypoint cp tools verifier.toml /etc/dta/login 2>"$log"
+docker compose kill -s HUP verifier 2>"$log"
+dta app add console --public --group helpdesk --redirect https://console.example:8444/ >"$log" 2>&1
+dta user set alice --add-group helpdesk >"$log" 2>&1
+mkdir console
+cp ~/tls/fullchain.pem console/console.pem
+cp ~/tls/privkey.pem console/console.key
+sed 's/^listen = .*/listen = "0.0.0.0:8444"/; s/^# ca_file = .*/ca_file = "console.pem"/' "$source/docs/samples/console.toml" >console/console.toml
+echo CONSOLE_ADDRESS=192.0.2.10 >.env
+guide "The console" 1
+await podman healthcheck run "$(container console)"
+says "Sign out" device login --device alice.device --pin-file pin --at https://console.example:8444/
+ok "a member of the help desk enters the console"
+
+sign_in alice http://portal:8080
+dta user disable alice >"$log" 2>&1
+await podman exec wiki grep 'POST /logout' /tmp/logouts
+dta user enable alice >"$log" 2>&1
+ok "the neighbour hears of a logout in plain HTTP"
+
+dta user backup --out login.db >"$log" 2>&1
+dta doctor >"$log" 2>&1
 uid=10001
-for role in "${roles[@]}"; do
-  says "^Uid:.$uid" cat "/proc/$(podman inspect --format '{{.State.Pid}}' "dta-$role")/status"
-  podman healthcheck run "dta-$role"
-  podman kill --signal STOP "dta-$role" >/dev/null
-  says unhealthy podman healthcheck run "dta-$role"
-  podman kill --signal CONT "dta-$role" >/dev/null
-  await podman healthcheck run "dta-$role"
+for role in authority hsm proxy verifier portal console; do
+  name=$(container "$role")
+  says "^Uid:.$uid" cat "/proc/$(podman inspect --format '{{.State.Pid}}' "$name")/status"
+  podman healthcheck run "$name"
+  podman kill --signal STOP "$name" >/dev/null
+  says unhealthy podman healthcheck run "$name"
+  podman kill --signal CONT "$name" >/dev/null
+  await podman healthcheck run "$name"
   ok "$role runs as user $uid, and is healthy unless it is frozen"
   uid=$((uid + 1))
 done
 
-for role in portal verifier proxy authority hsm; do
-  podman stop "dta-$role" >/dev/null
-  says '^0$' podman inspect --format '{{.State.ExitCode}}' "dta-$role"
-  podman rm "dta-$role" >/dev/null
+podman rm --force --time 0 wiki >/dev/null
+for role in console portal verifier proxy authority hsm; do
+  podman stop "$(container "$role")" >/dev/null
+  says '^0$' podman inspect --format '{{.State.ExitCode}}' "$(container "$role")"
 done
-systemctl start dta@east.target
-dta unlock --share ceremony/*-1-1.share --holder-key alice.holder >>tools.log 2>&1
-systemctl start dta-login@login.target
+docker compose --profile console down >"$log" 2>&1
+cd ~/containers/dta
+{ docker compose down; docker compose up --detach; dta unlock --share ceremony/*-1-1.share --holder-key alice.holder; } >"$log" 2>&1
+cd ~/containers/login
+docker compose up --detach >"$log" 2>&1
 await dta user status
-dta device login --device alice.device --pin-file pin >>tools.log 2>&1
+device login --device alice.device --pin-file pin >"$log" 2>&1
 ok "each role stops cleanly, and new containers carry on from the volumes"
+docker compose down >"$log" 2>&1
+
+# shellcheck source=tests/package/kubernetes.sh
+. "$source/tests/package/kubernetes.sh"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the Dockerfile and runs every role in a container, with the commands of docs/operations/containers.md.
+# Builds the Dockerfile and runs the files of packaging/containers, with the commands of docs/operations/containers.md.
 # Needs root. It pulls nothing: the base images are made here, with debootstrap and this machine's Rust.
 #   image.sh [PROGRAM]      with a program, the build stage is left out
 set -euo pipefail
@@ -14,7 +14,7 @@ quietly() { "$@" >"$work/log" 2>&1 || { tail -n 40 "$work/log"; exit 1; }; }
 # a machine with both versions of cgroups.
 mkdir "$work"/{tmp,root}
 export CONTAINERS_CONF=$work/containers.conf CONTAINERS_STORAGE_CONF=$work/storage.conf TMPDIR=$work/tmp DISABLE_HC_SYSTEMD=true
-echo "127.0.0.1 localhost login.example" >"$work/hosts"
+printf '127.0.0.1 localhost\n192.0.2.10 east.example login.example wiki.example console.example db.example\n' >"$work/hosts"
 cat >"$CONTAINERS_STORAGE_CONF" <<TOML
 [storage]
 driver = "overlay"
@@ -26,9 +26,12 @@ cat >"$CONTAINERS_CONF" <<TOML
 base_hosts_file = "$work/hosts"
 default_ulimits = ["nofile=$(ulimit -Hn):$(ulimit -Hn)", "nproc=4096:4096"]
 log_driver = "k8s-file"
+[network]
+network_backend = "netavark"
+network_config_dir = "$work/networks"
 [engine]
 cgroup_manager = "cgroupfs"
-events_logger = "none"
+events_logger = "file"
 lock_type = "file"
 runtime = "runc"
 tmp_dir = "$work/engine"
@@ -39,6 +42,7 @@ podman() {
   if [ "$1" = build ]; then set -- build --pull-never --network host ${program:+--build-context "build=$work/built"} "${@:2}"; fi
   unshare --mount podman "$@"
 }
+docker() { podman "$1" --format docker "${@:2}"; }
 import() { tar -C "$work/debian" -c . | podman import "${@:2}" - "$1"; }
 base() { sed -n "s/^FROM \($1:[^ ]*\).*/\1/p" Dockerfile; }
 
@@ -60,10 +64,16 @@ else
 fi
 
 started=$SECONDS
-sed -n '/^```console/,/^```$/ s/^# //p' docs/operations/containers.md >"$work/commands"
-mapfile -t builds < <(grep 'podman build' "$work/commands")
+mapfile -t builds < <(sed -n 's/^# \(.*docker build\)/\1/p' docs/operations/containers.md)
 for build in "${builds[@]}"; do quietly eval "$build"; done
 echo "ok the image builds in $((SECONDS - started)) s, and has $(podman images --format '{{.Size}}' localhost/dta:latest)"
 
-# Its own processes, mounts and loopback: nothing outlives it, and it reaches nothing outside.
+# Debian's nginx stands in for the official image, which has curl too.
+quietly podman build --tag "$(sed -n 's/^ *image: \(nginx.*\)/\1/p' packaging/containers/login/compose.yaml)" - <<DOCKERFILE
+FROM $(base debian)
+RUN apt-get update && apt-get install --yes --no-install-recommends nginx curl
+CMD ["nginx", "-g", "daemon off;"]
+DOCKERFILE
+
+# Its own processes, mounts and networks: nothing outlives it, and it reaches nothing outside.
 unshare --pid --fork --kill-child --mount-proc --net tests/package/containers.sh "$work"

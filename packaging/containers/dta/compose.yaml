@@ -1,0 +1,76 @@
+# One D-TA: its HSM process, its authority and its proxy. docs/operations/containers.md has the commands.
+#
+# The file .env beside this one can set:
+#   DTA_NAME        the name that you give to `dta setup`
+#   DTA_PORT        the port in the D-TA's public name
+#   DTA_HSM_IMAGE   the image dta with your HSM's PKCS#11 library added
+
+x-server: &server
+  image: dta
+  restart: always
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+
+services:
+  hsm:
+    <<: *server
+    image: ${DTA_HSM_IMAGE:-dta-softhsm}
+    user: dta-hsm
+    command: [hsm, --config, "/etc/dta/${DTA_NAME:-east}/hsm.toml"]
+    # For a real HSM, put the variables of hsm.env here. For a network HSM, also remove `network_mode`.
+    environment:
+      SOFTHSM2_CONF: /etc/dta/${DTA_NAME:-east}/softhsm2.conf
+    network_mode: none
+    volumes:
+      - etc:/etc/dta:ro
+      - run:/run/dta
+      - tokens:/var/lib/dta-hsm
+
+  authority:
+    <<: *server
+    user: dta-authority
+    command: [authority, --config, "/etc/dta/${DTA_NAME:-east}/authority.toml"]
+    depends_on: [hsm]
+    network_mode: none
+    volumes:
+      - etc:/etc/dta:ro
+      - run:/run/dta
+      - state:/var/lib/dta
+      - anchor:/var/lib/dta-anchor
+
+  proxy:
+    <<: *server
+    user: dta-proxy
+    command: [proxy, --config, "/etc/dta/${DTA_NAME:-east}/proxy.toml"]
+    depends_on: [authority]
+    ports: ["${DTA_PORT:-8443}:8443"]
+    volumes:
+      - etc:/etc/dta:ro
+      - run:/run/dta:ro
+
+  # Runs one command of an operator: `docker compose run --rm tools doctor`. It sees this directory as /root.
+  tools:
+    image: ${DTA_HSM_IMAGE:-dta-softhsm}
+    profiles: [tools]
+    user: root
+    working_dir: /root
+    healthcheck: { disable: true }
+    # `dta doctor` looks for the proxy on the published port.
+    network_mode: host
+    volumes:
+      - .:/root
+      - etc:/etc/dta
+      - run:/run/dta
+      - state:/var/lib/dta
+      - anchor:/var/lib/dta-anchor
+      - tokens:/var/lib/dta-hsm
+
+volumes:
+  etc:
+  run:
+  state:
+  # A real D-TA needs this volume on another disk than `state`.
+  anchor:
+  tokens:

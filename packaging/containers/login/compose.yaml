@@ -1,0 +1,88 @@
+# The login on one machine, behind nginx. docs/operations/containers.md has the commands.
+
+x-server: &server
+  image: dta
+  restart: always
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+
+services:
+  verifier:
+    <<: *server
+    user: dta-verifier
+    command: [verifier]
+    # It listens on no port. It calls the D-TAs, and the applications' back channels.
+    networks: [apps]
+    volumes:
+      - etc:/etc/dta:ro
+      - run:/run/dta-login
+      - state:/var/lib/dta-login
+
+  portal:
+    <<: *server
+    user: dta-portal
+    command: [portal]
+    depends_on: [verifier]
+    networks:
+      front: { ipv4_address: 10.89.6.3 }
+      apps: {}
+    volumes:
+      - ./portal.toml:/etc/dta/login/portal.toml:ro
+      - run:/run/dta-login:ro
+
+  nginx:
+    image: nginx:stable
+    restart: always
+    security_opt: [no-new-privileges]
+    depends_on: [portal]
+    ports: ["443:443"]
+    networks:
+      front: { ipv4_address: 10.89.6.2 }
+    volumes:
+      - ./nginx.conf:/etc/nginx/conf.d/default.conf:ro
+      - ./tls:/etc/nginx/tls:ro
+
+  console:
+    <<: *server
+    profiles: [console]
+    user: dta-console
+    command: [console, --config, /etc/dta/login/console.toml]
+    depends_on: [verifier]
+    # Set CONSOLE_ADDRESS in the file .env to an address of this machine that only the help desk reaches.
+    ports: ["${CONSOLE_ADDRESS:-127.0.0.1}:8444:8444"]
+    networks: [apps]
+    volumes:
+      - ./console:/etc/dta/login:ro
+      - run:/run/dta-login:ro
+
+  # Runs one command of an operator: `docker compose run --rm tools user list`. It sees this directory as /root.
+  tools:
+    image: dta
+    profiles: [tools]
+    user: root
+    working_dir: /root
+    healthcheck: { disable: true }
+    networks: [apps]
+    volumes:
+      - .:/root
+      - etc:/etc/dta
+      - run:/run/dta-login
+      - state:/var/lib/dta-login
+
+# portal.toml and nginx.conf name these addresses too.
+networks:
+  front:
+    ipam:
+      config: [{ subnet: 10.89.6.0/29 }]
+  # Your applications' containers join this one.
+  apps:
+    name: dta-login-apps
+    ipam:
+      config: [{ subnet: 10.89.7.0/24 }]
+
+volumes:
+  etc:
+  run:
+  state:
