@@ -12,6 +12,7 @@ mod help;
 mod install;
 mod login_cli;
 mod operator_cli;
+pub mod registration;
 pub mod request;
 mod term;
 mod version;
@@ -40,6 +41,10 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     Demo(install::DemoArgs),
+    Found(install::FoundArgs),
+    /// Set up a login: ask D-TAs to serve it, and start it with their answers.
+    #[command(subcommand)]
+    Login(install::LoginCommand),
     Setup(install::SetupArgs),
     Doctor(install::DoctorArgs),
     /// Run the process that loads the PKCS#11 module.
@@ -233,6 +238,8 @@ fn run(command: Command) -> Result {
             Some(command) => ceremony::change::hsms::run_hsm(command),
         },
         Command::Demo(args) => install::demo(&args),
+        Command::Found(args) => install::found(args),
+        Command::Login(command) => install::run_login(command),
         Command::Setup(args) => install::setup(args),
         Command::Doctor(args) => install::doctor(&args),
         Command::Ping(args) => install::ping(&args),

@@ -1,4 +1,4 @@
-//! Collects the inputs of `dta setup` from flags or prompts. Nothing is written until all are known.
+//! Collects the inputs of a setup from flags or prompts. Nothing is written until all are known.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use service::config::PublicAuthority;
 use zeroize::Zeroizing;
 
 use super::failed;
+use super::site::Site;
 
 /// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
@@ -19,42 +20,40 @@ use super::failed;
     after_help = "Examples:\n  dta setup east --public-authority localhost:8443 --softhsm --self-signed\n  \
     dta setup login --issuer https://login.example --customer customer.toml --self-signed\n  \
     dta setup login --join copy-of-the-first --self-signed",
-    group = clap::ArgGroup::new("login").conflicts_with_all(["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"])
+    group = clap::ArgGroup::new("login").conflicts_with_all(["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"]),
+    mut_arg("database", |flag| flag.requires("issuer")),
+    mut_arg("balancers", |flag| flag.requires("login")),
+    mut_arg("behind_proxy", |flag| flag.requires("login"))
 )]
 pub(crate) struct SetupArgs {
     /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
     #[arg(value_parser = name)]
     pub(super) name: String,
-    /// HOST or HOST:PORT, as customers write it in their URL.
-    #[arg(long, value_name = "HOST", value_parser = public_authority)]
-    public_authority: Option<PublicAuthority>,
+    #[command(flatten)]
+    pub(super) dta: DtaArgs,
     /// Set up a login service at this address, instead of a D-TA.
     #[arg(long, value_name = "URL", requires = "customer", group = "login")]
     pub(super) issuer: Option<Origin>,
     /// Its customer.toml, which names the D-TAs. It is copied, with its key.
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub(super) customer: Option<PathBuf>,
-    /// Keep its data in PostgreSQL, so that more machines can join: `postgres://USER@HOST[,HOST]/DATABASE`.
-    #[arg(long, value_name = "URL", requires = "issuer")]
-    pub(super) database: Option<String>,
-    /// A file of mode 0600 with the database's password. It is copied.
-    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
-    pub(super) database_password_file: Option<PathBuf>,
-    /// The certificate of the database's private CA. It is copied.
-    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
-    pub(super) database_ca_file: Option<PathBuf>,
     /// Add this machine to a login service on PostgreSQL. DIR is a copy of /etc/dta/NAME from one of its machines.
     #[arg(long, value_name = "DIR", group = "login", conflicts_with_all = ["customer", "database"])]
     pub(super) join: Option<PathBuf>,
-    /// The address or network of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
-    #[arg(long = "balancer", value_name = "ADDRESS", requires = "login")]
-    pub(super) balancers: Vec<wire::address::IpRange>,
-    /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
-    #[arg(long, requires_all = ["login", "listen"], conflicts_with_all = ["self_signed", "tls_cert"])]
-    pub(super) behind_proxy: bool,
-    /// Where the proxy listens. By default it uses the public port, on all addresses unless the host is localhost.
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    listen: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(super) login: LoginArgs,
+    #[command(flatten)]
+    pub(super) listener: ListenArgs,
+    #[command(flatten)]
+    pub(super) place: PlaceArgs,
+}
+
+/// What only a D-TA needs.
+#[derive(Debug, clap::Args)]
+pub(super) struct DtaArgs {
+    /// HOST or HOST:PORT, as customers write it in their URL.
+    #[arg(long, value_name = "HOST", value_parser = public_authority)]
+    public_authority: Option<PublicAuthority>,
     /// Create a SoftHSM2 token. For trials only: its keys are stored on this disk.
     #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file"])]
     softhsm: bool,
@@ -67,22 +66,57 @@ pub(crate) struct SetupArgs {
     /// A file of mode 0600 with the token's user PIN. It is copied.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
+    /// A dedicated directory on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
+    #[arg(long, value_name = "DIR", value_parser = plain_path)]
+    pub(super) anchor_dir: Option<PathBuf>,
+}
+
+/// What only a login needs.
+#[derive(Debug, clap::Args)]
+pub(super) struct LoginArgs {
+    /// Keep its data in PostgreSQL, so that more machines can join: `postgres://USER@HOST[,HOST]/DATABASE`.
+    #[arg(long, value_name = "URL")]
+    pub(super) database: Option<String>,
+    /// A file of mode 0600 with the database's password. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
+    pub(super) database_password_file: Option<PathBuf>,
+    /// The certificate of the database's private CA. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
+    pub(super) database_ca_file: Option<PathBuf>,
+    /// The address or network of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
+    #[arg(long = "balancer", value_name = "ADDRESS")]
+    pub(super) balancers: Vec<wire::address::IpRange>,
+    /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
+    #[arg(long, requires = "listen", conflicts_with_all = ["self_signed", "tls_cert"])]
+    pub(super) behind_proxy: bool,
+}
+
+/// The public listener: a D-TA's proxy, or a login's portal.
+#[derive(Debug, clap::Args)]
+pub(super) struct ListenArgs {
+    /// Where the service listens. By default it uses the public port, on all addresses unless the host is localhost.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    listen: Option<SocketAddr>,
     /// Create a certificate from a new private CA, which customers put in `ca_file`.
     #[arg(long, conflicts_with_all = ["tls_cert", "tls_key"])]
     self_signed: bool,
-    /// The proxy's certificate chain. It is used in place, so renewals are picked up.
+    /// The certificate chain. Renewals are picked up, unless the command says that it has made a copy.
     #[arg(long, value_name = "FILE", value_parser = existing)]
     tls_cert: Option<PathBuf>,
     /// Its private key.
     #[arg(long, value_name = "FILE", value_parser = existing)]
     tls_key: Option<PathBuf>,
-    /// A dedicated directory on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
-    #[arg(long, value_name = "DIR", value_parser = plain_path)]
-    pub(super) anchor_dir: Option<PathBuf>,
+    /// Whether a certificate that its service cannot read is copied. Otherwise the doctor names it.
+    #[arg(skip)]
+    pub(super) may_copy: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct PlaceArgs {
     /// Put everything under this directory, owned by you. Does not need root.
     #[arg(long, value_name = "DIR", default_value = "/", value_parser = plain_path)]
     pub(super) root: PathBuf,
-    /// Print the doctor's findings as one JSON object.
+    /// Print one JSON object.
     #[arg(long)]
     pub(super) json: bool,
 }
@@ -111,8 +145,22 @@ const CERTIFICATE: Needed = Needed {
     instead: "pass --self-signed, or --tls-cert and --tls-key",
 };
 
-impl SetupArgs {
-    pub(super) fn answers(&self) -> Result<Answers> {
+impl PlaceArgs {
+    pub(super) fn site(&self, name: &str, users: &[&str]) -> Result<Site> {
+        Site::new(name, &self.root, self.json, users)
+    }
+}
+
+impl DtaArgs {
+    pub(super) fn has_any(&self) -> bool {
+        let files = [&self.module, &self.pin_file, &self.anchor_dir];
+        self.public_authority.is_some()
+            || self.softhsm
+            || self.token_label.is_some()
+            || files.iter().any(|file| file.is_some())
+    }
+
+    pub(super) fn answers(&self, site: &Site, listener: &ListenArgs) -> Result<Answers> {
         let public_authority = ask(
             self.public_authority.clone(),
             "host name that customers call, with :PORT unless 443: ",
@@ -135,11 +183,11 @@ impl SetupArgs {
                 let module = hsm::harness::softhsm_module().map_err(|error| {
                     base::Error::from(error).remedy_is("apt-get install softhsm2")
                 })?;
-                (module, format!("dta-{}", self.name), None)
+                (module, format!("dta-{}", site.name), None)
             }
         };
-        let certificate = self.certificate()?;
-        let listen = self.listen(public_authority.as_str())?;
+        let certificate = listener.certificate(site, "dta-proxy")?;
+        let listen = listener.listen(public_authority.as_str())?;
         Ok(Answers {
             public_authority,
             listen,
@@ -150,8 +198,23 @@ impl SetupArgs {
         })
     }
 
-    /// The chain and key, or `None` if setup creates them.
-    pub(super) fn certificate(&self) -> Result<Option<(PathBuf, PathBuf)>> {
+    /// Asks twice, because a wrong PIN costs one of the token's few tries.
+    fn pin(&self) -> Result<Zeroizing<Vec<u8>>> {
+        if let Some(file) = &self.pin_file {
+            return Ok(files::read_secret(file, 1_024)?);
+        }
+        let pin = ceremony::terminal::screens::ask_token_pin("user PIN of the token: ", HSM)?;
+        Ok(Zeroizing::new(pin.as_bytes().to_vec()))
+    }
+}
+
+impl ListenArgs {
+    /// The chain and key for the service that runs as `user`, or `None` if setup creates them.
+    pub(super) fn certificate(
+        &self,
+        site: &Site,
+        user: &str,
+    ) -> Result<Option<(PathBuf, PathBuf)>> {
         let certificate = match optional(
             self.self_signed,
             &self.tls_cert,
@@ -169,25 +232,22 @@ impl SetupArgs {
             )),
             None => None,
         };
-        Ok(certificate)
+        match certificate {
+            Some((chain, key)) if self.may_copy => Ok(Some((
+                site.within_reach(&chain, "fullchain.pem", user)?,
+                site.within_reach(&key, "privkey.pem", user)?,
+            ))),
+            in_place => Ok(in_place),
+        }
     }
 
     pub(super) fn listen(&self, public: &str) -> Result<SocketAddr> {
         self.listen.map_or_else(|| usual_address(public), Ok)
     }
-
-    /// Asks twice, because a wrong PIN costs one of the token's few tries.
-    fn pin(&self) -> Result<Zeroizing<Vec<u8>>> {
-        if let Some(file) = &self.pin_file {
-            return Ok(files::read_secret(file, 1_024)?);
-        }
-        let pin = ceremony::terminal::screens::ask_token_pin("user PIN of the token: ", HSM)?;
-        Ok(Zeroizing::new(pin.as_bytes().to_vec()))
-    }
 }
 
 /// Returns the flag's value, or prompts until the answer is valid.
-fn ask<T>(
+pub(super) fn ask<T>(
     given: Option<T>,
     prompt: &str,
     needed: Needed,
@@ -217,7 +277,7 @@ fn optional(
     })
 }
 
-fn usual_address(public: &str) -> Result<SocketAddr> {
+pub(super) fn usual_address(public: &str) -> Result<SocketAddr> {
     let client::Endpoint { host, port, .. } =
         client::Endpoint::parse(&format!("https://{public}")).map_err(failed)?;
     let address = match host.parse::<IpAddr>() {
@@ -229,7 +289,7 @@ fn usual_address(public: &str) -> Result<SocketAddr> {
 }
 
 /// Restricts the name, because it is used in paths, unit names and a token's label.
-fn name(text: &str) -> Result<String, String> {
+pub(super) fn name(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let is_good =
         (1..=28).contains(&text.len()) && text.bytes().all(is_plain) && !text.starts_with('-');
@@ -249,7 +309,7 @@ fn public_authority(text: &str) -> Result<PublicAuthority, String> {
     text.to_owned().try_into()
 }
 
-fn existing(text: &str) -> Result<PathBuf, String> {
+pub(super) fn existing(text: &str) -> Result<PathBuf, String> {
     std::path::absolute(text)
         .ok()
         .filter(|_| Path::new(text).is_file())

@@ -13,6 +13,7 @@ use super::change::{Common, change, describe};
 use super::key::{self, KeyCommand};
 use super::policy::{self, PolicyCommand};
 use crate::customer_keys::read_public_key;
+use crate::install::{AcceptArgs, accept};
 
 /// `dta customer ...`
 #[derive(Debug, clap::Subcommand)]
@@ -22,6 +23,7 @@ pub(crate) enum CustomerCommand {
     /// Prints the lines that the customer adds to customer.toml.
     #[command(after_help = "Example: dta customer add acme --key acme.pub.pem")]
     Add(AddArgs),
+    Accept(AcceptArgs),
     /// List all customers.
     #[command(after_help = "Example: dta customer list --json")]
     List(ListArgs),
@@ -135,6 +137,7 @@ pub(crate) struct RetireArgs {
 pub(crate) fn run_customer(command: CustomerCommand) -> Result {
     match command {
         CustomerCommand::Add(args) => add(args),
+        CustomerCommand::Accept(args) => accept(&args),
         CustomerCommand::List(args) => list(&args.common),
         CustomerCommand::Show(args) => on_one(&args, |name| Op::CustomerShow { name }),
         CustomerCommand::Suspend(args) => on_one(&args, |name| Op::CustomerSuspend { name }),

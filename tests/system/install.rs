@@ -27,7 +27,7 @@ fn setup(root: &Path, port: u16) -> Ran {
     )
 }
 
-fn command(root: &Path, line: &str) -> Command {
+pub fn command(root: &Path, line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell
         .args(["-c", &format!("exec \"$0\" {line}")])
@@ -37,7 +37,7 @@ fn command(root: &Path, line: &str) -> Command {
     shell
 }
 
-fn typed(root: &Path, line: &str) -> Ran {
+pub fn typed(root: &Path, line: &str) -> Ran {
     command(root, line).output().unwrap().into()
 }
 

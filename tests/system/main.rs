@@ -35,6 +35,7 @@ mod dry_pass;
 mod evil_proxy;
 mod forged;
 mod formats;
+mod guided;
 mod hardware_keys;
 mod hsm_change_faults;
 mod hsm_faults;

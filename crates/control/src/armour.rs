@@ -47,10 +47,13 @@ pub enum Armoured {
     /// `NAME.holder.pub`
     Holder,
     Approval,
+    /// A login's request to become a customer.
+    LoginRequest,
+    LoginAnswer,
 }
 
 impl Armoured {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::Request,
         Self::Answer,
         Self::ChangeRequest,
@@ -62,6 +65,8 @@ impl Armoured {
         Self::OldGroup,
         Self::Holder,
         Self::Approval,
+        Self::LoginRequest,
+        Self::LoginAnswer,
     ];
 
     fn title(self) -> &'static str {
@@ -77,6 +82,8 @@ impl Armoured {
             Self::OldGroup => "OLD GROUP",
             Self::Holder => "HOLDER",
             Self::Approval => "APPROVAL",
+            Self::LoginRequest => "LOGIN REQUEST",
+            Self::LoginAnswer => "LOGIN ANSWER",
         }
     }
 
@@ -94,6 +101,8 @@ impl Armoured {
             Self::OldGroup => "the second half of a split request",
             Self::Holder => "a holder's public file",
             Self::Approval => "an approval",
+            Self::LoginRequest => "a login's request",
+            Self::LoginAnswer => "a D-TA's answer to a login",
         }
     }
 

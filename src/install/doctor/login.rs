@@ -31,7 +31,7 @@ impl Visit<'_> {
     }
 
     fn console(&mut self, config: &login_console::Config, verifier: Option<&verifier::Config>) {
-        const MOVE: &str = "follow \"After an upgrade\" in docs/console.md";
+        const MOVE: &str = "follow \"The console's own user\" in docs/operations/upgrade.md";
         config
             .files()
             .for_each(|path| self.readable("console", path));

@@ -27,6 +27,7 @@ use service::config::load;
 use service::link::clock_warning;
 use service::process::free_bytes;
 
+use super::site::can_read;
 use super::{failed, units};
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
@@ -578,7 +579,6 @@ impl Visit<'_> {
         Some(found.dev())
     }
 
-    /// Tests access as the role's user, so that groups, ACLs and parent directories count.
     fn readable(&mut self, role: &str, path: &Path) {
         let Some(base::User { name, .. }) = self
             .user(role)
@@ -586,22 +586,7 @@ impl Visit<'_> {
         else {
             return;
         };
-        let tried = Command::new("setpriv")
-            .args([
-                "--reuid",
-                &name,
-                "--regid",
-                &name,
-                "--init-groups",
-                "test",
-                "-r",
-            ])
-            .arg(path)
-            .status();
-        let is_hidden = ["/home", "/root", "/tmp"]
-            .iter()
-            .any(|hidden| path.starts_with(hidden));
-        if is_hidden || tried.is_ok_and(|status| !status.success()) {
+        if !can_read(&name, path) {
             let remedy = format!(
                 "let group {name} read it and enter its parent directories, outside /home, /root and /tmp"
             );

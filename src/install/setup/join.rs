@@ -8,8 +8,9 @@ use base::{Error, Exit, Result, files};
 use login_server::verifier::{Config, database};
 use toml_edit::{DocumentMut, Item, Value};
 
-use super::login::{Portal, VERIFIER, make_directories, own_keys};
-use super::{SetupArgs, Site, write_missing};
+use super::login::{Portal, make_directories, own_keys};
+use crate::install::questions::SetupArgs;
+use crate::install::site::{Site, VERIFIER};
 
 pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
     let config = Config::read(&first.join("verifier.toml"))?;
@@ -22,7 +23,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
             "move it to PostgreSQL first (docs/several-machines.md), and copy the directory again",
         ));
     }
-    let portal = Portal::of(site, args, config.page())?;
+    let portal = Portal::of(site, &args.login, &args.listener, config.page())?;
     let mut copies = Copies {
         site,
         first,
@@ -46,7 +47,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
         ),
     )?;
     make_directories(site)?;
-    write_missing(&texts, args)?;
+    site.write_missing(&texts)?;
     for (name, text) in &secrets {
         site.secret(name, text.as_bytes(), VERIFIER)?;
     }

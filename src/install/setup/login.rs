@@ -12,10 +12,11 @@ use login_server::verifier::{Database, database};
 use toml::Value;
 use zeroize::Zeroizing;
 
-use super::{SetupArgs, Site, at, write_missing};
+use super::console::Console;
+use crate::install::questions::{ListenArgs, LoginArgs};
+use crate::install::site::{Site, VERIFIER, at};
 use crate::request::{failure, wait};
 
-pub(super) const VERIFIER: &str = "dta-verifier";
 const DATABASE_PASSWORD: &str = "database.password";
 const DATABASE_CA: &str = "database-ca.pem";
 const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
@@ -23,8 +24,25 @@ const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
     ("id-token-es256.pem", Algorithm::Es256),
 ];
 
-pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &Path) -> Result {
-    let portal = Portal::of(site, args, issuer)?;
+pub(in crate::install) struct Login<'a> {
+    pub(in crate::install) issuer: &'a Origin,
+    /// Its `customer.toml`.
+    pub(in crate::install) customer: &'a Path,
+    pub(in crate::install) console: Option<&'a Console<'a>>,
+}
+
+pub(in crate::install) fn set_up(
+    site: &Site,
+    args: &LoginArgs,
+    listener: &ListenArgs,
+    login: &Login<'_>,
+) -> Result {
+    let Login {
+        issuer,
+        customer,
+        console,
+    } = *login;
+    let portal = Portal::of(site, args, listener, issuer)?;
     let config = client::Config::load(customer).map_err(failure::config)?;
     let key = config
         .key
@@ -33,7 +51,11 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
         .to_pem()
         .map_err(failed)?;
     let mut texts = copy_of_customer(site, customer)?;
-    texts.push(verifier(site, args, issuer));
+    let (file, keys) = verifier(site, args, issuer);
+    texts.push((
+        file,
+        keys + &console.map(Console::verifier_tables).unwrap_or_default(),
+    ));
     texts.extend(portal.texts.iter().cloned());
     if let Some(ca) = &args.database_ca_file {
         let text = files::read_text(ca, base::text::LONGEST_FILE)?;
@@ -66,7 +88,7 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
         .share;
 
     make_directories(site)?;
-    write_missing(&texts, args)?;
+    site.write_missing(&texts)?;
     site.secret("customer.key", key.as_bytes(), VERIFIER)?;
     site.secret(
         "server-share",
@@ -84,7 +106,8 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
         )?;
     }
     portal.certify(site)?;
-    database::set_up(&site.etc("verifier.toml"), false)
+    database::set_up(&site.etc("verifier.toml"), false)?;
+    console.map_or(Ok(()), |console| console.write(site, issuer))
 }
 
 pub(super) fn make_directories(site: &Site) -> Result {
@@ -111,7 +134,7 @@ fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> 
     {
         if let Some(Value::String(file)) = dta.get_mut("ca_file") {
             let text = read(&path.with_file_name("").join(&*file))?.to_string();
-            *file = format!("dta-{number}-ca.pem");
+            *file = ca_file(number);
             texts.push((site.etc(file), text));
         }
     }
@@ -119,7 +142,12 @@ fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> 
     Ok(texts)
 }
 
-fn verifier(site: &Site, args: &SetupArgs, issuer: &Origin) -> (PathBuf, String) {
+/// The name of the copy of a D-TA's CA. The first D-TA has the number 1.
+pub(in crate::install) fn ca_file(number: usize) -> String {
+    format!("dta-{number}-ca.pem")
+}
+
+fn verifier(site: &Site, args: &LoginArgs, issuer: &Origin) -> (PathBuf, String) {
     let mut keys = vec![("issuer", issuer.as_str().into())];
     let [of_sockets @ .., monitor] = own_keys(site);
     keys.extend(of_sockets);
@@ -174,11 +202,20 @@ pub(super) struct Portal {
 }
 
 impl Portal {
-    pub(super) fn of(site: &Site, args: &SetupArgs, issuer: &Origin) -> Result<Self> {
+    pub(super) fn of(
+        site: &Site,
+        args: &LoginArgs,
+        listener: &ListenArgs,
+        issuer: &Origin,
+    ) -> Result<Self> {
         let has_tls = issuer.is_https() && !args.behind_proxy;
-        let given = if has_tls { args.certificate()? } else { None };
+        let given = if has_tls {
+            listener.certificate(site, "dta-portal")?
+        } else {
+            None
+        };
         let url = issuer.url();
-        let listen = args.listen(&format!(
+        let listen = listener.listen(&format!(
             "{}:{}",
             url.host_str().unwrap_or_default(),
             url.port_or_known_default().unwrap_or_default()
@@ -227,7 +264,7 @@ impl Portal {
     }
 }
 
-fn socket(site: &Site, name: &str) -> Value {
+pub(super) fn socket(site: &Site, name: &str) -> Value {
     path(&site.place("run/dta-login").join(name))
 }
 
@@ -236,6 +273,6 @@ fn monitor(site: &Site, offset: u16) -> (&'static str, Value) {
     ("monitor_listen", format!("127.0.0.1:{port}").into())
 }
 
-fn path(path: &Path) -> Value {
+pub(super) fn path(path: &Path) -> Value {
     path.display().to_string().into()
 }

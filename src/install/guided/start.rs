@@ -1,0 +1,284 @@
+//! `dta login start`: from the D-TAs' answers to a running login with a console and its first administrator.
+
+use std::path::PathBuf;
+
+use base::error::{conflict, failed, refused, usage};
+use base::files::{self, Privacy};
+use base::{Exit, Result};
+use ceremony::terminal::screens::{print_hash, print_wrapped};
+use ceremony::terminal::{Needed, console, print_json};
+use client::config::DtaPins;
+use login::settings::Origin;
+use login::users::Person;
+use login::{HOUR, Seconds};
+use login_server::verifier::Config;
+use login_server::verifier::operator::{Delivery, Order, Outcome, Owner};
+
+use super::TRIAL;
+use super::request::REQUEST_FILE;
+use super::steps::{self, Dta, heading};
+use crate::install::questions::{ListenArgs, LoginArgs, PlaceArgs, ask, name};
+use crate::install::setup::console::{ADMINISTRATORS, Console, ConsoleArgs};
+use crate::install::setup::login::{self as setup, Login};
+use crate::install::site::{LOGIN_USERS, Site};
+use crate::login_cli;
+use crate::registration::{Answer, Request};
+use crate::request::failure;
+
+const INVITATION_LIFE: Seconds = 72 * HOUR;
+const ADMINISTRATOR: Needed = Needed {
+    what: "the first administrator's name",
+    instead: "pass --admin",
+};
+
+/// Take the D-TAs' answers, set up and start the login with its console, and invite the first administrator.
+///
+/// It asks for whatever the flags do not say. If it stops, run it again: it goes on where it was.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta login start east.answer west.answer\n  \
+    dta login start east.answer west.answer --admin alice --self-signed --yes"
+)]
+pub(crate) struct StartArgs {
+    /// The text of `dta customer accept` from each D-TA. Each may be a whole mail.
+    #[arg(value_name = "ANSWER", required = true)]
+    answers: Vec<PathBuf>,
+    /// The user name of the first administrator.
+    #[arg(long, value_name = "NAME")]
+    admin: Option<String>,
+    /// Allow a login with one D-TA, whose operators can then impersonate every user.
+    #[arg(long)]
+    single_dta: bool,
+    /// Trust the answers without asking.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    listener: ListenArgs,
+    #[command(flatten)]
+    login: LoginArgs,
+    #[command(flatten)]
+    console: ConsoleArgs,
+    /// The login's name on this machine.
+    #[arg(long, default_value = "login", value_parser = name)]
+    name: String,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+pub(super) fn start(args: &mut StartArgs) -> Result {
+    args.listener.may_copy = true;
+    let site = args.place.site(&args.name, &LOGIN_USERS)?;
+    if !site.etc(REQUEST_FILE).exists() {
+        return Err(usage(format!(
+            "{} holds no request",
+            site.place("etc/dta").display()
+        ))
+        .remedy_is("run this command on the machine where you ran `dta login request`"));
+    }
+    let request = steps::read(&site.etc(REQUEST_FILE), Request::from_armour)?;
+    let answers = read_answers(args, &request)?;
+    let admin = ask(
+        args.admin.clone(),
+        "user name of the first administrator: ",
+        ADMINISTRATOR,
+        |text| {
+            Some(text.to_owned())
+                .filter(|it| !it.is_empty())
+                .ok_or("type a name".to_owned())
+        },
+    )?;
+
+    // Setup writes the console's file last.
+    if site.etc("console.toml").exists() {
+        expect_the_same(&site, &answers)?;
+        console::say("This login is set up already.");
+    } else {
+        let console = Console::of(&args.console, &request.issuer)?;
+        heading(1, 4, "the D-TAs");
+        describe(&answers);
+        let question = "Has each D-TA's operator read the same words to you, and are these all?";
+        steps::confirm(
+            args.yes,
+            question,
+            "ask the operators for their answers again",
+        )?;
+        heading(2, 4, "this machine");
+        let login = Login {
+            issuer: &request.issuer,
+            customer: &write_customer(&site, &answers)?,
+            console: Some(&console),
+        };
+        setup::set_up(&site, &args.login, &args.listener, &login)?;
+    }
+
+    heading(3, 4, "the services");
+    let config = site.etc("verifier.toml");
+    let units = ["dta-login@NAME.target", "dta-console@NAME.service"];
+    let [login, console] = units.map(|unit| unit.replace("NAME", &site.name));
+    let status = || {
+        Dta::new("user status")?
+            .with("--config", [&config])
+            .quietly()
+    };
+    let is_ready = || status().is_ok_and(|(is_ready, _)| is_ready);
+    steps::start(
+        &site,
+        &[&login, &console],
+        &["verifier", "portal", "console"],
+        is_ready,
+    )?;
+    steps::check(&site, &["warn", "fail"])?;
+    heading(4, 4, "the first administrator");
+    let invitation = invite(&Config::read(&config)?, &admin)?;
+    announce(&site, &request.issuer, &admin, invitation)
+}
+
+fn read_answers(args: &StartArgs, request: &Request) -> Result<Vec<(Answer, DtaPins)>> {
+    let mut answers: Vec<(Answer, DtaPins)> = Vec::new();
+    for file in &args.answers {
+        let (answer, shown) = (steps::read(file, Answer::from_armour)?, file.display());
+        let dta = answer.dta()?;
+        if answer.request != request.hash() {
+            return Err(refused(format!("{shown} answers another request"))
+                .remedy_is("send that operator this login's request, which `dta login request` prints again"));
+        }
+        if answers
+            .iter()
+            .any(|(_, one)| one.authority == dta.authority)
+        {
+            return Err(refused(format!(
+                "{shown} is a second answer of the D-TA {}",
+                dta.name
+            ))
+            .remedy_is("pass one answer from each D-TA"));
+        }
+        answers.push((answer, dta));
+    }
+    if answers.len() == 1 && !args.single_dta {
+        return Err(
+            usage("with only one D-TA, its operators could impersonate every user")
+                .remedy_is("pass the answers of two or more, or accept that with --single-dta"),
+        );
+    }
+    Ok(answers)
+}
+
+fn describe(answers: &[(Answer, DtaPins)]) {
+    for (answer, dta) in answers {
+        let address = &dta.endpoint.public_authority;
+        print_wrapped("", &format!("{} at https://{address}", dta.name));
+        if answer.trial {
+            print_wrapped("TRIAL: ", TRIAL);
+        }
+        print_hash("sha256", &answer.hash().0);
+    }
+}
+
+/// Writes `customer.toml` and its certificates as setup would copy them. Until setup has begun, other answers may replace
+/// them.
+fn write_customer(site: &Site, answers: &[(Answer, DtaPins)]) -> Result<PathBuf> {
+    let path = site.etc("customer.toml");
+    if site.etc("verifier.toml").exists() {
+        return expect_the_same(site, answers).map(|()| path);
+    }
+    let mut tables = Vec::new();
+    for (at, (answer, dta)) in answers.iter().enumerate() {
+        let mut table = answer.table()?;
+        // Operators choose their names without asking each other.
+        if answers[..at].iter().any(|(_, one)| one.name == dta.name) {
+            table.insert("name".into(), format!("{}-{}", dta.name, at + 1).into());
+        }
+        if let Some(ca) = &answer.ca {
+            let file = setup::ca_file(at + 1);
+            files::replace(&site.etc(&file), ca.as_bytes(), Privacy::Public)?;
+            table.insert("ca_file".into(), file.into());
+        }
+        tables.push(table);
+    }
+    let file = toml::Table::from_iter([
+        ("key_file".to_owned(), "customer.key".into()),
+        ("dta".to_owned(), tables.into()),
+    ]);
+    files::replace(&path, file.to_string().as_bytes(), Privacy::Public)?;
+    Ok(path)
+}
+
+fn expect_the_same(site: &Site, answers: &[(Answer, DtaPins)]) -> Result {
+    let pinned = client::Config::load(&site.etc("customer.toml")).map_err(failure::config)?;
+    let is_pinned = |dta: &DtaPins| pinned.dtas.iter().any(|one| one.authority == dta.authority);
+    match answers.iter().find(|(_, dta)| !is_pinned(dta)) {
+        None => Ok(()),
+        Some((_, dta)) => Err(conflict(format!(
+            "this login was set up without that D-TA {}; nothing was changed",
+            dta.name
+        ))
+        .remedy_is("add a D-TA with `dta request split` (docs/availability.md)")),
+    }
+}
+
+/// Returns the invitation, or `None` for an administrator who has logged in already.
+fn invite(config: &Config, name: &str) -> Result<Option<String>> {
+    let delivery = Delivery {
+        life: INVITATION_LIFE,
+        by_mail: false,
+    };
+    let order = match login_cli::ask(config, &Order::Show(name.to_owned())) {
+        Err(error) if error.exit() == Exit::Refused => {
+            let person = Person {
+                name: name.to_owned(),
+                groups: Some(vec![ADMINISTRATORS.to_owned()]),
+                ..Person::default()
+            };
+            Order::Add(person, delivery)
+        }
+        Err(error) => return Err(error),
+        Ok(Owner { user, .. }) if !user.is_in(ADMINISTRATORS) => {
+            return Err(
+                conflict(format!("{name} is a user already, and no administrator")).remedy_is(
+                    format!("run `dta user set NAME --add-group {ADMINISTRATORS}`"),
+                ),
+            );
+        }
+        Ok(Owner { devices, .. }) if devices.iter().any(|one| one.last_login.is_some()) => {
+            return Ok(None);
+        }
+        Ok(_) => Order::Invite(name.to_owned(), delivery),
+    };
+    let outcome: Outcome = login_cli::ask(config, &order)?;
+    let url = outcome.invitations.into_iter().find_map(|one| one.url);
+    let url = url.ok_or_else(|| failed("the verifier has made no invitation"))?;
+    Ok(Some(url.0.to_string()))
+}
+
+fn announce(site: &Site, issuer: &Origin, admin: &str, invitation: Option<String>) -> Result {
+    let address = login_console::Config::read(&site.etc("console.toml"))?.url;
+    let (issuer, url) = (issuer.as_str(), address.as_str());
+    if site.is_quiet {
+        return print_json(
+            &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation }),
+        );
+    }
+    console::say(&format!(
+        "\nThe login is at {issuer}, and its console at {url}."
+    ));
+    if let Some(port) = address.url().port().filter(|_| !address.is_https()) {
+        let forward = format!("ssh -L {port}:localhost:{port} THIS-MACHINE");
+        console::say(&format!(
+            "From another machine, reach the console with: {forward}"
+        ));
+    }
+    if site.etc("ca.pem").exists() {
+        let ca = site.etc("ca.pem");
+        print_wrapped(
+            "",
+            &format!("Browsers and applications must trust {}.", ca.display()),
+        );
+    }
+    match invitation {
+        Some(invitation) => console::say(&format!(
+            "\nGive this invitation only to {admin}, who opens it within three days and chooses a PIN:\n\n  {invitation}"
+        )),
+        None => console::say(&format!("{admin} has enrolled already.")),
+    }
+    Ok(())
+}
