@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the package in a fresh Debian under systemd and follows the guide there; then builds it again elsewhere and compares.
+# Installs the package in a fresh Debian under systemd and follows the guides there; then builds it again elsewhere and compares.
 # Needs root. With the argument `install` or `again` it does only that half.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -11,6 +11,7 @@ if [ "${1:-install}" = install ]; then
   debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,postgresql bookworm "$work/debian" >"$work/log" ||
     { tail "$work/log"; exit 1; }
   cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"
+  tests/package/tutorial.sh "$work/debian"
   cat >"$work/debian/etc/systemd/system/inside.service" <<UNIT
 [Unit]
 SuccessAction=exit
