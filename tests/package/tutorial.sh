@@ -54,7 +54,7 @@ for at in "${!machines[@]}"; do
 done
 if [ $# -gt 1 ]; then "${@:2}"; exit; fi
 
-# Stands in for the people at a keyboard. It fails at any question that the tutorial does not show.
+# Stands in for the people at a keyboard. It fails at a question that it does not know.
 cat >"$work/keyboard" <<'KEYS'
 set timeout 180
 set passphrase "a horse that counts to seven\r"

@@ -265,7 +265,10 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
 
     let mut third = found();
     third.answer("by this plan? [y/N] ", "y");
-    for _ in ["ann", "ben"] {
+    for name in ["ann", "ben"] {
+        if name == "ben" {
+            third.answer("then leave the keyboard", "");
+        }
         third
             .answer("Key file [", "")
             .answer("Passphrase for", PASSPHRASE);
@@ -289,6 +292,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
         last.answer("Key file (a number", "")
             .answer("Passphrase for", PASSPHRASE);
         last.answer("Share file, or paper", "");
+        last.answer("Give your share? [y/N] ", "y");
     }
     last.expect("The trial D-TA east is unlocked.");
     assert_eq!(last.end().code, 0);
