@@ -8,6 +8,8 @@ unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 mount -t tmpfs tmpfs /run
 ip link set lo up
 ip address add 192.0.2.10/32 dev lo
+# A bridge of Podman 4.3 changes its hardware address as containers come and go. This tells the other containers.
+echo 1 >/proc/sys/net/ipv4/conf/all/arp_notify
 exec 3>&2
 trap 'report "$BASH_COMMAND" >&3 2>&3' ERR
 report() { tail -n 25 "$log" || true; for name in $(podman ps --all --quiet); do podman logs --names --tail 15 "$name"; done; echo "failed: $1"; }
@@ -23,10 +25,11 @@ guide() {
   commands=$(awk -v heading="$1" -v wanted="$2" '
     /^```/ { block += !open && here && /console/; open = !open; next }
     !open && /^#/ { here = substr($0, index($0, " ") + 1) == heading }
-    open && here && block == wanted { print substr($0, 3) }' "$source/docs/operations/containers.md")
+    open && here && block == wanted && /^# / { print substr($0, 3) }' "$source/docs/operations/containers.md")
   [ -n "$commands" ]
   eval "$commands" >"$log" 2>&1
 }
+guide_toml() { sed -n '/^```toml/,/^```$/ { /=/p }' "$source/docs/operations/containers.md"; }
 # The guide's `docker`, with what a person would type at the prompts.
 docker() {
   [ "$1" = compose ] || { podman "$@"; return; }
@@ -34,7 +37,7 @@ docker() {
     *"tools holder new"* | *"tools unlock"*) set -- "$@" --passphrase-file passphrase ;;
     *"tools ceremony run"*) set -- "$@" --holder-key alice.holder --passphrase-file passphrase ;;
   esac
-  docker-compose "${@:2}" </dev/null
+  docker-compose "${@:2}" </dev/null || return
   # The authority is still sealed here.
   [[ $* != "compose up"* ]] || for name in $(podman ps --quiet --filter label=com.docker.compose.project=dta); do await podman healthcheck run "$name"; done
 }
@@ -68,7 +71,6 @@ sign_in() {
   says "\"preferred_username\":\"$1\"" wiki --header @- "$2/userinfo" <<<"authorization: Bearer $token"
   says '"keys"' wiki "$2/jwks" </dev/null
 }
-secret_in_log() { sed -n 's/.*client secret  *//p' "$log"; }
 
 podman system service --time 0 "$DOCKER_HOST" 2>"$work/service.log" &
 await test -S "$work/podman.sock"
@@ -93,7 +95,7 @@ ok "a D-TA is founded and unlocked with $(docker-compose version --short), and t
 guide "The login on one machine" 1
 await dta user status
 guide "The login on one machine" 2
-secret=$(secret_in_log)
+secret=$(sed -n 's/.*client secret  *//p' "$log")
 enrol alice
 says "tries left" device login --device alice.device --pin-file wrong-pin
 start_wiki --network dta-login-apps
@@ -107,7 +109,7 @@ ok "the portal refuses plain HTTP from the host, pages for a neighbour, and the 
 
 # The guide's two keys for a back channel land in the last table, which is the wiki's.
 docker compose run --rm --entrypoint cp tools /etc/dta/login/verifier.toml . 2>"$log"
-sed -n '/^```toml/,/^```$/ { /=/p }' "$source/docs/operations/containers.md" | tee "$work/backchannel.toml" >>verifier.toml
+guide_toml >>verifier.toml
 printf '%s\n' '[help_desk]' 'group = "helpdesk"' >>verifier.toml
 docker compose run --rm --entrypoint cp tools verifier.toml /etc/dta/login 2>"$log"
 docker compose kill -s HUP verifier 2>"$log"

@@ -2,7 +2,8 @@
 # The last part of containers.sh, whose functions and D-TA it uses: runs the manifest with `podman kube play`.
 #
 # Podman is no cluster. It has no Service, no Ingress and no kubelet, so nginx and this script stand in for them. It also
-# ignores `defaultMode` and `fsGroup`, so this script lays the Secret out as a kubelet does.
+# ignores `defaultMode` and `fsGroup`, so this script lays the Secret out as a kubelet does. Podman's replicas share their
+# volumes and publish their ports, so each of the two pods gets a copy of the manifest, with names of its own.
 
 chmod 711 "$work"
 install -d -o postgres -m 700 "$work/postgres"
@@ -25,12 +26,25 @@ rm -r first
 
 # The network's gateway stands for the node.
 podman network create --subnet 10.244.0.0/16 pods >/dev/null
-sed -e "s|secret: { secretName.*|hostPath: { path: $work/secret, type: Directory }|" -e 's|"10.0.0.0/24"|"10.244.0.1"|' ../kubernetes.yaml >"$work/manifest.yaml"
-address() { podman inspect --format '{{.NetworkSettings.Networks.pods.IPAddress}}' "dta-login-pod-$1-portal"; }
-in_pod() { podman exec "dta-login-pod-$1-verifier" dta "${@:2}" >"$log" 2>&1; }
+secret=$(openssl rand -hex 24)
+sed 's/^/    /' - <(guide_toml) >"$work/wiki.toml" <<TOML
+[[app]]
+id = "wiki"
+secret_sha256 = "$(printf %s "$secret" | sha256sum | cut -c -64)"
+redirect = ["https://wiki.example:9443/callback"]
+TOML
+manifest() {
+  sed -E -e "s|secret: \{ secretName.*|hostPath: { path: $work/secret, type: Directory }|" -e 's|"10.0.0.0/24"|"10.244.0.1"|' \
+    -e 's/replicas: 2/replicas: 1/; /containerPort/d' -e "s/name: (dta-login|sockets|state)\b/&-$1/" \
+    -e "/samples.portal.toml/e cat $work/wiki.toml" ../kubernetes.yaml
+}
+address() { podman inspect --format '{{.NetworkSettings.Networks.pods.IPAddress}}' "dta-login-$1-pod-0-portal"; }
+in_pod() { podman exec "dta-login-$1-pod-0-verifier" dta "${@:2}" >"$log" 2>&1; }
 play() {
-  podman kube play --network pods "$work/manifest.yaml" >"$log" 2>&1
-  for pod in 0 1; do await curl --silent --fail "http://$(address "$pod"):9467/health"; done
+  for pod in 0 1; do
+    manifest "$pod" | podman kube play --network pods - >"$log" 2>&1
+    await curl --silent --fail "http://$(address "$pod"):9467/health"
+  done
   cat >"$work/ingress.conf" <<NGINX
 upstream pods { zone pods 64k; server $(address 0):8080; server $(address 1):8080; }
 $(sed 's|proxy_pass .*|proxy_pass http://pods;|' nginx.conf)
@@ -42,16 +56,12 @@ NGINX
 play
 in_pod 0 user add bob
 enrol bob
-in_pod 1 app add wiki --redirect https://wiki.example:9443/callback
-grep -q "only the database has this change" "$log"
-secret=$(secret_in_log)
-await says '^wiki' podman exec dta-login-pod-0-verifier dta app list
 sign_in bob http://dta-login:8080
 ok "two pods on PostgreSQL let a person in through nginx, and a neighbour redeems the code by the Service's name"
 
-for role in verifier portal; do podman exec "dta-login-pod-0-$role" dta ping "$role" >"$log"; done
+for role in verifier portal; do podman exec "dta-login-0-pod-0-$role" dta ping "$role" >"$log"; done
 in_pod 0 doctor
-in_pod 0 user backup --out /var/lib/dta-login/backup.db
+in_pod 0 user backup --out /var/lib/dta-login/login/backup.db
 for port in 9466 9467; do says '^dta_issuing.* 1$' wiki "http://$(address 0):$port/metrics" </dev/null; done
 # This namespace's public address is on neither list.
 stranger() { curl --silent --show-error --max-time 20 --interface 192.0.2.10 "http://$(address 0):$1"; }
@@ -64,5 +74,7 @@ podman pod rm --all --force >"$log"
 podman volume prune --force >"$log"
 play
 sign_in bob http://dta-login:8080
-ok "new pods without the old ones' disks know the user and the application"
+in_pod 1 user disable bob
+await podman exec wiki grep 'POST /logout' /tmp/logouts
+ok "new pods without the old ones' disks let that person in, and tell the neighbour of a logout"
 as_postgres pg_ctl stop --pgdata "$work/postgres" --mode fast

@@ -45,6 +45,8 @@ services:
     user: dta-proxy
     command: [proxy, --config, "/etc/dta/${DTA_NAME:-east}/proxy.toml"]
     depends_on: [authority]
+    # Podman keeps the networks of Compose apart, so a login on this machine could not reach the port on one of those.
+    network_mode: bridge
     ports: ["${DTA_PORT:-8443}:8443"]
     volumes:
       - etc:/etc/dta:ro

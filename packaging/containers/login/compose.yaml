@@ -52,7 +52,8 @@ services:
     depends_on: [verifier]
     # Set CONSOLE_ADDRESS in the file .env to an address of this machine that only the help desk reaches.
     ports: ["${CONSOLE_ADDRESS:-127.0.0.1}:8444:8444"]
-    networks: [apps]
+    # It calls the login by its public name, and no application needs to reach it.
+    network_mode: bridge
     volumes:
       - ./console:/etc/dta/login:ro
       - run:/run/dta-login:ro
