@@ -3,6 +3,7 @@
 
 #![allow(clippy::print_stdout)]
 
+mod certificate;
 mod demo;
 mod doctor;
 mod guided;

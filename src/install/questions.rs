@@ -1,14 +1,17 @@
 //! Collects the inputs of a setup from flags or prompts. Nothing is written until all are known.
 
-use std::net::{IpAddr, SocketAddr};
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use base::error::conflict;
 use base::{Result, files};
 use ceremony::terminal::{Needed, console};
 use login::settings::Origin;
 use service::config::PublicAuthority;
 use zeroize::Zeroizing;
 
+use super::certificate::Handed;
 use super::failed;
 use super::site::Site;
 
@@ -53,7 +56,7 @@ pub(crate) struct SetupArgs {
 pub(super) struct DtaArgs {
     /// HOST or HOST:PORT, as customers write it in their URL.
     #[arg(long, value_name = "HOST", value_parser = public_authority)]
-    public_authority: Option<PublicAuthority>,
+    pub(super) public_authority: Option<PublicAuthority>,
     /// Create a SoftHSM2 token. For trials only: its keys are stored on this disk.
     #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file"])]
     softhsm: bool,
@@ -106,9 +109,10 @@ pub(super) struct ListenArgs {
     /// Its private key.
     #[arg(long, value_name = "FILE", value_parser = existing)]
     tls_key: Option<PathBuf>,
-    /// Whether a certificate that its service cannot read is copied. Otherwise the doctor names it.
+    /// A guided command copies a certificate that its service cannot read, and refuses an address that is in use. `dta
+    /// setup` leaves both to the operator, since it may be repeated while the service runs.
     #[arg(skip)]
-    pub(super) may_copy: bool,
+    pub(super) is_guided: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -129,7 +133,7 @@ pub(super) struct Answers {
     /// `None` if setup creates a SoftHSM2 token.
     pub(super) pin: Option<Zeroizing<Vec<u8>>>,
     /// The chain and key, or `None` if setup creates them.
-    pub(super) certificate: Option<(PathBuf, PathBuf)>,
+    pub(super) certificate: Option<[Handed; 2]>,
 }
 
 const HOST: Needed = Needed {
@@ -213,8 +217,8 @@ impl ListenArgs {
     pub(super) fn certificate(
         &self,
         site: &Site,
-        user: &str,
-    ) -> Result<Option<(PathBuf, PathBuf)>> {
+        user: &'static str,
+    ) -> Result<Option<[Handed; 2]>> {
         let certificate = match optional(
             self.self_signed,
             &self.tls_cert,
@@ -232,17 +236,30 @@ impl ListenArgs {
             )),
             None => None,
         };
-        match certificate {
-            Some((chain, key)) if self.may_copy => Ok(Some((
-                site.within_reach(&chain, "fullchain.pem", user)?,
-                site.within_reach(&key, "privkey.pem", user)?,
-            ))),
-            in_place => Ok(in_place),
-        }
+        let hand =
+            |file: &Path, copy| Handed::new(site, file, self.is_guided.then_some(copy), user);
+        Ok(certificate
+            .map(|(chain, key)| [hand(&chain, "fullchain.pem"), hand(&key, "privkey.pem")]))
     }
 
     pub(super) fn listen(&self, public: &str) -> Result<SocketAddr> {
-        self.listen.map_or_else(|| usual_address(public), Ok)
+        let address = self.listen.map_or_else(|| usual_address(public), Ok)?;
+        if self.is_guided {
+            expect_free(
+                address,
+                "stop what uses it, or choose another port in the public address",
+            )?;
+        }
+        Ok(address)
+    }
+}
+
+pub(super) fn expect_free(address: SocketAddr, remedy: &str) -> Result {
+    match TcpListener::bind(address) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            Err(conflict(format!("another program listens on {address}")).remedy_is(remedy))
+        }
+        _ => Ok(()),
     }
 }
 

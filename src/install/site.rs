@@ -7,10 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use base::files::{self, Privacy};
-use base::text::LONGEST_FILE;
 use base::{Error, Exit, Result};
 use ceremony::cli::installed::{installed, logins};
-use ceremony::terminal::screens::print_wrapped;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
@@ -77,10 +75,18 @@ impl Site {
         config.is_ok_and(|config| config.module.ends_with("libsofthsm2.so"))
     }
 
+    pub(super) fn proxy(&self) -> Option<proxy::Config> {
+        service::config::load(&self.etc("proxy.toml")).ok()
+    }
+
+    /// The proxy's certificate chain.
+    pub(super) fn chain(&self) -> Option<PathBuf> {
+        self.proxy()?.tls_cert.canonicalize().ok()
+    }
+
     /// The CA that setup has made, while the proxy has the certificate from it.
     pub(super) fn own_ca(&self) -> Option<PathBuf> {
-        let proxy = service::config::load::<proxy::Config>(&self.etc("proxy.toml")).ok()?;
-        let is_own = proxy.tls_cert.canonicalize().ok()? == self.etc("tls.pem");
+        let is_own = self.chain()? == self.etc("tls.pem");
         Some(self.etc("ca.pem")).filter(|ca| is_own && ca.exists())
     }
 
@@ -97,23 +103,6 @@ impl Site {
             reload.map_err(failed)?;
         }
         Ok(())
-    }
-
-    /// Returns `file` if a service that runs as `user` can read it, and otherwise a copy with the name `copy`.
-    pub(super) fn within_reach(&self, file: &Path, copy: &str, user: &str) -> Result<PathBuf> {
-        if !self.is_system || can_read(user, file) {
-            return Ok(file.to_owned());
-        }
-        let (content, copy) = (files::read(file, LONGEST_FILE)?, self.etc(copy));
-        fs::create_dir_all(self.place("etc/dta")).map_err(at(&copy))?;
-        files::replace(&copy, &content, Privacy::Secret)?;
-        self.give(&copy, user)?;
-        let (from, to) = (file.display(), copy.display());
-        let note = format!(
-            "{user} cannot read {from}, so it has a copy. After each renewal, run: cp {from} {to}"
-        );
-        print_wrapped("note: ", &note);
-        Ok(copy)
     }
 
     /// Refuses a file that exists with other content.
@@ -236,7 +225,7 @@ impl Site {
     }
 }
 
-/// Tests access as that user, so that groups, ACLs and parent directories count. The units hide three directories.
+/// Tests access as that user, so that groups, ACLs and parent directories count. The units hide some directories.
 pub(super) fn can_read(user: &str, path: &Path) -> bool {
     let tried = Command::new("setpriv")
         .args([
@@ -250,9 +239,10 @@ pub(super) fn can_read(user: &str, path: &Path) -> bool {
         ])
         .arg(path)
         .status();
-    let is_hidden = ["/home", "/root", "/tmp"]
+    let real = path.canonicalize().unwrap_or_default();
+    let is_hidden = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"]
         .iter()
-        .any(|hidden| path.starts_with(hidden));
+        .any(|hidden| path.starts_with(hidden) || real.starts_with(hidden));
     !is_hidden && !tried.is_ok_and(|status| !status.success())
 }
 

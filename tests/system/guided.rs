@@ -1,8 +1,13 @@
 //! The guided way to a login, under a test directory. `tests/package/tutorial.sh` follows it under systemd.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Stdio;
 
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
 use crate::common::process::{Ran, Server, free_port, wait_for};
@@ -89,6 +94,9 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     let dta = |line: &str| typed(root, line);
     let _dtas = ["east", "west"].map(|name| trial(root, name));
 
+    let renamed = dta("found east --root . --public-authority localhost").failed(6);
+    assert!(renamed.contains("is set up for localhost:"), "{renamed}");
+
     let issuer = format!("https://localhost:{}", free_port());
     let ask = format!("login request {issuer} --root .");
     let request = dta(&ask).ok();
@@ -133,6 +141,12 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     assert!(accept("east", "second --yes").failed(6).contains("--name"));
     accept("east", "second --yes --name second >foreign").ok();
 
+    let refusal = accept("east", "second --yes").failed(6);
+    assert!(
+        refusal.contains("belongs to the customer second"),
+        "{refusal}"
+    );
+
     let console = format!("http://localhost:{}", free_port());
     let begin = |more: &str| {
         dta(&format!(
@@ -150,6 +164,22 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
         assert!(refusal.contains(said), "{refusal}");
         assert!(!root.join("etc/dta/login/verifier.toml").exists());
     }
+    let taken = TcpListener::bind(console.trim_start_matches("http://")).unwrap();
+    assert!(
+        begin("east west --yes")
+            .failed(6)
+            .contains("another program listens")
+    );
+    drop(taken);
+    let own = "--tls-cert etc/dta/east/tls.pem --tls-key etc/dta/east/tls.key";
+    let refusal = dta(&format!(
+        "login start east west --root . --admin alice --yes --console {console} {own}"
+    ))
+    .failed(2);
+    assert!(
+        refusal.contains("would not trust") && refusal.contains("--ca-file"),
+        "{refusal}"
+    );
     begin("east west --yes").failed(WAITING);
     // As if it had been killed before its last file.
     fs::remove_file(root.join("etc/dta/login/console.toml")).unwrap();
@@ -296,4 +326,37 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     }
     last.expect("The trial D-TA east is unlocked.");
     assert_eq!(last.end().code, 0);
+}
+
+#[test]
+fn a_founding_that_is_killed_in_its_ceremony_is_finished_and_verified_by_the_same_command() {
+    for step in ["[12/16]", "[15/16]", "The D-TA exists"] {
+        let directory = directory();
+        let (root, port) = (directory.path(), free_port());
+        let found =
+            format!("found east --public-authority localhost:{port} {SCRIPTED} --new-holder ann");
+        let mut killed = command(root, &found);
+        let mut killed = killed
+            .process_group(0)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(killed.stdout.take().unwrap()).lines();
+        let mut said = String::new();
+        while !said.contains(step) {
+            said += &lines.next().unwrap().unwrap();
+        }
+        kill_process_group(Pid::from_child(&killed), Signal::KILL).unwrap();
+        said.extend(lines.map(Result::unwrap));
+        killed.wait().unwrap();
+
+        let again = typed(root, &found);
+        assert!(
+            (said + &again.stdout).contains("it records every step"),
+            "{step}: {again:?}"
+        );
+        assert!(again.failed(WAITING).contains("not running yet"));
+        let _servers = start_dta(root, "east");
+        assert!(typed(root, &found).ok().contains("east is unlocked"));
+    }
 }

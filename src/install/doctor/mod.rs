@@ -588,7 +588,7 @@ impl Visit<'_> {
         };
         if !can_read(&name, path) {
             let remedy = format!(
-                "let group {name} read it and enter its parent directories, outside /home, /root and /tmp"
+                "let group {name} read it and enter its parent directories, outside /home, /root, /tmp and /var/tmp"
             );
             self.say(
                 Level::Fail,

@@ -1,19 +1,19 @@
 //! `dta customer accept`: registers a login as a customer, and prints the answer to its request.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use base::error::{conflict, refused};
-use base::text::{LONGEST_FILE, blocks};
-use base::{Result, files};
+use base::Result;
+use base::error::conflict;
 use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::screens::{print_hash, print_wrapped};
 use ceremony::terminal::{console, print_json};
-use control::operator::{CustomerListReply, CustomerReport, Op};
+use control::operator::{CustomerListReply, CustomerReport, Op, SigningKeyReport};
 use quorum::Version1;
 use state::{CustomerId, Operation, Policy};
 use wire::api::{Role, Suite};
 
 use super::steps;
+use crate::install::certificate::{certificates_in, has_unknown_issuer};
 use crate::install::site::Site;
 use crate::registration::{Answer, Request};
 
@@ -49,7 +49,15 @@ pub(crate) fn accept(args: &AcceptArgs) -> Result {
     let request = steps::read(&args.request, Request::from_armour)?;
     let site = Site::behind(&args.socket.socket);
     let ca = args.ca_file.clone().or_else(|| site.as_ref()?.own_ca());
-    let ca = ca.as_deref().map(certificates).transpose()?;
+    let chain = site.as_ref().and_then(Site::chain);
+    if chain.is_some_and(|chain| has_unknown_issuer(&chain, ca.as_deref()).unwrap_or(false)) {
+        print_wrapped(
+            "warning: ",
+            "the login would not trust the proxy's certificate. If that is from a private CA, pass the CA's \
+             certificate with --ca-file.",
+        );
+    }
+    let ca = ca.as_deref().map(certificates_in).transpose()?;
     let report = register(args, &request, site.as_ref())?;
     let answer = Answer {
         v: Version1,
@@ -85,14 +93,28 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
         .call::<CustomerListReply>(Op::CustomerList {})?
         .customers;
     let earlier = all.iter().find(|customer| has_key(customer));
-    let name = earlier.map_or(name, |customer| customer.name.clone());
-    if earlier.is_some() {
-        let report: CustomerReport = socket.call(Op::CustomerShow { name: name.clone() })?;
-        // With the default policy, an earlier run was stopped halfway. Any other one is the operator's.
-        if report.policy != Some(Policy::default()) {
-            console::say(&format!("This login is the customer {name} already."));
+    if let Some(CustomerReport { name: owner, .. }) = earlier {
+        let report: CustomerReport = socket.call(Op::CustomerShow {
+            name: owner.clone(),
+        })?;
+        if *owner != name {
+            return Err(conflict(format!(
+                "this request's key belongs to the customer {owner}"
+            ))
+            .remedy_is(format!("if that is this login, pass --name {owner}")));
+        }
+        // With the default policy and these roles, an earlier run was stopped halfway. All else is the operator's.
+        let has_roles = |key: &SigningKeyReport| ROLES.iter().all(|role| key.roles.contains(role));
+        if report.policy != Some(Policy::default()) || !report.signing_keys.iter().all(has_roles) {
+            console::say(&format!(
+                "This login is the customer {name} already, and nothing is changed."
+            ));
             return Ok(report);
         }
+        print_wrapped(
+            "note: ",
+            &format!("The customer {name} exists with this key. Accepting changes its policy."),
+        );
     } else if all.iter().any(|customer| customer.name == name) {
         return Err(conflict(format!("another customer is called {name}"))
             .remedy_is("choose a name for this one with --name"));
@@ -100,7 +122,11 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
 
     describe(request, &name)?;
     let question = "Has the login's operator read the same words to you, and do you accept?";
-    steps::confirm(args.yes, question, "ask them for the request again")?;
+    steps::confirm(
+        args.yes,
+        question,
+        "the same command asks again; if the words differ, ask for the request again",
+    )?;
     if earlier.is_none() {
         socket.call::<CustomerReport>(Op::CustomerAdd {
             name: name.clone(),
@@ -146,15 +172,4 @@ fn describe(request: &Request, name: &str) -> Result {
     }
     print_hash("sha256", &request.hash().0);
     Ok(())
-}
-
-/// Only the certificates, since the file may hold a private key too.
-fn certificates(file: &Path) -> Result<String> {
-    let all = blocks(&files::read_text(file, LONGEST_FILE)?);
-    let all = all.iter().filter(|block| block.label == "CERTIFICATE");
-    match String::from_iter(all.map(|block| block.to_pem().to_string())) {
-        pem if pem.is_empty() => Err(refused(format!("{} holds no certificate", file.display()))
-            .remedy_is("pass the CA's certificate in PEM")),
-        pem => Ok(pem),
-    }
 }

@@ -1,9 +1,13 @@
 //! `dta found`: from an installed package to an unlocked D-TA.
 
+use std::fs::{self, File};
+use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy};
+use base::time::unix_seconds;
 use base::{Error, Exit, Result};
 use ceremony::cli::socket::{SocketArgs, manifest_chain};
 use ceremony::keys::sharefile::ShareFileName;
@@ -12,13 +16,17 @@ use ceremony::terminal::screens::print_wrapped;
 use ceremony::terminal::{Needed, console, print_json};
 use control::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
 use control::operator::{AuthorityState, StatusReport};
+use rustix::io::FdFlags;
 
 use super::TRIAL;
 use super::steps::{self, Dta, heading};
 use crate::install::questions::{DtaArgs, ListenArgs, PlaceArgs, ask, name};
 use crate::install::setup::set_up_dta;
-use crate::install::site::{DTA_USERS, Site};
+use crate::install::site::{DTA_USERS, Site, at};
 
+/// This file exists from the beginning of a ceremony until its records are verified.
+const UNDER_WAY: &str = "founding";
+const RENAMING: &str = "follow \"Another host name\" in /usr/share/doc/dta/operations/install.md";
 const HOLDERS: Needed = Needed {
     what: "the holders",
     instead: "pass --holder-pub for each, or --plan",
@@ -78,9 +86,18 @@ pub(crate) struct FoundArgs {
 }
 
 pub(crate) fn found(mut args: FoundArgs) -> Result {
-    args.listener.may_copy = true;
+    args.listener.is_guided = true;
     let site = args.place.site(&args.name, &DTA_USERS)?;
     let founding = Founding::new(&site, &args)?;
+    if let Some((wanted, proxy)) = args.dta.public_authority.as_ref().zip(site.proxy())
+        && *wanted != proxy.public_authority
+    {
+        let what = format!(
+            "this D-TA is set up for {}; nothing was changed",
+            proxy.public_authority.as_str()
+        );
+        return Err(conflict(what).remedy_is(RENAMING));
+    }
     let is_founded = site.place("var/lib/dta").join("state.db").exists();
     if is_founded {
         console::say(&format!("The D-TA {} has been founded already.", site.name));
@@ -91,6 +108,9 @@ pub(crate) fn found(mut args: FoundArgs) -> Result {
         founding.plan()?;
         heading(3, 5, "the ceremony");
         founding.ceremony()?;
+    }
+    if site.etc(UNDER_WAY).exists() {
+        founding.verify()?;
     }
     heading(4, 5, "the services");
     let target = format!("dta@{}.target", site.name);
@@ -146,19 +166,41 @@ impl<'a> Founding<'a> {
     }
 
     fn set_up(&self) -> Result {
-        // Setup writes the PIN and the certificate last.
-        let proxy = service::config::load::<proxy::Config>(&self.site.etc("proxy.toml"));
-        let is_done = self.site.etc("pin").exists() && proxy.is_ok_and(|it| it.tls_cert.exists());
+        // Setup writes these last.
+        let has_token = !self.site.etc("softhsm2.conf").exists()
+            || !entries(&self.site.place("var/lib/dta-hsm")).is_empty();
+        let is_done = self.site.etc("pin").exists() && has_token && self.site.chain().is_some();
         if is_done && !self.args.dta.has_any() {
             let directory = self.site.place("etc/dta");
             console::say(&format!("It is set up in {}.", directory.display()));
         } else {
             set_up_dta(self.site, &self.args.dta, &self.args.listener)?;
         }
+        self.show_address();
         if self.site.is_trial() {
             print_wrapped("TRIAL: ", TRIAL);
         }
         steps::check(self.site, &["fail"])
+    }
+
+    /// A mistyped name would otherwise show only when the first customer calls.
+    fn show_address(&self) {
+        let Some(proxy) = self.site.proxy() else {
+            return;
+        };
+        let (address, host) = (
+            proxy.public_authority.as_str(),
+            proxy.public_authority.host(),
+        );
+        console::say(&format!("Customers call it at https://{address}."));
+        if (host.as_str(), 0).to_socket_addrs().is_err() {
+            print_wrapped(
+                "warning: ",
+                &format!(
+                    "this machine cannot resolve {host}. If the name is mistyped, {RENAMING}."
+                ),
+            );
+        }
     }
 
     /// Writes the plan unless it exists, shows it, and asks whether to carry it out.
@@ -167,7 +209,7 @@ impl<'a> Founding<'a> {
         let has_flags = !self.args.holders.is_empty() || !self.args.new_holders.is_empty();
         if has_flags || self.args.m.is_some() || !self.plan.exists() {
             let text = self.draft(has_flags)?;
-            match std::fs::read(&self.plan) {
+            match fs::read(&self.plan) {
                 Ok(found) if found == text => {}
                 Ok(_) => {
                     return Err(conflict(format!("{shown} holds another plan")).remedy_is(
@@ -187,7 +229,7 @@ impl<'a> Founding<'a> {
             ),
         );
         let otherwise = format!(
-            "edit or remove {shown}, and run `dta found {}`",
+            "`dta found {}` asks again; for another plan, edit or remove {shown} first",
             self.site.name
         );
         steps::confirm(self.args.yes, "Found the D-TA by this plan?", &otherwise)
@@ -265,7 +307,21 @@ impl<'a> Founding<'a> {
     }
 
     fn ceremony(&self) -> Result {
-        Dta::new("ceremony run")?
+        let marker = self.site.etc(UNDER_WAY);
+        let was_begun = marker.exists();
+        let lock = File::create(&marker).map_err(at(&marker))?;
+        if lock.try_lock().is_err() {
+            return Err(
+                conflict("this D-TA's ceremony is under way in another process")
+                    .remedy_is("let it end, and run the same command again"),
+            );
+        }
+        // The ceremony inherits the lock, since it may outlive this process.
+        rustix::io::fcntl_setfd(&lock, FdFlags::empty()).map_err(failed)?;
+        if was_begun {
+            self.put_leftovers_aside()?;
+        }
+        let ran = Dta::new("ceremony run")?
             .arg(&self.plan)
             .with("--state-dir", [self.site.place("var/lib/dta")])
             .with("--hsm-config", [self.site.etc("hsm.toml")])
@@ -274,13 +330,71 @@ impl<'a> Founding<'a> {
             .with("--holder-key", self.keys.iter().map(|(key, _)| key))
             .with("--passphrase-file", &self.args.passphrase_files)
             .with("--so-pin-file", &self.args.so_pin_file)
-            .run(self.site)?;
+            .run(self.site);
+        // What stands in its way is somebody else's, and must not be taken for leftovers.
+        if ran
+            .as_ref()
+            .is_err_and(|error| error.exit() == Exit::Conflict)
+        {
+            fs::remove_file(&marker).map_err(failed)?;
+        }
+        ran
+    }
+
+    /// A ceremony that fails removes what it has made, but one that is killed cannot.
+    fn put_leftovers_aside(&self) -> Result {
+        let is_ours = |file: &PathBuf| {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            ["manifest.json", "authority.vkey", "transcript.json"].contains(&&*name)
+                || name.starts_with(&format!("{}-", self.site.name))
+                    && (name.ends_with(".share") || name.contains(".paper"))
+        };
+        let mut left = entries(&self.site.place("var/lib/dta"));
+        left.retain(|file| !file.ends_with("lost+found"));
+        left.extend(entries(&self.out).into_iter().filter(is_ours));
+        if left.is_empty() {
+            return Ok(());
+        }
+        let aside = PathBuf::from(format!("{}-stopped-{}", self.site.name, unix_seconds()));
+        files::make_directories(&aside)?;
+        // The state may be on another disk.
+        let moved = Command::new("mv")
+            .arg("-t")
+            .arg(&aside)
+            .arg("--")
+            .args(left)
+            .status();
+        if !moved.is_ok_and(|status| status.success()) {
+            return Err(failed("cannot move away what an earlier ceremony has left"));
+        }
+        let note = format!(
+            "An earlier ceremony was killed before it had founded the D-TA. Its files are now in {}, and its shares \
+             open nothing. It may have left keys on the HSM token too, which the vendor's tool can remove.",
+            aside.display()
+        );
+        print_wrapped("note: ", &note);
+        Ok(())
+    }
+
+    fn verify(&self) -> Result {
+        let marker = self.site.etc(UNDER_WAY);
+        if !self.out.exists() {
+            let what = format!(
+                "the ceremony's records are not verified yet, and {} is not here",
+                self.out.display()
+            );
+            return Err(failed(what).remedy_is(format!(
+                "run this command in the ceremony's directory. If you have verified them by hand, remove {}",
+                marker.display()
+            )));
+        }
         Dta::new("ceremony verify")?
             .with("--transcript", [self.out.join("transcript.json")])
             .with("--manifest", [self.out.join("manifest.json")])
             .with("--vkey", [self.out.join("authority.vkey")])
             .with("--plan", [&self.plan])
-            .run(self.site)
+            .run(self.site)?;
+        fs::remove_file(marker).map_err(failed)
     }
 
     /// Calls one holder after another, until there are enough.
@@ -325,8 +439,7 @@ impl<'a> Founding<'a> {
                 name.set_id.to_string() == status.set.id && usize::from(name.index.get()) == index
             })
         };
-        let files = self.out.read_dir().ok()?.flatten();
-        files.map(|file| file.path()).find(is_it)
+        entries(&self.out).into_iter().find(is_it)
     }
 
     fn announce(&self) -> Result {
@@ -342,6 +455,7 @@ impl<'a> Founding<'a> {
         }
         let kind = if is_trial { "trial D-TA" } else { "D-TA" };
         console::say(&format!("\nThe {kind} {name} is unlocked."));
+        self.show_address();
         print_wrapped(
             "",
             &format!(
@@ -355,6 +469,11 @@ impl<'a> Founding<'a> {
         );
         Ok(())
     }
+}
+
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let all = directory.read_dir().into_iter().flatten().flatten();
+    all.map(|entry| entry.path()).collect()
 }
 
 fn read_holder(file: &Path) -> Result {

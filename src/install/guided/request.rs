@@ -44,6 +44,12 @@ pub(crate) struct RequestArgs {
 pub(super) fn request(args: &RequestArgs) -> Result {
     console::stand_aside();
     let site = args.place.site(&args.name, &LOGIN_USERS)?;
+    if site.etc("authority.toml").exists() {
+        return Err(
+            conflict(format!("a D-TA on this machine is called {}", site.name))
+                .remedy_is("give the login another --name"),
+        );
+    }
     let customer = match &args.customer {
         Some(customer) => customer.clone(),
         None => (args.issuer.host().replace('.', "-").parse())

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy};
-use base::{Exit, Result};
+use base::{Error, Exit, Result};
 use ceremony::terminal::screens::{print_hash, print_wrapped};
 use ceremony::terminal::{Needed, console, print_json};
 use client::config::DtaPins;
@@ -66,7 +66,7 @@ pub(crate) struct StartArgs {
 }
 
 pub(super) fn start(args: &mut StartArgs) -> Result {
-    args.listener.may_copy = true;
+    args.listener.is_guided = true;
     let site = args.place.site(&args.name, &LOGIN_USERS)?;
     if !site.etc(REQUEST_FILE).exists() {
         return Err(usage(format!(
@@ -91,7 +91,13 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     // Setup writes the console's file last.
     if site.etc("console.toml").exists() {
         expect_the_same(&site, &answers)?;
-        console::say("This login is set up already.");
+        print_wrapped(
+            "",
+            &format!(
+                "This login is set up already, so flags change none of its settings. They are in {}.",
+                site.place("etc/dta").display()
+            ),
+        );
     } else {
         let console = Console::of(&args.console, &request.issuer)?;
         heading(1, 4, "the D-TAs");
@@ -100,7 +106,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
         steps::confirm(
             args.yes,
             question,
-            "ask the operators for their answers again",
+            "the same command asks again; if the words differ, ask for that answer again",
         )?;
         heading(2, 4, "this machine");
         let login = Login {
@@ -108,7 +114,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
             customer: &write_customer(&site, &answers)?,
             console: Some(&console),
         };
-        setup::set_up(&site, &args.login, &args.listener, &login)?;
+        setup::set_up(&site, &args.login, &args.listener, &login).map_err(about_the_answers)?;
     }
 
     heading(3, 4, "the services");
@@ -131,6 +137,20 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     heading(4, 4, "the first administrator");
     let invitation = invite(&Config::read(&config)?, &admin)?;
     announce(&site, &request.issuer, &admin, invitation)
+}
+
+/// The usual remedy is to edit `customer.toml`, which the next run would write anew.
+fn about_the_answers(error: Error) -> Error {
+    if !error
+        .remedy()
+        .is_some_and(|remedy| remedy.contains("customer.toml"))
+    {
+        return error;
+    }
+    error.remedy_is(
+        "check that this machine reaches that D-TA at the address above, and run the same command again. If its certificate is from a \
+         private CA, ask its operator for a new answer, by `dta customer accept FILE --ca-file CA`",
+    )
 }
 
 fn read_answers(args: &StartArgs, request: &Request) -> Result<Vec<(Answer, DtaPins)>> {
@@ -242,7 +262,12 @@ fn invite(config: &Config, name: &str) -> Result<Option<String>> {
         Ok(Owner { devices, .. }) if devices.iter().any(|one| one.last_login.is_some()) => {
             return Ok(None);
         }
-        Ok(_) => Order::Invite(name.to_owned(), delivery),
+        Ok(_) => {
+            console::say(&format!(
+                "Any earlier invitation of {name} no longer works."
+            ));
+            Order::Invite(name.to_owned(), delivery)
+        }
     };
     let outcome: Outcome = login_cli::ask(config, &order)?;
     let url = outcome.invitations.into_iter().find_map(|one| one.url);

@@ -99,8 +99,12 @@ pub(super) fn heading(number: usize, of: usize, title: &str) {
 
 /// Reads a text that came from the other side.
 pub(super) fn read<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
-    parse(&files::read(file, LONGEST_ARMOUR as u64)?)
-        .map_err(|error| error.context(format!("cannot use {}", file.display())))
+    let text = files::read(file, LONGEST_ARMOUR as u64)?;
+    if text.is_empty() {
+        return Err(refused(format!("{} is empty", file.display()))
+            .remedy_is("the command that was to write it has failed; ask for the text again"));
+    }
+    parse(&text).map_err(|error| error.context(format!("cannot use {}", file.display())))
 }
 
 /// `otherwise` is what a person who says no can do next.
@@ -145,6 +149,15 @@ pub(super) fn start(
 ) -> Result {
     if site.has_systemd() {
         systemctl(&[&["enable", "--now"], units].concat())?;
+        // A target starts even if one of its services fails.
+        let service = |role| format!("dta-{role}@{}.service", site.name);
+        let started = Command::new("systemctl")
+            .arg("start")
+            .args(roles.iter().map(service))
+            .status();
+        if !started.is_ok_and(|status| status.success()) {
+            return Err(stopped(Exit::Failed));
+        }
         let began = Instant::now();
         while !is_ready() {
             if began.elapsed() > READY_WITHIN {

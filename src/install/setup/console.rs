@@ -1,15 +1,18 @@
 //! The files of a console that is set up together with its login.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::usage;
 use login::settings::Origin;
+use service::listener;
+use service::tls::Oldest;
 use toml::Value;
 
 use super::login::{path, socket};
-use crate::install::questions::{existing, usual_address};
+use crate::install::certificate::{Handed, has_unknown_issuer};
+use crate::install::questions::{existing, expect_free, usual_address};
 use crate::install::site::Site;
 
 pub(in crate::install) const ADMINISTRATORS: &str = "admins";
@@ -53,7 +56,9 @@ impl<'a> Console<'a> {
             return Err(usage("the console must not share the login's host name")
                 .remedy_is("name another with --console"));
         }
-        if args.console_cert.is_none() && !listen.ip().is_loopback() {
+        if let Some((chain, key)) = args.console_cert.as_ref().zip(args.console_key.as_ref()) {
+            listener::certificate(chain, key, Some(&url.host()), Oldest::Tls13)?;
+        } else if !listen.ip().is_loopback() {
             return Err(usage("the console has no certificate").remedy_is(
                 "pass --console-cert and --console-key, or a loopback address as --console-listen behind a reverse proxy",
             ));
@@ -65,7 +70,22 @@ impl<'a> Console<'a> {
             ))
             .remedy_is("give --console or --console-listen a port above 1023"));
         }
+        expect_free(listen, "give the console another port with --console")?;
         Ok(Self { args, listen })
+    }
+
+    /// The console calls the portal that has this certificate chain.
+    pub(super) fn expect_trust_in(&self, chain: &Path) -> Result {
+        if !has_unknown_issuer(chain, self.args.ca_file.as_deref())? {
+            return Ok(());
+        }
+        let what = format!(
+            "the console would not trust the issuer of {}",
+            chain.display()
+        );
+        Err(usage(what).remedy_is(
+            "pass a private CA's certificate with --ca-file, or the whole chain of a public CA as --tls-cert",
+        ))
     }
 
     /// The end of `verifier.toml`.
@@ -96,7 +116,9 @@ impl<'a> Console<'a> {
             ),
         ] {
             if let Some(file) = file {
-                keys.push((key, path(&site.within_reach(file, copy, USER)?)));
+                let file = Handed::new(site, file, Some(copy), USER);
+                file.deliver(site)?;
+                keys.push((key, path(&file.place)));
             }
         }
         site.write_missing(&[site.configuration("console", &keys)])

@@ -13,6 +13,7 @@ use toml::Value;
 use zeroize::Zeroizing;
 
 use super::console::Console;
+use crate::install::certificate::Handed;
 use crate::install::questions::{ListenArgs, LoginArgs};
 use crate::install::site::{Site, VERIFIER, at};
 use crate::request::{failure, wait};
@@ -43,6 +44,9 @@ pub(in crate::install) fn set_up(
         console,
     } = *login;
     let portal = Portal::of(site, args, listener, issuer)?;
+    if let (Some(console), Some([chain, _])) = (console, &portal.given) {
+        console.expect_trust_in(&chain.source)?;
+    }
     let config = client::Config::load(customer).map_err(failure::config)?;
     let key = config
         .key
@@ -199,6 +203,8 @@ pub(super) struct Portal {
     pub(super) texts: [(PathBuf, String); 2],
     /// The host for which setup makes a certificate.
     uncertified: Option<String>,
+    /// Otherwise the chain and the key, if the portal has any.
+    given: Option<[Handed; 2]>,
 }
 
 impl Portal {
@@ -233,7 +239,7 @@ impl Portal {
         ];
         let uncertified = (has_tls && given.is_none()).then(|| issuer.host());
         if has_tls {
-            let (chain, key) = given.unwrap_or_else(|| (site.etc("tls.pem"), site.etc("tls.key")));
+            let [chain, key] = site.tls_files(given.as_ref());
             keys.extend([("tls_cert", path(&chain)), ("tls_key", path(&key))]);
         }
         let mut proxies = Vec::from_iter(args.balancers.iter().map(ToString::to_string));
@@ -253,10 +259,14 @@ impl Portal {
                 site.drop_in("portal", "socket", socket),
             ],
             uncertified,
+            given,
         })
     }
 
     pub(super) fn certify(&self, site: &Site) -> Result {
+        for file in self.given.iter().flatten() {
+            file.deliver(site)?;
+        }
         match &self.uncertified {
             Some(host) if !site.etc("tls.pem").exists() => site.certificate(host, "dta-portal"),
             _ => Ok(()),

@@ -17,6 +17,7 @@ use rcgen::{
 use zeroize::Zeroizing;
 
 use self::login::Login;
+use super::certificate::Handed;
 use super::doctor::{DoctorArgs, doctor};
 use super::failed;
 use super::questions::{Answers, DtaArgs, ListenArgs, SetupArgs};
@@ -68,6 +69,9 @@ pub(super) fn set_up_dta(site: &Site, args: &DtaArgs, listener: &ListenArgs) -> 
         Some(pin) => site.secret("pin", pin, "root")?,
         None => site.software_token()?,
     }
+    for file in answers.certificate.iter().flatten() {
+        file.deliver(site)?;
+    }
     if answers.certificate.is_none() && !site.etc("tls.pem").exists() {
         site.certificate(&answers.public_authority.host(), "dta-proxy")?;
     }
@@ -83,10 +87,7 @@ impl Site {
         let port = self.monitor_port();
         let [monitor, proxy_monitor] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
         let public = || ("public_authority", answers.public_authority.as_str().into());
-        let (chain, key) = answers
-            .certificate
-            .clone()
-            .unwrap_or_else(|| (self.etc("tls.pem"), self.etc("tls.key")));
+        let [chain, key] = self.tls_files(answers.certificate.as_ref());
         let mut texts = vec![
             self.configuration(
                 "hsm",
@@ -153,6 +154,14 @@ impl Site {
             ));
         }
         texts
+    }
+
+    /// Where a listener finds its chain and its key.
+    fn tls_files(&self, given: Option<&[Handed; 2]>) -> [PathBuf; 2] {
+        match given {
+            Some(files) => files.each_ref().map(|file| file.place.clone()),
+            None => [self.etc("tls.pem"), self.etc("tls.key")],
+        }
     }
 
     /// Creates the socket directory the same way as the units do at each start.
