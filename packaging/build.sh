@@ -37,6 +37,7 @@ install -Dm644 systemd/dta.tmpfiles "$root/usr/lib/tmpfiles.d/dta.conf"
 install -Dm644 packaging/needrestart.conf "$root/etc/needrestart/conf.d/dta.conf"
 echo /etc/needrestart/conf.d/dta.conf >"$root/DEBIAN/conffiles"
 install -Dm644 -t "$root/usr/share/dta" packaging/monitoring/{alerts.yml,dashboard.json}
+git ls-files packaging/containers | while read -r file; do install -Dm644 "$file" "$root/usr/share/dta/${file#packaging/}"; done
 git ls-files docs | while read -r file; do install -Dm644 "$file" "$doc/${file#docs/}"; done
 chmod 755 "$doc/examples/request.sh"
 packaging/scripts/book.py "$doc/book"

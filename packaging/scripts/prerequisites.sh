@@ -28,6 +28,9 @@ if [ "${1:-}" = long-tests ]; then
     "debootstrap:/usr/sbin/debootstrap" "iproute2:ip" "qemu-user:qemu-x86_64" "podman:podman" "runc:runc"
     "systemd-container:systemd-nspawn" "mosquitto:/usr/sbin/mosquitto" "mosquitto-clients:mosquitto_pub"
     "slapd:/usr/sbin/slapd" "sasl2-bin:/usr/sbin/saslauthd")
+  # For the compose files and the manifest. Compose calls Docker's client, which talks to Podman.
+  needs+=("docker-compose:docker-compose" "docker.io:docker" "netavark:/usr/lib/podman/netavark"
+    "aardvark-dns:/usr/lib/podman/aardvark-dns" "catatonit:catatonit" "iptables:/usr/sbin/iptables")
   # Other vendors' PKCS#11 modules, and Kryoptic's build dependencies.
   for package in opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd \
     libtss2-tcti-swtpm0 libtss2-tcti-tabrmd0 swtpm dbus libssl-dev pkg-config libclang-14-dev; do

@@ -93,6 +93,9 @@ struct Terms {
     /// Where the application hears that a session has ended.
     #[arg(long, value_name = "URL")]
     backchannel_logout: Option<String>,
+    /// Let that address be plain HTTP on a private network, such as that of a neighbour container.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    plain_backchannel: Option<bool>,
     /// The name that the PIN page shows.
     #[arg(long)]
     name: Option<String>,
@@ -174,6 +177,7 @@ impl Terms {
             redirect: list(self.redirect).unwrap_or(old.redirect),
             logout_redirect: list(self.logout_redirect).unwrap_or(old.logout_redirect),
             backchannel_logout: text(self.backchannel_logout, old.backchannel_logout),
+            plain_backchannel: self.plain_backchannel.unwrap_or(old.plain_backchannel),
             name: text(self.name, old.name),
             groups: list(self.groups).unwrap_or(old.groups),
             scopes: list(self.scopes)
@@ -322,6 +326,7 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
         ("list_claims", !app.list_claims.is_empty()),
         ("refresh_tokens", app.refresh_tokens),
         ("backchannel_logout", app.backchannel_logout.is_some()),
+        ("plain_backchannel", app.plain_backchannel),
     ]
     .into_iter()
     .filter_map(|(key, is_set)| is_set.then_some(key))

@@ -13,8 +13,7 @@ use login::registry::{AppChange, AppCommand};
 use login::settings::{App, Origin};
 use login_server::verifier::operator::{Apps, Order, UNKNOWN_ORDER};
 use login_server::verifier::{Config, Loaded, database};
-use rustix::fs::{Access, access};
-use rustix::io::Errno;
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use toml_edit::{DocumentMut, Table, value};
 
 use super::link::{Common, ask};
@@ -85,8 +84,9 @@ pub(super) fn change(
         config.app.push(new.clone());
         config.id_tokens()?;
     }
-    let in_file = matches!(way, Way::Reload | Way::File(_))
-        || access(&path, Access::WRITE_OK) != Err(Errno::ROFS);
+    // access(2) would not do: it reports a missing permission first, and a pod's user lacks that too.
+    let is_read_only = statvfs(&path).is_ok_and(|at| at.f_flag.contains(StatVfsMountFlags::RDONLY));
+    let in_file = matches!(way, Way::Reload | Way::File(_)) || !is_read_only;
     match in_file {
         true => replace(&path, &text)?,
         false => eprintln!(

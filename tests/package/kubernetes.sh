@@ -60,6 +60,9 @@ sign_in bob http://dta-login:8080
 ok "two pods on PostgreSQL let a person in through nginx, and a neighbour redeems the code by the Service's name"
 
 for role in verifier portal; do podman exec "dta-login-0-pod-0-$role" dta ping "$role" >"$log"; done
+in_pod 1 app add shop --redirect https://shop.example/callback
+grep -q "only the database has this change" "$log"
+await says '^shop' podman exec dta-login-0-pod-0-verifier dta app list
 in_pod 0 doctor
 in_pod 0 user backup --out /var/lib/dta-login/login/backup.db
 for port in 9466 9467; do says '^dta_issuing.* 1$' wiki "http://$(address 0):$port/metrics" </dev/null; done
