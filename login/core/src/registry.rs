@@ -22,7 +22,7 @@ use crate::settings::App;
 use crate::{Error, Login, Result};
 
 const REGISTRY: &str = "applications";
-/// For one application.
+/// For one application, and for one of its keys.
 const MOST_OVERRULED: usize = 32;
 
 /// The keys of an application that differ from their defaults. So a new key disturbs no earlier release until it is set.
@@ -36,6 +36,10 @@ struct Registry {
     /// For each id, digests of what commands have replaced and some file may still say. A copied file never brings those
     /// back. The absence of an application counts as such a state.
     overruled: BTreeMap<String, Vec<String>>,
+    /// The same for each key of those applications. A verifier with a new disk cannot tell otherwise which keys of an
+    /// edited table are stale.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    overruled_values: BTreeMap<String, BTreeMap<String, Vec<String>>>,
 }
 
 /// What one verifier knows of the applications. It keeps this in its state directory.
@@ -142,7 +146,7 @@ impl KnownApps {
     /// The applications whose tables have changed here, and whose change the site has not taken.
     pub fn waiting(&self) -> Vec<String> {
         let mut tried = self.registry.clone();
-        tried.take(self.base(), &self.read, self.is_new_here());
+        tried.take(&self.base(), &self.read, self.is_new_here());
         changed(&self.registry.apps, &tried.apps)
     }
 
@@ -151,8 +155,10 @@ impl KnownApps {
         changed(&self.registry.apps, &self.read)
     }
 
-    fn base(&self) -> &[Table] {
-        self.taken.as_ref().unwrap_or(&self.registry.apps)
+    /// What this machine's tables were before their changes.
+    fn base(&self) -> Vec<Table> {
+        let presumed = || self.registry.presumed_before(&self.read);
+        self.taken.clone().unwrap_or_else(presumed)
     }
 
     fn after(&self, stored: &Registry, change: AppChange<'_>, is_shared: bool) -> Result<Self> {
@@ -203,13 +209,15 @@ impl KnownApps {
             AppChange::Agreed { takes, is_alone } => {
                 let is_disputed = is_alone && self.disputed == Some(self.tables_digest());
                 if takes && !is_disputed {
-                    let base = self.base().to_vec();
+                    let base = self.base();
                     self.take_since(&base, self.is_new_here() || !is_alone);
                 }
                 if !is_alone {
                     // Every file has caught up with the other commands.
                     let behind = self.differing();
                     self.registry.overruled.retain(|id, _| behind.contains(id));
+                    let values = &mut self.registry.overruled_values;
+                    values.retain(|id, _| behind.contains(id));
                 }
             }
             AppChange::Apply => {
@@ -246,16 +254,42 @@ impl Registry {
         }
         self.merge(id, old.as_ref(), new.as_ref());
         if files_may_lag && old != new {
-            let (states, left) = (self.overruled.entry(id.clone()).or_default(), digest(&old));
-            if !states.contains(&left) {
-                states.push(left);
-            }
-            if states.len() > MOST_OVERRULED {
-                // The first is the one that the files most likely have.
-                states.remove(1);
+            remember(self.overruled.entry(id.clone()).or_default(), digest(&old));
+        }
+        if let Some(old) = old.as_ref().filter(|_| files_may_lag) {
+            let new = new.unwrap_or_default();
+            for key in old.keys().chain(new.keys()) {
+                if old.get(key) != new.get(key) {
+                    let values = self.overruled_values.entry(id.clone()).or_default();
+                    remember(
+                        values.entry(key.clone()).or_default(),
+                        digest(&old.get(key)),
+                    );
+                }
             }
         }
         Ok(())
+    }
+
+    /// For a new disk: the applications in force, but with whatever these `tables` still say against a command.
+    fn presumed_before(&self, tables: &[Table]) -> Vec<Table> {
+        let mut before = self.apps.clone();
+        for table in tables {
+            let id = id_of(table);
+            let Some(overruled) = self.overruled_values.get(id) else {
+                continue;
+            };
+            // An application that a command has removed stays so, whatever its table says.
+            let mut earlier = find(&before, id).unwrap_or(table).clone();
+            for (key, values) in overruled {
+                if values.contains(&digest(&table.get(key))) {
+                    earlier.remove(key);
+                    earlier.extend(table.get(key).map(|value| (key.clone(), value.clone())));
+                }
+            }
+            put(&mut before, id, Some(earlier));
+        }
+        before
     }
 
     /// Takes what has changed from `old` to `new`, and returns those ids. A copy of another machine's file undoes no
@@ -290,6 +324,16 @@ impl Registry {
             let differs = |(key, value): &(String, Value)| old.get(key) != Some(value);
             table.extend(new.clone().into_iter().filter(differs));
         }
+    }
+}
+
+fn remember(digests: &mut Vec<String>, overruled: String) {
+    if !digests.contains(&overruled) {
+        digests.push(overruled);
+    }
+    if digests.len() > MOST_OVERRULED {
+        // The first is the one that the files most likely have.
+        digests.remove(1);
     }
 }
 

@@ -110,6 +110,34 @@ fn a_copied_file_and_a_new_disk_undo_no_command() {
 }
 
 #[test]
+fn a_table_that_is_edited_on_a_new_disk_brings_back_no_secret_and_no_application() {
+    let with_secret = |groups| App {
+        public: false,
+        secret_sha256: Some(crate::random()),
+        ..app("shop", groups)
+    };
+    let (world, tables) = (World::on_postgres(), [with_secret(&[]), app("old", &[])]);
+    let (mut one, changed) = (world.start_with(&tables), with_secret(&["staff"]));
+    world.command(&mut one, Some(tables[0].clone()), Some(changed.clone()));
+    world.command(&mut one, Some(tables[1].clone()), None);
+    let mut edited = tables.map(|app| App {
+        name: Some("Named".to_owned()),
+        ..app
+    });
+    let mut fresh = world.start_with(&edited);
+    assert_eq!(world.sync(&mut fresh, AGREED), "shop:staff");
+    let shop = fresh.apps().remove(0);
+    assert_eq!(shop.name.as_deref(), Some("Named"));
+    assert_eq!(shop.secret_sha256, changed.secret_sha256);
+
+    edited[0].groups = vec!["buyers".to_owned()];
+    assert_eq!(
+        world.sync(&mut world.start_with(&edited), AGREED),
+        "shop:buyers"
+    );
+}
+
+#[test]
 fn a_start_takes_only_what_has_changed_while_the_verifier_was_stopped() {
     let (world, tables) = (World::new(), [app("shop", &[])]);
     let (mut other, stopped) = (world.start_with(&tables), world.start_with(&tables));
