@@ -326,6 +326,10 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     }
     last.expect("The trial D-TA east is unlocked.");
     assert_eq!(last.end().code, 0);
+
+    fs::rename(root.join("var/lib/dta/east"), root.join("unmounted")).unwrap();
+    let refusal = typed(root, "found east --root . --yes").failed(6);
+    assert!(refusal.contains("has run before"), "{refusal}");
 }
 
 #[test]

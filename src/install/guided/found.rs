@@ -102,6 +102,7 @@ pub(crate) fn found(mut args: FoundArgs) -> Result {
     if is_founded {
         console::say(&format!("The D-TA {} has been founded already.", site.name));
     } else {
+        expect_no_past(&site)?;
         heading(1, 5, "this machine");
         founding.set_up()?;
         heading(2, 5, "the holders and the plan");
@@ -123,6 +124,21 @@ pub(crate) fn found(mut args: FoundArgs) -> Result {
     }
     steps::check(&site, &["warn", "fail"])?;
     founding.announce()
+}
+
+/// Only an authority that has run writes an anchor. So its state is lost, or its disk is not mounted.
+fn expect_no_past(site: &Site) -> Result {
+    let Ok(config) = service::config::load::<authority::Config>(&site.etc("authority.toml")) else {
+        return Ok(());
+    };
+    if entries(&config.anchor_dir).is_empty() {
+        return Ok(());
+    }
+    let (name, state) = (&site.name, config.state_dir.display());
+    Err(conflict(format!(
+        "the D-TA {name} has run before, but {state} has no state.db"
+    ))
+    .remedy_is("mount its disk, or restore it from a backup (docs/ceremony/restore.md)"))
 }
 
 struct Founding<'a> {
@@ -308,7 +324,10 @@ impl<'a> Founding<'a> {
 
     fn ceremony(&self) -> Result {
         let marker = self.site.etc(UNDER_WAY);
-        let was_begun = marker.exists();
+        if let Some(file) = self.leftovers().first().filter(|_| !marker.exists()) {
+            return Err(conflict(format!("{} exists already", file.display()))
+                .remedy_is("find out whose it is. Move it away, or name another --out"));
+        }
         let lock = File::create(&marker).map_err(at(&marker))?;
         if lock.try_lock().is_err() {
             return Err(
@@ -318,10 +337,8 @@ impl<'a> Founding<'a> {
         }
         // The ceremony inherits the lock, since it may outlive this process.
         rustix::io::fcntl_setfd(&lock, FdFlags::empty()).map_err(failed)?;
-        if was_begun {
-            self.put_leftovers_aside()?;
-        }
-        let ran = Dta::new("ceremony run")?
+        self.put_leftovers_aside()?;
+        Dta::new("ceremony run")?
             .arg(&self.plan)
             .with("--state-dir", [self.site.place("var/lib/dta")])
             .with("--hsm-config", [self.site.etc("hsm.toml")])
@@ -330,19 +347,11 @@ impl<'a> Founding<'a> {
             .with("--holder-key", self.keys.iter().map(|(key, _)| key))
             .with("--passphrase-file", &self.args.passphrase_files)
             .with("--so-pin-file", &self.args.so_pin_file)
-            .run(self.site);
-        // What stands in its way is somebody else's, and must not be taken for leftovers.
-        if ran
-            .as_ref()
-            .is_err_and(|error| error.exit() == Exit::Conflict)
-        {
-            fs::remove_file(&marker).map_err(failed)?;
-        }
-        ran
+            .run(self.site)
     }
 
-    /// A ceremony that fails removes what it has made, but one that is killed cannot.
-    fn put_leftovers_aside(&self) -> Result {
+    /// What is there of the files that a ceremony writes.
+    fn leftovers(&self) -> Vec<PathBuf> {
         let is_ours = |file: &PathBuf| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             ["manifest.json", "authority.vkey", "transcript.json"].contains(&&*name)
@@ -350,8 +359,13 @@ impl<'a> Founding<'a> {
                     && (name.ends_with(".share") || name.contains(".paper"))
         };
         let mut left = entries(&self.site.place("var/lib/dta"));
-        left.retain(|file| !file.ends_with("lost+found"));
         left.extend(entries(&self.out).into_iter().filter(is_ours));
+        left
+    }
+
+    /// A ceremony that fails removes what it has made, but one that is killed cannot.
+    fn put_leftovers_aside(&self) -> Result {
+        let left = self.leftovers();
         if left.is_empty() {
             return Ok(());
         }
@@ -473,6 +487,7 @@ impl<'a> Founding<'a> {
 
 fn entries(directory: &Path) -> Vec<PathBuf> {
     let all = directory.read_dir().into_iter().flatten().flatten();
+    let all = all.filter(|entry| entry.file_name() != "lost+found");
     all.map(|entry| entry.path()).collect()
 }
 
