@@ -110,6 +110,8 @@ impl Place {
 
     pub fn checkpoint(&self, log: &Log) {
         log.checkpoint(|text| self.node.sign(text)).unwrap();
+        // The log itself waits only briefly for them, which is not enough on a busy disk.
+        assert!(log.wait_for_tiles(std::time::Duration::from_secs(60)));
     }
 
     /// Closes the shard and starts the next. Retries if a busy disk makes that too slow, as the authority does.

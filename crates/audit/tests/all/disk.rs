@@ -72,7 +72,7 @@ fn a_full_disk_stops_issuing_takes_the_lock_event_and_goes_on_when_there_is_spac
     log.append_blocking(locked()).unwrap();
     // There is room for a checkpoint, and the tiles must not take it.
     disk.again("size=560k");
-    place.checkpoint(&log);
+    log.checkpoint(|text| place.node.sign(text)).unwrap();
     drop(log);
     let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
     assert_eq!(report.signed, issued + 2);
