@@ -53,24 +53,19 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
             let socket = verifier::Config::read(&path)?.operator_socket;
             knock(role, socket.display(), wait(connect_unix(&socket))?)?;
         }
-        "portal" => {
-            let address = portal::Config::read(&path)?.listen;
-            knock(role, address, connect_tcp(address))?;
-        }
-        "console" => {
-            let address = login_console::Config::read(&path)?.listen;
-            knock(role, address, connect_tcp(address))?;
-        }
-        _ => {
-            let address = load::<proxy::Config>(&path)?.listen;
-            knock(role, address, connect_tcp(address))?;
-        }
+        "portal" => knock_at(role, portal::Config::read(&path)?.listen)?,
+        "console" => knock_at(role, login_console::Config::read(&path)?.listen)?,
+        _ => knock_at(role, load::<proxy::Config>(&path)?.listen)?,
     }
     if *json {
         return print_json(&serde_json::json!({ "alive": true }));
     }
     println!("dta {role} answers");
     Ok(())
+}
+
+pub(super) fn knock_at(role: &str, address: SocketAddr) -> Result {
+    knock(role, address, connect_tcp(address))
 }
 
 /// The kernel accepts connections even for a frozen process. Only a live one rejects input that is neither TLS nor HTTP.

@@ -56,7 +56,7 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
     for (step, keyboard) in steps.iter().zip(["--passphrase-file pass", "", alice]) {
         typed(root, &format!("{step} {keyboard}")).ok();
     }
-    let _servers = ["hsm", "authority", "proxy"].map(|role| {
+    let [_hsm, _authority, proxy] = ["hsm", "authority", "proxy"].map(|role| {
         let line = format!("{role} --config etc/dta/east/{role}.toml");
         assert_ne!(typed(root, &format!("ping {line}")).code, 0);
         let mut start = command(root, &line);
@@ -90,6 +90,13 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
             .stdout
             .contains("it is issuing")
     });
+    let misses_the_proxy = || {
+        let doctor = typed(root, "doctor --root .");
+        doctor.stdout.contains("no proxy answers on")
+    };
+    assert!(!misses_the_proxy());
+    drop(proxy);
+    assert!(misses_the_proxy());
 }
 
 #[test]

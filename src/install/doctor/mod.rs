@@ -28,7 +28,7 @@ use service::link::clock_warning;
 use service::process::free_bytes;
 
 use super::site::can_read;
-use super::{failed, units};
+use super::{failed, ping, units};
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -193,6 +193,12 @@ impl Visit<'_> {
         }
         if let Some(authority) = &authority {
             self.authority(authority);
+            if let Some(proxy) = proxy.filter(|_| authority.operator_socket.exists())
+                && let Err(error) = ping::knock_at("proxy", proxy.listen)
+            {
+                let remedy = "customers get nothing until it answers; start it, or check its log";
+                self.say(Level::Warn, "service", error, remedy);
+            }
         }
     }
 
