@@ -319,10 +319,10 @@ pub(super) fn status(
         println!("lists     {FEW_LISTS}");
     }
     for (name, trouble) in dtas {
-        println!(
-            "D-TA      {name}: {}",
-            trouble.as_deref().unwrap_or("answers")
-        );
+        let state = trouble.as_deref().unwrap_or("answers");
+        let unnamed = state.strip_prefix(&format!("D-TA {name}"));
+        let state = unnamed.map_or(state, |rest| rest.trim_start_matches([':', ' ']));
+        println!("D-TA      {name}: {state}");
     }
     if !unapplied.is_empty() {
         println!("warning   {}", not_in_force(unapplied));
