@@ -21,7 +21,8 @@ const ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Re
 
 /// Show what a login asks for, register it as a customer, and print the answer for it.
 ///
-/// The answer holds no secret. Run again, the command changes nothing and prints the same answer.
+/// The answer holds no secret. Run again, the command prints the same answer. It changes nothing then, unless the
+/// customer has the default policy: it takes that for a run that was stopped halfway, and asks again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta customer accept login.request > east.answer")]
 pub(crate) struct AcceptArgs {
@@ -149,7 +150,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
     console::say(&format!("The customer {} is registered.", name()));
     // No earlier backup has the new master key. The answer is due whether or not this one succeeds.
     if site.is_none_or(|site| steps::back_up(site).is_err()) {
-        print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
+        steps::ask_for_backup();
     }
     socket.call(Op::CustomerShow { name: name() })
 }

@@ -151,13 +151,11 @@ pub(super) fn start(
         systemctl(&[&["enable", "--now"], units].concat())?;
         // A target starts even if one of its services fails.
         let service = |role| format!("dta-{role}@{}.service", site.name);
-        let started = Command::new("systemctl")
-            .arg("start")
-            .args(roles.iter().map(service))
-            .status();
-        if !started.is_ok_and(|status| status.success()) {
-            return Err(stopped(Exit::Failed));
-        }
+        succeed(
+            Command::new("systemctl")
+                .arg("start")
+                .args(roles.iter().map(service)),
+        )?;
         let began = Instant::now();
         while !is_ready() {
             if began.elapsed() > READY_WITHIN {
@@ -189,7 +187,7 @@ pub(super) fn start(
 /// Backs a D-TA up as its timer does.
 pub(super) fn back_up(site: &Site) -> Result {
     if !site.has_systemd() {
-        print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
+        ask_for_backup();
         return Ok(());
     }
     systemctl(&["start", &format!("dta-backup@{}.service", site.name)])?;
@@ -202,9 +200,17 @@ pub(super) fn back_up(site: &Site) -> Result {
     Ok(())
 }
 
+pub(super) fn ask_for_backup() {
+    print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
+}
+
 fn systemctl(words: &[&str]) -> Result {
     print_wrapped("$ systemctl ", &words.join(" "));
-    match Command::new("systemctl").args(words).status() {
+    succeed(Command::new("systemctl").args(words))
+}
+
+fn succeed(command: &mut Command) -> Result {
+    match command.status() {
         Ok(status) if status.success() => Ok(()),
         _ => Err(stopped(Exit::Failed)),
     }
