@@ -14,6 +14,7 @@ mod tests;
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::task::block_in_place;
 
@@ -204,6 +205,21 @@ impl Session<'_> {
     pub fn foresee(&self, queries: impl FnOnce()) {
         if let Link::Postgres(session) = &self.link {
             session.foresee(queries);
+        }
+    }
+
+    /// Leaves an answer of the server with this connection, so that its next users need not ask again.
+    pub fn leave_note(&self, note: Vec<Value>, until: Instant) {
+        if let Link::Postgres(session) = &self.link {
+            session.leave_note(note, until);
+        }
+    }
+
+    /// What [`Self::leave_note`] has left, while it holds. Only a busy pool of direct connections to PostgreSQL has notes.
+    pub fn note(&self) -> Option<Vec<Value>> {
+        match &self.link {
+            Link::Sqlite(_) => None,
+            Link::Postgres(session) => session.note(),
         }
     }
 

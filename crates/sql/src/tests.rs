@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Barrier};
 use std::thread::scope;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -278,6 +279,22 @@ fn a_pooler_is_noticed_and_no_setting_stays_behind_it() {
         let [inside, outside] = [inside, patience()].map(Result::unwrap);
         assert_eq!(inside, [Value::Text("15s".to_owned())]);
         assert_eq!(outside, [Value::Text("0".to_owned())]);
+    }
+}
+
+#[test]
+fn a_note_stays_with_its_direct_connection_and_serves_only_a_busy_pool_in_time() {
+    let note = vec![Value::Integer(7)];
+    let later = Instant::now() + Duration::from_secs(3_600);
+    let (behind, _pooler) = pooled();
+    for (database, found) in [(on_postgres(Cluster::shared()), 1), (behind, 0)] {
+        database.session().unwrap().leave_note(note.clone(), later);
+        assert_eq!(database.session().unwrap().note(), None);
+        let crowd = [(); 8].map(|()| database.session().unwrap());
+        let notes = || Vec::from_iter(crowd.iter().filter_map(Session::note));
+        assert_eq!(notes(), vec![note.clone(); found]);
+        crowd[0].leave_note(note.clone(), Instant::now());
+        assert!(notes().is_empty());
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::sync::lock;
 
 /// How many commits go together. With fewer sessions than that in use, no commit waits.
-const COMPANY: usize = 8;
+pub(super) const COMPANY: usize = 8;
 const LONGEST_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Default)]

@@ -1,7 +1,8 @@
 //! One connection. Whoever uses it also drives its socket, so no answer has to pass from thread to thread.
 
+use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::sync::lock;
 use tokio::runtime::{Builder, Runtime};
@@ -14,6 +15,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, Error};
 use super::address::OUR_NAME;
 use super::statement::Prepared;
 use super::{RUNTIME, Server};
+use crate::Value;
 
 /// For each host. The driver's own limit covers only TCP, and a frozen server still accepts.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
@@ -49,6 +51,8 @@ pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) route: Route,
     pub(super) prepared: Prepared,
+    /// What its last user has left for the next, and until when that holds.
+    pub(super) note: RefCell<Option<(Vec<Value>, Instant)>>,
     /// The server's last warning.
     pub(super) warning: Arc<Mutex<Option<String>>>,
     pub(super) driver: Driver,
@@ -98,6 +102,7 @@ impl Connection {
                 client,
                 route,
                 prepared: Prepared::default(),
+                note: RefCell::default(),
                 warning,
                 driver: Driver {
                     running: Some((runtime, task)),

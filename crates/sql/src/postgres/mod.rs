@@ -14,7 +14,7 @@ mod trust;
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::sync::lock;
 use deadpool::managed::Object;
@@ -25,7 +25,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, RowStream};
 
 pub use self::address::{Address, Server};
-use self::company::Company;
+use self::company::{COMPANY, Company};
 use self::connection::Connection;
 pub(crate) use self::connection::Route;
 use self::foresight::{Foresight, Rows};
@@ -253,6 +253,18 @@ impl Session<'_> {
         let before = std::mem::replace(&mut self.foresight.borrow_mut().is_looking, true);
         queries();
         self.foresight.borrow_mut().is_looking = before;
+    }
+
+    /// Behind a pooler, the next query may reach another server.
+    pub(crate) fn leave_note(&self, note: Vec<Value>, until: Instant) {
+        if self.connection().route == Route::Direct {
+            self.connection().note.replace(Some((note, until)));
+        }
+    }
+
+    pub(crate) fn note(&self) -> Option<Vec<Value>> {
+        let (note, until) = self.connection().note.borrow().clone()?;
+        (Instant::now() < until && self.database.pool.users() >= COMPANY).then_some(note)
     }
 
     pub(crate) fn each<E: From<Error>>(

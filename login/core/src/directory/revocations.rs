@@ -75,7 +75,7 @@ impl Login<'_> {
         dry_run: bool,
     ) -> Result<Vec<(User, DeviceView)>> {
         let end = if dry_run { End::RollBack } else { End::Commit };
-        self.store.transaction(Access::Exclusive, end, || {
+        let ended = self.store.transaction(Access::Exclusive, end, || {
             self.store.end_sessions(Sessions::BegunUntil(to))?;
             self.store.end_codes(Codes::MadeUntil(to))?;
             self.store.draw_epoch()?;
@@ -92,7 +92,10 @@ impl Login<'_> {
                 ended.extend(shown.map(|device| (user.clone(), device)));
             }
             Ok(ended)
-        })
+        });
+        // The operator's next invitation must lead to the new page.
+        self.store.outlast_heads();
+        ended
     }
 
     /// Blocks the devices that this D-TA lists. A whole list also frees those that it no longer names.

@@ -1,6 +1,7 @@
 //! Makes and opens the database in PostgreSQL, which several verifiers share.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use base::Hex;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,9 @@ use crate::error::OTHER_ERA;
 use crate::ids::Era;
 use crate::settings::Settings;
 use crate::{Error, Result, unless_refused};
+
+/// The longest that a head serves further decisions.
+const HEAD_LIFE: Duration = Duration::from_millis(100);
 
 macro_rules! era {
     () => {
@@ -150,35 +154,56 @@ impl Store<'_> {
     /// clock.
     pub(super) fn cluster_head(&self) -> Result<Head> {
         let sql = concat!(
-            "SELECT floor(extract(epoch FROM clock_timestamp()))::bigint, ",
+            "SELECT floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint, ",
             era!(),
             ", generation, epoch, needs, pg_is_in_recovery()::integer FROM meta"
         );
-        let read = |row: &[sql::Value]| {
-            let (era, needs): (String, i64) = (column(row, 1)?, column(row, 4)?);
-            if needs > VERSION {
-                return Err(Error::Unusable {
-                    what: format!(
-                        "the database needs a program for version {needs}, but this one supports up to {VERSION}"
-                    ),
-                    remedy: "upgrade this machine too",
-                });
-            }
-            if column(row, 5)? {
-                return Err(Error::Broken(
-                    "the database's server is a standby".to_owned(),
-                ));
-            }
-            let hash = base::sha256(era.as_bytes()).0;
-            self.era.replace(era);
-            Ok(Head {
-                now: column(row, 0)?,
-                era: Era(Hex(std::array::from_fn(|at| hash[at]))),
-                generation: column(row, 2)?,
-                epoch: column(row, 3)?,
-            })
-        };
-        self.rows(sql, &[], read)?.pop().ok_or_else(no_meta)
+        let asked = Instant::now();
+        let mut rows = self.rows(sql, &[], |row| Ok(row.to_vec()))?;
+        let row = rows.pop().ok_or_else(no_meta)?;
+        let (head, life) = (self.head_in(&row)?, life_of_head(column(&row, 0)?));
+        self.sql.leave_note(row, asked + life);
+        Ok(head)
+    }
+
+    /// Under load, the head that this connection has just read serves again, which saves two round trips in five. The
+    /// decision is then like one that began a moment earlier, and its transactions check the era as always.
+    pub(super) fn recent_head(&self, era: Era, anchored: i64) -> Result<Head> {
+        let noted = self.sql.note().map(|row| self.head_in(&row)).transpose()?;
+        let noted = noted.filter(|head| head.era == era && head.generation >= anchored);
+        noted.map_or_else(|| self.cluster_head(), Ok)
+    }
+
+    /// Returns when every verifier's next decision will see what has been committed so far.
+    pub(crate) fn outlast_heads(&self) {
+        if self.is_shared() {
+            std::thread::sleep(HEAD_LIFE);
+        }
+    }
+
+    fn head_in(&self, row: &[sql::Value]) -> Result<Head> {
+        let (era, needs): (String, i64) = (column(row, 1)?, column(row, 4)?);
+        if needs > VERSION {
+            return Err(Error::Unusable {
+                what: format!(
+                    "the database needs a program for version {needs}, but this one supports up to {VERSION}"
+                ),
+                remedy: "upgrade this machine too",
+            });
+        }
+        if column(row, 5)? {
+            return Err(Error::Broken(
+                "the database's server is a standby".to_owned(),
+            ));
+        }
+        let hash = base::sha256(era.as_bytes()).0;
+        self.era.replace(era);
+        Ok(Head {
+            now: column::<i64>(row, 0)? / 1_000,
+            era: Era(Hex(std::array::from_fn(|at| hash[at]))),
+            generation: column(row, 2)?,
+            epoch: column(row, 3)?,
+        })
     }
 
     /// The open transaction fails unless [`Self::cluster_head`] would find the same era again.
@@ -228,5 +253,22 @@ impl Store<'_> {
         // A schema with the role's name comes first in the search path as soon as it exists.
         let sql = "SELECT (count(*) > 0)::integer FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) AND tablename = 'meta'";
         self.value(sql, &[])
+    }
+}
+
+/// It ends with the server's second, so the time of a decision is never behind that of an earlier one.
+fn life_of_head(server_millis: i64) -> Duration {
+    let left = 999 - server_millis.rem_euclid(1_000);
+    HEAD_LIFE.min(Duration::from_millis(left.unsigned_abs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_head_never_serves_in_the_next_second() {
+        let lives = [5_000, 5_899, 5_950, 5_999].map(|millis| life_of_head(millis).as_millis());
+        assert_eq!(lives, [100, 100, 49, 0]);
     }
 }

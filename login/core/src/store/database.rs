@@ -149,9 +149,10 @@ impl Database {
         // First, because a commit raises the anchor after the database.
         let anchored = home.generation();
         let mut store = self.unwatched()?;
+        let era = lock(&self.key).0;
         let head = match self.is_shared() {
-            true => store.cluster_head()?,
-            false => store.file_head(lock(&self.key).0)?,
+            true => store.recent_head(era, anchored)?,
+            false => store.file_head(era)?,
         };
         if head.generation < anchored {
             return Err(match self.is_shared() {

@@ -170,6 +170,15 @@ fn older_files_of_the_server_are_noticed_after_another_verifier_has_worked_on_th
 }
 
 #[test]
+fn a_busy_verifier_knows_the_new_page_when_the_cleaning_has_returned() {
+    let world = World::new();
+    let _others = [(); 8].map(|()| world.login());
+    let before = world.login().page();
+    world.login().clean(0, 1, false).unwrap();
+    assert_ne!(world.login().page(), before);
+}
+
+#[test]
 fn a_verifier_that_differs_deletes_no_event() {
     let mut world = World::new();
     world.user("alice");
