@@ -8,10 +8,11 @@
 //! No branch and no address depends on the scalar. Every step reads the whole table, and blst's addition handles
 //! infinity and equal points without a branch. `tests/all/timing.rs` measures it.
 
+use std::hint::black_box;
 use std::sync::LazyLock;
 
 use ::blst::{blst_p1, blst_p1_affine, blst_scalar, limb_t};
-use subtle::{Choice, ConstantTimeEq};
+use subtle::Choice;
 
 use super::blst_ffi as ffi;
 use super::blst_halves::{BETA, halves};
@@ -99,14 +100,18 @@ impl Comb {
         let turned = is_positive(self.teeth - 1) ^ 1;
         let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ turned) << tooth);
         let wanted = bits.fold(0, |index, bit| index | bit);
-        // Each choice passes a barrier to the optimiser. In the loop below, that would slow the copying.
-        let mut masks = [0; 1 << (MOST_TEETH - 1)];
-        for (index, mask) in (0_u8..).zip(&mut masks[..self.table.len()]) {
-            *mask = mask_of(index.ct_eq(&wanted));
+        let mut masks: [limb_t; 1 << (MOST_TEETH - 1)] = [0; _];
+        let masks = &mut masks[..self.table.len()];
+        for (index, mask) in (0..).zip(&mut *masks) {
+            // Only zero borrows from the top bit.
+            let difference: limb_t = index ^ limb_t::from(wanted);
+            *mask = (difference.wrapping_sub(1) >> (limb_t::BITS - 1)).wrapping_neg();
         }
+        // Behind this barrier, the optimiser cannot know that a mask selects, so it has no reason to branch.
+        let masks = black_box(masks);
         let mut entry = blst_p1_affine::default();
         for (candidate, mask) in self.table.iter().zip(masks) {
-            take_in(&mut entry, candidate, mask);
+            take_in(&mut entry, candidate, *mask);
         }
         entry.y = ffi::fp_neg_if(&entry.y, Choice::from(turned));
         entry
