@@ -21,9 +21,17 @@ use serde::Serialize;
 /// With fewer, no command takes long enough to hold up a login.
 const MANY_DEVICES: usize = 100_000;
 
+/// Its name, and what one caller does again and again.
+type Work = (&'static str, fn(&Scene, &Phone, &mut Visitor));
+
+const CODE_FLOW: Work = ("code flow", |scene, phone, browser| {
+    browser.cookies.clear();
+    phone.code_flow(browser, &scene.secret).unwrap();
+});
+
 #[derive(Parser)]
 struct Args {
-    /// An earlier `dta`, to measure in the same run. It needs a release with PostgreSQL for that database.
+    /// An earlier `dta`, which takes turns with this one. It needs a release with PostgreSQL for that database.
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
     #[arg(long, value_delimiter = ',', default_value = "sqlite,postgres", value_parser = ["sqlite", "postgres"])]
@@ -33,16 +41,19 @@ struct Args {
     /// For each device, over 90 days.
     #[arg(long, default_value_t = 26)]
     events: usize,
-    /// For each load.
-    #[arg(long, default_value_t = 8)]
+    /// For each round of a load.
+    #[arg(long, default_value_t = 2)]
     seconds: u64,
+    /// Each row shows the round with the median cost at the verifier.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
     /// On PostgreSQL. Each has a portal, and the callers are spread over them.
     #[arg(long, default_value_t = 1)]
     verifiers: usize,
     /// Only the chores whose names contain this.
     #[arg(long, default_value = "")]
     during: String,
-    /// Also print what `pg_stat_statements` has counted for the last load. That costs the server something.
+    /// Also print what `pg_stat_statements` counts for a code flow. That costs the server something.
     #[arg(long, conflicts_with = "json")]
     statements: bool,
     /// Print one JSON array.
@@ -65,7 +76,7 @@ struct Run {
 }
 
 /// CPU and syncs are for one login or flow, the CPU in microseconds.
-#[derive(Serialize)]
+#[derive(Clone, Copy, Serialize)]
 struct Load {
     what: &'static str,
     at_once: usize,
@@ -90,42 +101,36 @@ fn main() {
     let args = Args::parse();
     let mut runs = Vec::new();
     for &devices in &args.devices {
-        let programs = Vec::from_iter(args.against.as_deref().map(Some).into_iter().chain([None]));
-        let pairs = args.databases.iter().flat_map(|database| {
-            programs
-                .iter()
-                .map(move |against| (*against, database.as_str()))
-        });
-        for (against, database) in pairs {
-            let scene = Scene::new(against, database == "postgres", devices, &args);
-            let time = Duration::from_secs(args.seconds);
-            let flow = |phone: &Phone, browser: &mut Visitor| {
-                browser.cookies.clear();
-                phone.code_flow(browser, &scene.secret).unwrap();
-            };
-            let run = Run {
-                program: against.map_or("this", |_| "against"),
-                database: database.to_owned(),
-                devices,
-                database_mib: scene.database_mib(),
-                start_seconds: scene.start.as_secs_f64(),
-                loads: vec![
-                    load(&scene, "PIN login", 1, time, sign_in),
-                    load(&scene, "PIN login", PHONES, time, sign_in),
-                    load(&scene, "code flow", 1, time, flow),
-                    scene.counting_statements(|| load(&scene, "code flow", PHONES, time, flow)),
-                ],
-                waits: Vec::from_iter(
-                    (devices >= MANY_DEVICES)
-                        .then(|| waits(&scene, devices, &args.during))
-                        .into_iter()
-                        .flatten(),
-                ),
-            };
-            if !args.json {
-                print(&run, &runs);
+        for database in &args.databases {
+            let programs = args.against.as_deref().map(Some).into_iter().chain([None]);
+            let scene = |against| Scene::new(against, database == "postgres", devices, &args);
+            let scenes = Vec::from_iter(programs.clone().map(scene));
+            let sizes = Vec::from_iter(scenes.iter().map(Scene::database_mib));
+            let loads = [
+                medians(&scenes, &args, ("PIN login", sign_in), 1),
+                medians(&scenes, &args, ("PIN login", sign_in), PHONES),
+                medians(&scenes, &args, CODE_FLOW, 1),
+                medians(&scenes, &args, CODE_FLOW, PHONES),
+            ];
+            for (at, (against, scene)) in programs.zip(scenes).enumerate() {
+                scene.show_statements(|| load(&scene, &args, CODE_FLOW, PHONES).count);
+                let run = Run {
+                    program: against.map_or("this", |_| "against"),
+                    database: database.clone(),
+                    devices,
+                    database_mib: sizes[at],
+                    start_seconds: scene.start.as_secs_f64(),
+                    loads: Vec::from_iter(loads.iter().map(|of_each| of_each[at])),
+                    waits: match devices >= MANY_DEVICES {
+                        true => waits(&scene, devices, &args.during),
+                        false => Vec::new(),
+                    },
+                };
+                if !args.json {
+                    print(&run, &runs);
+                }
+                runs.push(run);
             }
-            runs.push(run);
         }
     }
     if args.json {
@@ -133,17 +138,28 @@ fn main() {
     }
 }
 
-fn sign_in(phone: &Phone, browser: &mut Visitor) {
+fn sign_in(_: &Scene, phone: &Phone, browser: &mut Visitor) {
     phone.sign_in(browser, None).unwrap();
 }
 
-fn load(
-    scene: &Scene,
-    what: &'static str,
-    at_once: usize,
-    time: Duration,
-    once: impl Fn(&Phone, &mut Visitor) + Sync,
-) -> Load {
+/// For each scene, the round with the median cost at the verifier. The scenes take turns, so that drift in the machine's
+/// speed affects them equally.
+fn medians(scenes: &[Scene], args: &Args, work: Work, at_once: usize) -> Vec<Load> {
+    let mut rounds = vec![Vec::new(); scenes.len()];
+    for _ in 0..args.rounds {
+        for (scene, loads) in scenes.iter().zip(&mut rounds) {
+            loads.push(load(scene, args, work, at_once));
+        }
+    }
+    let ratio = |load: &Load| load.verifier_us / load.pairings_us;
+    Vec::from_iter(rounds.into_iter().map(|mut loads| {
+        loads.sort_by(|a, b| ratio(a).total_cmp(&ratio(b)));
+        loads[loads.len() / 2]
+    }))
+}
+
+fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load {
+    let time = Duration::from_secs(args.seconds);
     let secret = <MasterSecret>::random().unwrap();
     let (share, commitment) = (secret.server_share(), secret.commitment());
     let own_cpu = || {
@@ -154,8 +170,8 @@ fn load(
     let caller = |(at, phone)| {
         let (mut browser, mut count, mut pairings) = (scene.visitor(at), 0, Vec::new());
         while began.elapsed() < time {
-            once(phone, &mut browser);
-            if count % 16 == 0 {
+            once(scene, phone, &mut browser);
+            if (at + count) % 16 == 0 {
                 let start = own_cpu();
                 share.verify(&commitment).unwrap();
                 pairings.push(own_cpu() - start);
@@ -231,7 +247,7 @@ fn waits(scene: &Scene, devices: usize, only: &str) -> Vec<Wait> {
             let chore = threads.spawn(chore);
             while !chore.is_finished() || longest.is_zero() {
                 let asked = Instant::now();
-                sign_in(&scene.phones[1], &mut browser);
+                sign_in(scene, &scene.phones[1], &mut browser);
                 longest = longest.max(asked.elapsed());
                 std::thread::sleep(Duration::from_millis(20));
             }

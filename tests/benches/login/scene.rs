@@ -5,13 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::Args;
 use crate::common::faulty_hsm::compile;
 use crate::common::login_site::{DATABASE, ETC, LoginSite};
 use crate::common::machine::Machine;
 use crate::common::phone::Phone;
 use crate::common::process::{Ran, Server, children_of, wait_for};
 use crate::common::visitor::Visitor;
-use crate::{Args, Load};
 
 pub const PHONES: usize = 32;
 /// No fewer than the D-TAs allow, so that none is fetched.
@@ -114,21 +114,20 @@ impl Scene {
         Visitor::at(&self.site, other.map_or(self.site.port, |other| other.port))
     }
 
-    pub fn counting_statements(&self, load: impl FnOnce() -> Load) -> Load {
+    /// `load` returns how many code flows it has run.
+    pub fn show_statements(&self, load: impl FnOnce() -> usize) {
         if !self.counts_statements {
-            return load();
+            return;
         }
         // The login would refuse an extension in its own database.
         let ask = |sql: &str| self.site.cluster().sql("postgres", sql);
         ask("CREATE EXTENSION pg_stat_statements; SELECT pg_stat_statements_reset()");
-        let load = load();
+        let count = load();
         let table = ask(&format!(
-            "SELECT round(calls / {0}.0, 2), round(total_exec_time * 1000 / {0}), left(regexp_replace(query, '\\s+', ' ', 'g'), 110)
-             FROM pg_stat_statements WHERE calls * 10 > {0} ORDER BY total_exec_time DESC",
-            load.count
+            "SELECT round(calls / {count}.0, 2), round(total_exec_time * 1000 / {count}), left(regexp_replace(query, '\\s+', ' ', 'g'), 110)
+             FROM pg_stat_statements WHERE calls * 10 > {count} ORDER BY total_exec_time DESC"
         ));
         println!("\nfor each code flow: calls|us of execution|statement\n{table}");
-        load
     }
 
     pub fn used(&self) -> Used {
