@@ -193,6 +193,12 @@ fn resident_mib(process: u32) -> u64 {
     kib.unwrap().parse::<u64>().unwrap() / 1024
 }
 
+impl Cost {
+    pub fn cpu_us(&self) -> f64 {
+        self.proxy_us + self.authority_us
+    }
+}
+
 impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

@@ -30,6 +30,9 @@ struct Args {
     /// The number of rounds; each row shows the one with the median ratio to the arithmetic.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
+    /// The numbers of connections with which each operation is measured.
+    #[arg(long, value_delimiter = ',', default_values_t = [1, LOADED])]
+    connections: Vec<usize>,
     /// Print one JSON object per row.
     #[arg(long)]
     json: bool,
@@ -52,7 +55,7 @@ fn main() {
     let stands = Vec::from_iter(programs.clone().map(Stand::new));
     for operation in Operation::all() {
         let name = operation.to_string();
-        for connections in [1, LOADED].into_iter().filter(|_| args.wants(&name)) {
+        for &connections in args.connections.iter().filter(|_| args.wants(&name)) {
             args.row(&name, &stands, operation, connections, Value::Null);
         }
     }
@@ -97,26 +100,13 @@ impl Args {
     }
 
     /// The programs take turns, so that drift in the machine's speed affects them equally.
-    fn medians<P, T: Copy>(
-        &self,
-        programs: &[P],
-        measure: impl Fn(&P) -> T,
-        by: fn(&T) -> f64,
-    ) -> Vec<T> {
-        let mut rounds = vec![Vec::new(); programs.len()];
-        for _ in 0..self.rounds {
-            for (program, costs) in programs.iter().zip(&mut rounds) {
-                costs.push(measure(program));
-            }
-        }
-        Vec::from_iter(rounds.into_iter().map(|mut costs| {
-            costs.sort_by(|a, b| by(a).total_cmp(&by(b)));
-            costs[costs.len() / 2]
-        }))
+    fn rounds<P, T>(&self, programs: &[P], measure: impl Fn(&P) -> T) -> Vec<Vec<T>> {
+        let round = |_| Vec::from_iter(programs.iter().map(&measure));
+        Vec::from_iter((0..self.rounds).map(round))
     }
 
     fn check(&self, pairs: &[Pair<'_>]) {
-        let medians = self.medians(pairs, Pair::measure, |check| check.ratio);
+        let medians = medians(&self.rounds(pairs, Pair::measure), |check| check.ratio);
         let (cost, against) = (medians[0], medians.get(1));
         if self.json {
             return println!(
@@ -139,7 +129,8 @@ impl Args {
         seconds: Value,
     ) {
         let measure = |stand: &Stand| stand.measure(operation, connections);
-        let medians = self.medians(stands, measure, |cost: &Cost| cost.ratio);
+        let rounds = self.rounds(stands, measure);
+        let medians = medians(&rounds, |cost: &Cost| cost.ratio);
         let (cost, against) = (medians[0], medians.get(1));
         if self.json {
             let mut row = json!({ "name": name, "connections": connections, "cost": cost });
@@ -148,14 +139,30 @@ impl Args {
         }
         println!("{name:<34}{connections:>5}{cost}");
         if let Some(other) = against {
-            let name = format!(
-                "  {:.2} times the rate of",
-                cost.per_second / other.per_second
-            );
+            // Two turns of one round have had nearly the same machine.
+            let [rate, cpu] = [|cost: &Cost| cost.per_second, Cost::cpu_us].map(|figure| {
+                let ratios = rounds
+                    .iter()
+                    .map(|both| figure(&both[0]) / figure(&both[1]));
+                median(ratios, |ratio| *ratio)
+            });
+            let name = format!("  {rate:.2} x the rate, {cpu:.2} x the CPU of");
             println!("{name:<39}{other}");
         }
         if !seconds.is_null() {
             println!("  seconds: {seconds}");
         }
     }
+}
+
+/// For each program, its turn with the median of `by`.
+fn medians<T: Copy>(rounds: &[Vec<T>], by: fn(&T) -> f64) -> Vec<T> {
+    let of_program = |at: usize| median(rounds.iter().map(|round| round[at]), by);
+    Vec::from_iter((0..rounds[0].len()).map(of_program))
+}
+
+fn median<T>(all: impl Iterator<Item = T>, by: fn(&T) -> f64) -> T {
+    let mut all = Vec::from_iter(all);
+    all.sort_by(|a, b| by(a).total_cmp(&by(b)));
+    all.swap_remove(all.len() / 2)
 }
