@@ -123,7 +123,11 @@ impl Database {
             })
         });
         // The refusal says that a new era has begun meanwhile.
-        Ok(unless_refused(caught_up)?.unwrap_or(false))
+        let was_older = unless_refused(caught_up)?.unwrap_or(false);
+        if was_older {
+            store.outlast_heads();
+        }
+        Ok(was_older)
     }
 
     /// After a reload: takes a new password or CA, if a connection works with it.

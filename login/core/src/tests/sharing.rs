@@ -138,6 +138,8 @@ fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
     let (other, _directory) = world.second_verifier();
     let check = |database: &Database| database.check(&world.settings).unwrap();
     assert!(!check(world.database()));
+    // So the other verifier's connections use their heads again.
+    let _busy = [(); 8].map(|()| Login::new(&other, &world.settings, "").unwrap());
     world.put_back(&old);
     says(Login::new(&other, &world.settings, ""), "gone back");
     assert!(check(&other));
