@@ -79,7 +79,11 @@ fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>)
             io::ErrorKind::PermissionDenied => format!("run this as root or as the {role}'s user"),
             _ => format!("check the log of `dta {role}`"),
         };
-        failed(format!("no {role} answers on {place}: {error}")).remedy_is(remedy)
+        let cause = match error.kind() {
+            io::ErrorKind::WouldBlock => format!("it was silent for {} s", PATIENCE.as_secs()),
+            _ => error.to_string(),
+        };
+        failed(format!("no {role} answers on {place}: {cause}")).remedy_is(remedy)
     })
 }
 

@@ -193,7 +193,8 @@ impl Visit<'_> {
         }
         if let Some(authority) = &authority {
             self.authority(authority);
-            if let Some(proxy) = proxy.filter(|_| authority.operator_socket.exists())
+            if let Some(proxy) = proxy.filter(|proxy| proxy.listen.port() != 0)
+                && authority.operator_socket.exists()
                 && let Err(error) = ping::knock_at("proxy", proxy.listen)
             {
                 let remedy = "customers get nothing until it answers; start it, or check its log";
