@@ -44,7 +44,7 @@ struct Args {
     /// For each round of a load.
     #[arg(long, default_value_t = 2)]
     seconds: u64,
-    /// Each row shows the round with the median cost at the verifier.
+    /// Each figure is the median of so many rounds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// On PostgreSQL. Each has a portal, and the callers are spread over them.
@@ -142,20 +142,36 @@ fn sign_in(_: &Scene, phone: &Phone, browser: &mut Visitor) {
     phone.sign_in(browser, None).unwrap();
 }
 
-/// For each scene, the round with the median cost at the verifier. The scenes take turns, so that drift in the machine's
-/// speed affects them equally.
+/// The scenes take turns, and in changing order, so that drift in the machine's speed affects them equally.
 fn medians(scenes: &[Scene], args: &Args, work: Work, at_once: usize) -> Vec<Load> {
     let mut rounds = vec![Vec::new(); scenes.len()];
-    for _ in 0..args.rounds {
-        for (scene, loads) in scenes.iter().zip(&mut rounds) {
-            loads.push(load(scene, args, work, at_once));
+    for round in 0..usize::from(args.rounds) {
+        for at in (0..scenes.len()).map(|turn| (round + turn) % scenes.len()) {
+            rounds[at].push(load(&scenes[at], args, work, at_once));
         }
     }
-    let ratio = |load: &Load| load.verifier_us / load.pairings_us;
-    Vec::from_iter(rounds.into_iter().map(|mut loads| {
-        loads.sort_by(|a, b| ratio(a).total_cmp(&ratio(b)));
-        loads[loads.len() / 2]
-    }))
+    Vec::from_iter(rounds.iter().map(|loads| median_of(loads)))
+}
+
+/// Each figure's own median. For CPU time, that is the median of its ratios to P.
+fn median_of(loads: &[Load]) -> Load {
+    let median = |figure: &dyn Fn(&Load) -> f64| {
+        let mut all = Vec::from_iter(loads.iter().map(figure));
+        all.sort_by(f64::total_cmp);
+        all[all.len() / 2]
+    };
+    let pairings_us = median(&|load| load.pairings_us);
+    let cpu = |us: fn(&Load) -> f64| pairings_us * median(&|load| us(load) / load.pairings_us);
+    Load {
+        count: loads.iter().map(|load| load.count).sum(),
+        per_second: median(&|load| load.per_second),
+        pairings_us,
+        verifier_us: cpu(|load| load.verifier_us),
+        portal_us: cpu(|load| load.portal_us),
+        database_us: cpu(|load| load.database_us),
+        syncs: median(&|load| load.syncs),
+        ..loads[0]
+    }
 }
 
 fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load {
