@@ -69,7 +69,7 @@ impl Described {
             .args(selected)
             .args(["--tls-verify", &self.customer.arg("ca.pem")])
             .args(["--seed", &self.seed, "--checks", "all"])
-            .args(["--max-examples", "12"])
+            .args(["--max-examples", if long() { "400" } else { "50" }])
             .args(["--request-timeout", "20", "--generation-database", "none"])
             .current_dir(self.customer.path("."))
             .env("PYTHONPATH", HOOKS)
@@ -123,7 +123,7 @@ fn a_live_d_ta_does_what_the_openapi_document_says() {
         return;
     }
     let described = Described::new("described");
-    let said = described.hold_to_the_document(&["--max-time", "60"], &[]);
+    let said = described.hold_to_the_document(&[], &[]);
     // The run covered all operations, and issued every kind of share.
     let document = std::fs::read_to_string(DOCUMENT).unwrap();
     let document: serde_json::Value = serde_json::from_str(&document).unwrap();
@@ -155,8 +155,7 @@ fn a_live_d_ta_does_what_the_openapi_document_says() {
         .flat_map(|(path, _)| ["--include-path", path.as_str()])
         .collect();
     assert_eq!(declared.len(), 4, "{declared:?}");
-    let briefly = ["--phases", "examples,fuzzing", "--max-time", "10"];
-    let selected = [&declared[..], &briefly].concat();
+    let selected = [&declared[..], &["--phases", "examples,fuzzing"]].concat();
     let said = described.hold_to_the_document(&selected, &[("DTA_TICKETS", "acme")]);
     assert!(said.contains("Tested: 2"), "{said}");
     let issued = described.dta.audit_entries();
