@@ -194,7 +194,8 @@ fn resident_mib(process: u32) -> u64 {
 }
 
 impl Cost {
-    pub fn cpu_us(&self) -> f64 {
+    /// The CPU time of proxy and authority together.
+    pub fn total_us(&self) -> f64 {
         self.proxy_us + self.authority_us
     }
 }

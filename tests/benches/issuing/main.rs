@@ -139,8 +139,8 @@ impl Args {
         }
         println!("{name:<34}{connections:>5}{cost}");
         if let Some(other) = against {
-            // Two turns of one round have had nearly the same machine.
-            let [rate, cpu] = [|cost: &Cost| cost.per_second, Cost::cpu_us].map(|figure| {
+            // The machine's speed changes little within one round.
+            let [rate, cpu] = [|cost: &Cost| cost.per_second, Cost::total_us].map(|figure| {
                 let ratios = rounds
                     .iter()
                     .map(|both| figure(&both[0]) / figure(&both[1]));

@@ -170,7 +170,7 @@ impl Store<'_> {
         Ok(head)
     }
 
-    /// Under load, the head that this connection has just read serves again, which saves two round trips in five. The
+    /// Under load, the head that this connection has just read serves again, which saves a third of the round trips. The
     /// decision is then like one that began a moment earlier, and its transactions check the era as always.
     pub(super) fn recent_head(&self, era: Era, anchored: i64) -> Result<Head> {
         let noted = self.sql.note().map(|row| self.head_in(&row)).transpose()?;
@@ -260,7 +260,7 @@ impl Store<'_> {
     }
 }
 
-/// It ends with the server's second, so the time of a decision is never behind that of an earlier one.
+/// A head runs out before the server's next second begins, so no decision gets an earlier time than the one before it.
 fn life_of_head(server_millis: i64) -> Duration {
     let left = 999 - server_millis.rem_euclid(1_000);
     HEAD_LIFE.min(Duration::from_millis(left.unsigned_abs()))
