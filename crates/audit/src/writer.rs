@@ -87,8 +87,9 @@ pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
 /// The usual time that an entry waits for announced ones, so that they share one sync and one wake-up.
 pub const PATIENCE: Duration = Duration::from_millis(2);
-/// A batch this large does not wait for more entries.
-const FULL_BATCH: usize = 64;
+/// A batch this large does not wait for more entries. Its sync costs each of them little, and the cores have the next
+/// requests to compute meanwhile.
+const FULL_BATCH: usize = 24;
 
 /// Asks the writer to pause between two batches.
 #[derive(Debug)]
