@@ -283,6 +283,22 @@ fn a_pooler_is_noticed_and_no_setting_stays_behind_it() {
 }
 
 #[test]
+fn a_server_whose_default_is_stricter_still_shows_what_was_committed_before_a_lock() {
+    let cluster = Cluster::running("fsync = off\ndefault_transaction_isolation = serializable");
+    let database = on_postgres(&cluster);
+    let session = database.session().unwrap();
+    let level = || {
+        row(
+            &session,
+            "SELECT current_setting('transaction_isolation')",
+            &[],
+        )
+    };
+    let level = session.transaction(Shared, Commit, level).unwrap();
+    assert_eq!(level, [Value::Text("read committed".to_owned())]);
+}
+
+#[test]
 fn a_note_stays_with_its_direct_connection_and_serves_only_a_busy_pool_in_time() {
     let note = vec![Value::Integer(7)];
     let later = Instant::now() + Duration::from_secs(3_600);

@@ -20,6 +20,9 @@ use crate::Value;
 /// For each host. The driver's own limit covers only TCP, and a frozen server still accepts.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 
+/// A query after a lock must see what the lock's last holder has committed, whatever the server's default is.
+const ISOLATION: &str = "ISOLATION LEVEL READ COMMITTED";
+
 /// A frozen process keeps its locks for 10 seconds.
 ///
 /// A statement is planned once, perhaps while its table is empty. So the planner must take an index wherever there is
@@ -92,7 +95,11 @@ impl Connection {
             });
             let route = Route::of(&client).await?;
             if route == Route::Direct {
-                client.batch_execute(&settings("SET")).await?;
+                let all = format!(
+                    "SET SESSION CHARACTERISTICS AS TRANSACTION {ISOLATION}; {}",
+                    settings("SET")
+                );
+                client.batch_execute(&all).await?;
             }
             Ok((client, task, route))
         };
@@ -136,10 +143,9 @@ impl Connection {
 
     /// How a transaction that writes begins.
     pub(super) fn beginning(&self) -> String {
-        let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
         match self.route {
-            Route::Direct => begin.to_owned(),
-            _ => format!("{begin}; {}", settings("SET LOCAL")),
+            Route::Direct => "BEGIN".to_owned(),
+            _ => format!("BEGIN {ISOLATION}; {}", settings("SET LOCAL")),
         }
     }
 }

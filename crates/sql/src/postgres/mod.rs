@@ -11,7 +11,7 @@ mod pool;
 mod statement;
 mod trust;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::pin::pin;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -84,7 +84,8 @@ impl Postgres {
         let connection = block_in_place(|| {
             loop {
                 let connection = RUNTIME.block_on(self.pool.get(ANSWER_WITHIN))?;
-                if !connection.is_closed() {
+                // One that has just answered is hardly likelier to be closed now than during this session.
+                if self.note_of(&connection).is_some() || !connection.is_closed() {
                     return Ok::<_, Error>(connection);
                 }
                 Object::take(connection).driver.is_lost = true;
@@ -99,6 +100,14 @@ impl Postgres {
             is_clean: Cell::new(true),
             is_lost: Cell::new(false),
         })
+    }
+
+    fn note_of<'c>(&self, connection: &'c Connection) -> Option<Ref<'c, Vec<Value>>> {
+        let held = Ref::filter_map(connection.note.borrow(), |left| {
+            let (note, until) = left.as_ref()?;
+            (Instant::now() < *until && self.pool.users() >= COMPANY).then_some(note)
+        });
+        held.ok()
     }
 }
 
@@ -263,8 +272,8 @@ impl Session<'_> {
     }
 
     pub(crate) fn note(&self) -> Option<Vec<Value>> {
-        let (note, until) = self.connection().note.borrow().clone()?;
-        (Instant::now() < until && self.database.pool.users() >= COMPANY).then_some(note)
+        let note = self.database.note_of(self.connection());
+        note.as_deref().cloned()
     }
 
     pub(crate) fn each<E: From<Error>>(

@@ -37,6 +37,7 @@ mod upgrade;
 mod visits;
 
 use std::cell::{Cell, RefCell};
+use std::fmt::Write;
 use std::sync::Arc;
 
 use sql::{Access, End, Session, Unconfirmed, Value};
@@ -209,7 +210,12 @@ fn no_meta() -> Error {
 
 /// `?FIRST, ...`: the places for `count` parameters.
 fn places(first: usize, count: usize) -> String {
-    Vec::from_iter((first..first + count).map(|number| format!("?{number}"))).join(", ")
+    let mut all = String::with_capacity(5 * count);
+    for number in first..first + count {
+        let comma = if number == first { "" } else { ", " };
+        let _ = write!(all, "{comma}?{number}");
+    }
+    all
 }
 
 /// `(?1, ?2), (?3, ?4), ...`: the places for `count` rows.
