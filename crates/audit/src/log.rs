@@ -237,6 +237,11 @@ impl Log {
         }
     }
 
+    /// Takes back the `more_follow` of [`Log::append_among`], so that the waiting entries are written now.
+    pub fn none_follows(&self) {
+        self.shared.stop_gathering();
+    }
+
     /// Appends an event and waits for it, on a thread that may block.
     pub fn append_blocking(&self, event: Event) -> Result<Receipt, AppendError> {
         self.hand_over(&event)?.wait()

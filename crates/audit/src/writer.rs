@@ -227,6 +227,14 @@ impl Shared {
         Ok(())
     }
 
+    /// The entry that was announced will not come.
+    pub(crate) fn stop_gathering(&self) {
+        let was_gathering = std::mem::take(&mut lock(&self.queue).more_follow);
+        if was_gathering {
+            self.wake.notify_one();
+        }
+    }
+
     /// Asks the writer to pause.
     pub(crate) fn pause(&self, pause: Pause) {
         let mut queue = lock(&self.queue);

@@ -127,6 +127,11 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         self.active.load(Ordering::Relaxed) > 1
     }
 
+    /// Whether nobody has a turn or is about to get one. The last to end a turn always finds it so.
+    pub fn is_idle(&self) -> bool {
+        self.active.load(Ordering::Relaxed) == 0
+    }
+
     /// The book stays consistent, so a poisoned lock is safe to use.
     fn book(&self) -> MutexGuard<'_, Book<P>> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)

@@ -130,8 +130,10 @@ async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
     for request in futures_util::future::join_all(requests).await {
         assert!(request.unwrap().1, "the other request had no core yet");
     }
-    let _alone = before.turn().await;
-    assert!(!fair.has_others());
+    let alone = before.turn().await;
+    assert!(!fair.has_others() && !fair.is_idle());
+    drop(alone);
+    assert!(fair.is_idle());
 }
 
 proptest! {

@@ -21,7 +21,7 @@ pub const GREETING: &[u8] = b"dta lane 1\n";
 const CAPACITY: usize = 1_024;
 const MOST_IN_A_WRITE: usize = 32;
 /// How often a message lets others catch up with it.
-const MOST_YIELDS: usize = 8;
+const MOST_YIELDS: usize = 3;
 const LONGEST_MESSAGE: usize = 64 * 1024;
 const MOST_FIELDS: usize = 128;
 /// The size of a read buffer, in bytes. Each message keeps its buffer alive.

@@ -74,6 +74,16 @@ async fn a_batch_waits_only_as_long_as_its_least_patient_entry() {
     assert_eq!(log.statistics().syncs, before + 1);
 }
 
+#[tokio::test]
+async fn an_entry_stops_waiting_when_the_announced_one_is_called_off() {
+    let place = Place::new();
+    let log = place.create();
+    let hour = std::time::Duration::from_secs(3_600);
+    let entry = log.append_among(client_share(0), true, hour);
+    log.none_follows();
+    assert_eq!(entry.await.unwrap().index, 0);
+}
+
 #[test]
 fn a_log_of_many_blocks_opens_in_order_and_its_damage_is_found() {
     const SIZE: u64 = 15_000;

@@ -295,6 +295,10 @@ impl Issuer {
             },
         );
         drop(turn);
+        // The entry that another request has announced may be this one's, queued earlier, or none at all.
+        if self.requests.is_idle() {
+            self.log().none_follows();
+        }
         rest?.await
     }
 
