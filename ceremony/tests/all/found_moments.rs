@@ -154,14 +154,19 @@ impl Place {
 
 #[test]
 fn killed_at_any_moment_there_is_no_d_ta_or_one_that_its_holders_open() {
-    let place = Place::new();
+    let mut place = Place::new();
     let whole = Instant::now();
     let first = place.attempt();
     let ran = place.command(first.path()).output().unwrap();
     assert!(ran.status.success());
     assert!(place.is_founded(first.path()));
     let mut kills = Kills::within(whole.elapsed());
-    while let Some(delay) = kills.next() {
+    for number in 1.. {
+        let Some(delay) = kills.next() else { break };
+        // Each attempt leaves keys on the token, and SoftHSM2 reads them all at every search.
+        if number % 50 == 0 {
+            place = Place::new();
+        }
         let directory = place.attempt();
         let mut child = place.command(directory.path()).spawn().unwrap();
         kill_after(&mut child, delay);
