@@ -93,20 +93,11 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// A server's runtime, with two workers per core. While [`cores`] of them compute, the others keep reading.
+/// A server's runtime, with two workers per core. At most [`cores`] workers compute. The others keep reading, so new
+/// requests are queued before the next turn is given.
 pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    runtime_of(2 * cores())
-}
-
-/// For a server whose computations all take [turns](crate::fair), between which its workers read. Under load none of
-/// them is idle, so no request pays for waking one.
-pub fn lean_runtime() -> io::Result<tokio::runtime::Runtime> {
-    runtime_of(cores().max(2))
-}
-
-fn runtime_of(workers: usize) -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers)
+        .worker_threads(2 * cores())
         .enable_all()
         .build()
 }
