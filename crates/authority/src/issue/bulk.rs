@@ -167,7 +167,7 @@ impl Work {
         let turn = self.place.turn().await;
         let (bytes, durable) = if self.order.permits_in(number) <= FEW {
             let computed = self.issuer.compute(&self.order, number, form);
-            drop(turn);
+            self.issuer.end(turn);
             computed?
         } else {
             let (issuer, order) = (Arc::clone(&self.issuer), Arc::clone(&self.order));

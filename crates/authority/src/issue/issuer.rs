@@ -21,7 +21,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
 use prometheus::IntCounterVec;
 use quorum::NodeKey;
-use service::fair::{Fair, Limits, Place};
+use service::fair::{Fair, Limits, Place, Turn};
 use service::http::{
     REQUEST_ID, Reply, ReplyBody, is_signed, problem_reply, read_body, request_parts, request_span,
     without_body,
@@ -53,7 +53,7 @@ use crate::status::StatusSource;
 use crate::unlock::keyring::Keyring;
 use crate::unlock::vault::Vault;
 
-/// Limit on concurrent requests: one batch of the log.
+/// Limit on concurrent requests. The log has room for all their entries.
 const MAX_REQUESTS: u32 = 512;
 /// Time limit for a request body to arrive. A proxy reads the whole body before forwarding it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -294,12 +294,16 @@ impl Issuer {
                 further,
             },
         );
+        self.end(turn);
+        rest?.await
+    }
+
+    /// Ends a turn. Another request may have announced this one's entry, although it was queued earlier or there is none.
+    pub(crate) fn end(&self, turn: Turn<Party>) {
         drop(turn);
-        // The entry that another request has announced may be this one's, queued earlier, or none at all.
         if self.requests.is_idle() {
             self.log().none_follows();
         }
-        rest?.await
     }
 
     /// Has the controller make a change, and signs the result.
