@@ -82,7 +82,7 @@ impl Connections {
 
     /// Closes idle connections at once and lets requests in progress finish. Returns false if that takes longer than
     /// `within`.
-    pub(super) fn drain(&self, within: Duration) -> bool {
+    pub(super) fn drain(self: &Arc<Self>, within: Duration) -> bool {
         let mut live = self.live();
         live.stopping = true;
         for stream in live.streams.values() {
@@ -92,11 +92,15 @@ impl Connections {
         let waited = self
             .one_ended
             .wait_timeout_while(live, within, |l| !l.streams.is_empty());
-        waited
-            .unwrap_or_else(PoisonError::into_inner)
-            .0
-            .streams
-            .is_empty()
+        let (live, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let is_drained = live.streams.is_empty();
+        drop(live);
+        // The token's last owner closes its session. If that were an ending thread, the process could exit during the
+        // call, and the library would crash.
+        while is_drained && Arc::strong_count(self) > 1 {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        is_drained
     }
 
     fn admit(&self, stream: &UnixStream) -> Result<u64, HsmError> {
