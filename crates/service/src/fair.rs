@@ -127,7 +127,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         self.active.load(Ordering::Relaxed) > 1
     }
 
-    /// Whether nobody has a turn or is about to get one. The last to end a turn always finds it so.
+    /// Whether nobody has a turn or is about to get one.
     pub fn is_idle(&self) -> bool {
         self.active.load(Ordering::Relaxed) == 0
     }

@@ -283,7 +283,7 @@ fn a_pooler_is_noticed_and_no_setting_stays_behind_it() {
 }
 
 #[test]
-fn a_server_whose_default_is_stricter_still_shows_what_was_committed_before_a_lock() {
+fn a_transaction_is_read_committed_even_if_the_servers_default_is_stricter() {
     let cluster = Cluster::running("fsync = off\ndefault_transaction_isolation = serializable");
     let database = on_postgres(&cluster);
     let session = database.session().unwrap();

@@ -298,7 +298,8 @@ impl Issuer {
         rest?.await
     }
 
-    /// Ends a turn. Another request may have announced this one's entry, although it was queued earlier or there is none.
+    /// Ends a turn. After the last one, the log stops waiting: an earlier entry may have announced one that has come
+    /// already, or never will.
     pub(crate) fn end(&self, turn: Turn<Party>) {
         drop(turn);
         if self.requests.is_idle() {

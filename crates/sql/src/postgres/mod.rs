@@ -84,7 +84,7 @@ impl Postgres {
         let connection = block_in_place(|| {
             loop {
                 let connection = RUNTIME.block_on(self.pool.get(ANSWER_WITHIN))?;
-                // One that has just answered is hardly likelier to be closed now than during this session.
+                // A note shows that the server has just answered on this connection, so it is not probed.
                 if self.note_of(&connection).is_some() || !connection.is_closed() {
                     return Ok::<_, Error>(connection);
                 }
