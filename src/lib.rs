@@ -163,6 +163,7 @@ struct HsmArgs {
 
 /// Runs the command that the command line names.
 pub fn main() -> ExitCode {
+    service::process::allow_huge_pages(false);
     let cli = read_command_line();
     service::monitor::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
     ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();

@@ -78,7 +78,7 @@ spec:
           ports:
             - { name: verifier-health, containerPort: 9466 }
           resources:
-            requests: { cpu: 250m, memory: 128Mi }
+            requests: { cpu: 250m, memory: 192Mi }
           # A restart mends a process that hangs, but no database or D-TA that is away. So these two do not ask /health.
           startupProbe:
             exec: { command: [dta, ping, verifier] }

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::Write;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -15,16 +16,39 @@ use serde_json::json;
 use crate::common::Dta;
 use crate::common::customer::{Customer, head, new_identity, now};
 use crate::common::http::Connection;
+use crate::common::login_site::LoginSite;
 use crate::requests::day;
 
 const MIB: u64 = 1024;
 
-/// The peak memory of a process, in KiB.
-fn peak(process: u32) -> u64 {
+/// What the kernel says about a process under this name.
+fn figure(process: u32, name: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM:"));
+    let line = status.lines().find(|line| line.starts_with(name));
     let digits: String = line.unwrap().chars().filter(char::is_ascii_digit).collect();
     digits.parse().unwrap()
+}
+
+/// The peak memory of a process, in KiB.
+fn peak(process: u32) -> u64 {
+    figure(process, "VmHWM:")
+}
+
+#[test]
+fn only_a_verifier_on_postgres_may_have_huge_pages() {
+    let may_have = |process| figure(process, "THP_enabled:") == 1;
+    for on_postgres in [false, true] {
+        let site = LoginSite::prepare("https")
+            .with_postgres(on_postgres)
+            .running();
+        let dta = &site.dtas[0];
+        for server in [&site.portal, &dta.proxy, &dta.authority] {
+            assert!(!may_have(server.as_ref().unwrap().id()));
+        }
+        // A kernel may have been built without them.
+        let is_wanted = on_postgres && Path::new("/sys/kernel/mm/transparent_hugepage").exists();
+        assert_eq!(may_have(site.verifier.as_ref().unwrap().id()), is_wanted);
+    }
 }
 
 /// A customer's time permit request with a body of the maximum length.

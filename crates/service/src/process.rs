@@ -88,6 +88,13 @@ pub fn forbid_core_dumps() -> io::Result<()> {
     Ok(())
 }
 
+/// Whether the allocator may have huge pages. They save CPU time in a process with many busy threads, but double its
+/// memory. This replaces what the process has inherited, and its children inherit it. The kernel can still forbid them.
+pub fn allow_huge_pages(allow: bool) {
+    // Either kind of page works.
+    let _ = rustix::thread::disable_transparent_huge_pages(!allow);
+}
+
 /// How many computations run at once: one per core.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)

@@ -67,6 +67,8 @@ pub fn run(file: PathBuf) -> Result {
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
     let verifier = Arc::new(Verifier::open(file)?);
+    // On PostgreSQL it has many busy threads: one for each decision in progress.
+    process::allow_huge_pages(verifier.database.is_shared());
     process::runtime()
         .map_err(failed)?
         .block_on(serve(verifier, inherited, hangups))
