@@ -82,7 +82,7 @@ pub fn run(file: PathBuf) -> Result {
     })?;
     let remote = serve::remote::Setup::configured(&config)?;
     let found = start::open(&config, start::digests(&file)?)?;
-    let runtime = process::runtime().map_err(|error| Error::new(Exit::Failed, error))?;
+    let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
     let served = runtime.block_on(serve(config, remote, found, inherited));
     // A thread may still be waiting for a hanging disk.
     runtime.shutdown_timeout(Duration::from_secs(5));

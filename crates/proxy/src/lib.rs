@@ -66,7 +66,7 @@ pub fn run(file: PathBuf) -> Result {
         settings: watch::Sender::new(Arc::new(settings)),
         has_failed: Arc::default(),
     };
-    let runtime = process::runtime().map_err(|error| Error::new(Exit::Failed, error))?;
+    let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
     runtime.block_on(serve(reloader, inherited))
 }
 

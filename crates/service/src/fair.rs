@@ -203,9 +203,10 @@ impl<P: Clone + Eq + Hash> Place<P> {
         let (place, turns) = (Active::new(taken), Arc::clone(&taken.fair.turns));
         let permit = turns.acquire_owned().await.expect(OPEN);
         drop(head);
-        if taken.fair.cores && taken.line.available_permits() == 0 {
-            // That woke the next in line, and Tokio keeps a woken task for this thread. Let it join the common queue
-            // now, or it would wait out this computation while other cores are idle.
+        if taken.fair.cores {
+            // Every task that is ready runs before this computation. So the next in line can take another core, and new
+            // requests join their parties' queues. Otherwise each would find a turn free as soon as it has a thread,
+            // and everything would wait behind a flood in the runtime's own queue.
             tokio::task::yield_now().await;
         }
         Turn {

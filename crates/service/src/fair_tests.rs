@@ -136,6 +136,26 @@ async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
     assert!(fair.is_idle());
 }
 
+#[tokio::test]
+async fn a_newcomer_overtakes_a_flood_that_reached_the_only_thread_before_it() {
+    let fair = Fair::of_cores(Limits {
+        places: 100,
+        places_each: u32::MAX,
+        turns: 1,
+    });
+    let order = Arc::new(Mutex::new(Vec::new()));
+    let parties = std::iter::repeat_n("flood", 20).chain(["other"]);
+    let requests = Vec::from_iter(parties.map(|party| {
+        let (place, order) = (fair.enter(party, 1).unwrap(), Arc::clone(&order));
+        tokio::spawn(async move {
+            let _turn = place.turn().await;
+            order.lock().unwrap().push(party);
+        })
+    }));
+    futures_util::future::try_join_all(requests).await.unwrap();
+    assert_eq!(order.lock().unwrap()[..3], ["flood", "flood", "other"]);
+}
+
 proptest! {
     #[test]
     fn places_add_up_and_nobody_has_more_than_half(

@@ -20,6 +20,8 @@ pub const GREETING: &[u8] = b"dta lane 1\n";
 /// Limit on messages waiting to be written. At the authority, requests in progress count too.
 const CAPACITY: usize = 1_024;
 const MOST_IN_A_WRITE: usize = 32;
+/// How often a message lets others catch up with it.
+const MOST_YIELDS: usize = 3;
 const LONGEST_MESSAGE: usize = 64 * 1024;
 const MOST_FIELDS: usize = 128;
 /// The size of a read buffer, in bytes. Each message keeps its buffer alive.
@@ -131,6 +133,7 @@ impl Writer {
     pub async fn run(mut self) -> io::Result<()> {
         let mut messages = Vec::new();
         while self.queue.recv_many(&mut messages, MOST_IN_A_WRITE).await > 0 {
+            self.gather(&mut messages).await;
             // Replies hold shares, so the buffer never grows and is wiped.
             let length = messages.iter().map(|message| 4 + message.length()).sum();
             let mut bytes = Zeroizing::new(Vec::with_capacity(length));
@@ -140,6 +143,17 @@ impl Writer {
             self.write_all(&bytes).await?;
         }
         Ok(())
+    }
+
+    /// Lets the tasks that are ready run first, for as long as they bring messages. Each write wakes the peer.
+    async fn gather(&mut self, messages: &mut Vec<Message>) {
+        for _ in 0..MOST_YIELDS {
+            tokio::task::yield_now().await;
+            let room = MOST_IN_A_WRITE - messages.len();
+            if self.queue.is_empty() || self.queue.recv_many(messages, room).await == 0 {
+                return;
+            }
+        }
     }
 
     async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {

@@ -100,11 +100,20 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// A server's runtime, with two workers per core. At most [`cores`] workers compute. The others keep reading, so new
-/// requests are queued before the next turn is given.
+/// A server's runtime, with two workers per core. While [`cores`] of them compute, the others keep reading.
 pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
+    runtime_of(2 * cores())
+}
+
+/// A runtime with one worker per core, for a server whose computations all take [turns](crate::fair). Each turn lets
+/// the other tasks go first, so no spare worker is needed, and under load no request pays for waking one.
+pub fn lean_runtime() -> io::Result<tokio::runtime::Runtime> {
+    runtime_of(cores().max(2))
+}
+
+fn runtime_of(workers: usize) -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2 * cores())
+        .worker_threads(workers)
         .enable_all()
         .build()
 }
