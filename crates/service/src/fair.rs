@@ -204,7 +204,7 @@ impl<P: Clone + Eq + Hash> Place<P> {
         let permit = turns.acquire_owned().await.expect(OPEN);
         drop(head);
         if taken.fair.cores {
-            // Every task that is ready runs before this computation. So the next in line can take another core, and new
+            // Let this thread's ready tasks, and new input, go first. So the next in line can take another core, and new
             // requests join their parties' queues. Otherwise each would find a turn free as soon as it has a thread,
             // and everything would wait behind a flood in the runtime's own queue.
             tokio::task::yield_now().await;

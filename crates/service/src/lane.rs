@@ -20,7 +20,7 @@ pub const GREETING: &[u8] = b"dta lane 1\n";
 /// Limit on messages waiting to be written. At the authority, requests in progress count too.
 const CAPACITY: usize = 1_024;
 const MOST_IN_A_WRITE: usize = 32;
-/// How often a message lets others catch up with it.
+/// The most times that the writer yields to gather messages for one write.
 const MOST_YIELDS: usize = 3;
 const LONGEST_MESSAGE: usize = 64 * 1024;
 const MOST_FIELDS: usize = 128;

@@ -105,8 +105,9 @@ pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
     runtime_of(2 * cores())
 }
 
-/// A runtime with one worker per core, for a server whose computations all take [turns](crate::fair). Each turn lets
-/// the other tasks go first, so no spare worker is needed, and under load no request pays for waking one.
+/// A runtime with one worker per core, for a server whose requests compute in [turns](crate::fair). A core's turn lets
+/// other tasks go first, so no spare worker is needed, and under load no request pays for waking one. A single core
+/// still gets two, so that the occasional work without a turn does not stop everything.
 pub fn lean_runtime() -> io::Result<tokio::runtime::Runtime> {
     runtime_of(cores().max(2))
 }
