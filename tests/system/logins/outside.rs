@@ -150,16 +150,19 @@ fn a_help_desk_works_in_the_console() {
 
 #[test]
 fn an_administrator_does_a_weeks_work_in_the_console() {
-    let mut site = LoginSite::start();
+    let mut site = LoginSite::prepare("https");
+    // On PostgreSQL, the verifier takes its time from the database.
     site.clock = Some(Clock::new(&site.path("clock"), Monotonic::Stays));
+    let mut site = site.running();
     site.configure(
         "verifier",
         "help_desk = { group = 'desk', admin_group = 'root' }",
     );
     site.start_verifier();
-    let mut story = story(&site, "administrator");
-    // Only the verifier goes by that clock.
-    Ran::from(story.env_remove("LD_PRELOAD").output().unwrap()).ok();
+    // Nothing else goes by that clock.
+    site.clock = None;
+    site.start_portal();
+    Ran::from(story(&site, "administrator").output().unwrap()).ok();
 }
 
 #[test]
