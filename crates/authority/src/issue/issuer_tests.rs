@@ -105,6 +105,11 @@ async fn strangers_that_fill_their_places_keep_no_customer_out() {
     assert_eq!(reply.status(), 200);
 }
 
+/// Takes a request through so many turns, each of which yields once, and as far as it then gets without waiting.
+fn past_turns<F: Future + Unpin>(request: &mut F, turns: usize) -> Option<F::Output> {
+    (0..=turns).find_map(|_| (&mut *request).now_or_never())
+}
+
 /// Sends a signed request as the customer, and returns the reply's status and body.
 async fn ask(office: &Office, call: Call, body: &Value) -> (u16, Value) {
     let body = body.to_string().into_bytes();
@@ -128,7 +133,7 @@ async fn a_revocation_counts_from_the_day_after_a_permit_that_is_still_on_its_wa
     let permits = serde_json::json!({ "identities": [identity], "from": day(0), "days": 2 });
     let mut permits = Box::pin(ask(&office, Call::TimePermits, &permits));
     // Computed and handed to the log, and most likely not answered yet.
-    let early = (&mut permits).now_or_never();
+    let early = past_turns(&mut permits, 2);
     let revoke = serde_json::json!({ "identity": identity });
     let (status, answer) = ask(&office, Call::Revoke, &revoke).await;
     assert_eq!(status, 200, "{answer}");
@@ -201,7 +206,7 @@ async fn an_identity_gets_no_permits_while_its_revocation_waits_for_the_controll
     let permits = serde_json::json!({ "identities": [identity], "from": day(0), "days": 1 });
     let busy = office.controller.occupy();
     let mut revoke = Box::pin(ask(&office, Call::Revoke, &named));
-    assert!((&mut revoke).now_or_never().is_none());
+    assert!(past_turns(&mut revoke, 1).is_none());
     let (status, answer) = ask(&office, Call::TimePermits, &permits).await;
     assert_eq!(
         (status, &answer["type"]),
@@ -222,8 +227,8 @@ async fn a_change_that_another_one_made_needless_is_refused_and_logged() {
     let busy = office.controller.occupy();
     let mut first = Box::pin(ask(&office, Call::Lift, &named));
     let mut second = Box::pin(ask(&office, Call::Lift, &named));
-    assert!((&mut first).now_or_never().is_none());
-    assert!((&mut second).now_or_never().is_none());
+    assert!(past_turns(&mut first, 1).is_none());
+    assert!(past_turns(&mut second, 1).is_none());
     drop(busy);
     // Each asks the HSM first, so either may get to the controller first.
     let mut answers = <[_; 2]>::from(tokio::join!(first, second));
@@ -243,7 +248,7 @@ async fn a_change_that_nobody_waits_for_any_more_keeps_its_turn_and_its_place() 
     let named = serde_json::json!({ "identity": "ab".repeat(32) });
     let busy = office.controller.occupy();
     let mut gone = Box::pin(ask(&office, Call::Revoke, &named));
-    assert!((&mut gone).now_or_never().is_none());
+    assert!(past_turns(&mut gone, 1).is_none());
     drop(gone);
     let (changes, acme) = (
         &office.issuer.changes,
