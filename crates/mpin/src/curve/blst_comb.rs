@@ -45,11 +45,12 @@ impl Comb {
         for _ in 1..teeth {
             negative = ffi::g1_add(&negative, &ffi::g1_neg(&tooth));
             // Adding a tooth twice turns its sign.
-            let twice = ffi::g1_double(&tooth);
-            turns.push(twice);
-            tooth = (1..spacing).fold(twice, |multiple, _| ffi::g1_double(&multiple));
+            ffi::g1_double(&mut tooth);
+            turns.push(tooth);
+            (1..spacing).for_each(|_| ffi::g1_double(&mut tooth));
         }
-        let mut points = vec![ffi::g1_add(&tooth, &negative)];
+        let mut points = Vec::with_capacity((1 << turns.len()) + 1);
+        points.push(ffi::g1_add(&tooth, &negative));
         for turn in &turns {
             for at in 0..points.len() {
                 points.push(ffi::g1_add(&points[at], turn));
@@ -69,14 +70,11 @@ impl Comb {
     /// `scalar * point`.
     pub(super) fn times(&self, scalar: &blst_scalar) -> blst_p1 {
         let [low, high] = &*halves(scalar);
-        let add = |sum: &blst_p1, [of_low, of_high]: [blst_p1_affine; 2]| {
-            let sum = ffi::g1_add_affine(sum, &of_low);
-            ffi::g1_add_affine(&sum, &times_base(&of_high))
-        };
         let mut sum = blst_p1::default();
         for column in (0..self.spacing).rev() {
-            let entries = [low, high].map(|half| self.entry(half, column));
-            sum = add(&ffi::g1_double(&sum), entries);
+            ffi::g1_double(&mut sum);
+            ffi::g1_add_affine(&mut sum, &self.entry(low, column));
+            ffi::g1_add_affine(&mut sum, &times_base(&self.entry(high, column)));
         }
         // The comb has multiplied by `half | 1`.
         let unless_odd = |half: &u128| {
@@ -85,7 +83,9 @@ impl Comb {
             take_in(&mut excess, &self.opposite, if_even);
             excess
         };
-        add(&sum, [low, high].map(unless_odd))
+        ffi::g1_add_affine(&mut sum, &unless_odd(low));
+        ffi::g1_add_affine(&mut sum, &times_base(&unless_odd(high)));
+        sum
     }
 
     /// The multiple for the signs of `half | 1` at `column`, `column + spacing`, and so on.
@@ -100,21 +100,19 @@ impl Comb {
         let turned = is_positive(self.teeth - 1) ^ 1;
         let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ turned) << tooth);
         let wanted = bits.fold(0, |index, bit| index | bit);
-        let mut masks: [limb_t; 1 << (MOST_TEETH - 1)] = [0; _];
-        let masks = &mut masks[..self.table.len()];
-        for (index, mask) in (0..).zip(&mut *masks) {
+        let mut entry = blst_p1_affine::default();
+        for (index, candidate) in (0..).zip(&self.table) {
             // Only zero borrows from the top bit.
             let difference: limb_t = index ^ limb_t::from(wanted);
-            *mask = (difference.wrapping_sub(1) >> (limb_t::BITS - 1)).wrapping_neg();
+            let mask = (difference.wrapping_sub(1) >> (limb_t::BITS - 1)).wrapping_neg();
+            // Behind this barrier, the optimiser cannot know that the mask selects, so it has no reason to branch. Nor
+            // can it interleave two entries, which takes twice as long.
+            take_in(&mut entry, candidate, black_box(mask));
         }
-        // Behind this barrier, the optimiser cannot know that a mask selects, so it has no reason to branch.
-        let masks = black_box(masks);
-        let mut entry = blst_p1_affine::default();
-        for (candidate, mask) in self.table.iter().zip(masks) {
-            take_in(&mut entry, candidate, *mask);
-        }
-        entry.y = ffi::fp_neg_if(&entry.y, Choice::from(turned));
-        entry
+        // Only a copy goes to blst, so that the loop can keep the entry in registers.
+        let blst_p1_affine { x, y } = entry;
+        let y = ffi::fp_neg_if(&y, Choice::from(turned));
+        blst_p1_affine { x, y }
     }
 }
 

@@ -152,18 +152,16 @@ pub(super) fn g1_add(a: &blst_p1, b: &blst_p1) -> blst_p1 {
 }
 
 /// Either may be infinity, which is `(0, 0)` in affine coordinates, and they may be equal.
-pub(super) fn g1_add_affine(a: &blst_p1, b: &blst_p1_affine) -> blst_p1 {
-    let mut out = blst_p1::default();
-    // SAFETY: reads two points, writes one.
-    unsafe { blst_p1_add_or_double_affine(&mut out, a, b) };
-    out
+pub(super) fn g1_add_affine(sum: &mut blst_p1, term: &blst_p1_affine) {
+    let sum = std::ptr::from_mut(sum);
+    // SAFETY: reads two points and overwrites the first, as blst's own multiplications do.
+    unsafe { blst_p1_add_or_double_affine(sum, sum, term) }
 }
 
-pub(super) fn g1_double(a: &blst_p1) -> blst_p1 {
-    let mut out = blst_p1::default();
-    // SAFETY: reads one point, writes one.
-    unsafe { blst_p1_double(&mut out, a) };
-    out
+pub(super) fn g1_double(point: &mut blst_p1) {
+    let point = std::ptr::from_mut(point);
+    // SAFETY: reads one point and overwrites it, as blst's own multiplications do.
+    unsafe { blst_p1_double(point, point) }
 }
 
 pub(super) fn g1_neg(a: &blst_p1) -> blst_p1 {

@@ -28,7 +28,7 @@ pub(super) fn sum_of_multiples(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
     }
     let mut sum = blst_p1::default();
     for place in (0..DIGITS).rev() {
-        sum = ffi::g1_double(&sum);
+        ffi::g1_double(&mut sum);
         for (multiples, digits) in &parts {
             let multiple = &multiples[usize::from(digits[place].unsigned_abs() / 2)];
             match digits[place] {
@@ -43,7 +43,8 @@ pub(super) fn sum_of_multiples(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
 
 /// 1, 3, ..., 15 times the point.
 fn odd_multiples(point: &blst_p1) -> [blst_p1; 1 << (WINDOW - 2)] {
-    let (twice, mut multiples) = (ffi::g1_double(point), [*point; _]);
+    let (mut twice, mut multiples) = (*point, [*point; _]);
+    ffi::g1_double(&mut twice);
     for at in 1..1 << (WINDOW - 2) {
         multiples[at] = ffi::g1_add(&multiples[at - 1], &twice);
     }
