@@ -31,6 +31,13 @@ impl<C: Curve> IdentityPoint<C> {
         };
         Self { point }
     }
+
+    /// The same point, in a form that is cheaper to encode. Worth it for a point that is encoded more than once.
+    #[must_use]
+    pub fn normalised(mut self) -> Self {
+        C::g1_normalise([&mut self.point]);
+        self
+    }
 }
 
 /// `A_T = H1(day, identity)`, the point that a time permit belongs to.

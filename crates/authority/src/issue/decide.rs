@@ -339,7 +339,7 @@ impl<'a> Case<'a> {
         self.require_recipient(Operation::ClientShare, request.recipient)?;
         let master = self.master(request.key)?;
         self.charge(Meter::Operation(Operation::ClientShare), 1)?;
-        let point = IdentityPoint::hash(master.suite, &identity(request.identity));
+        let point = IdentityPoint::hash(master.suite, &identity(request.identity)).normalised();
         let tag = self.tag(&point);
         self.issuance(master).client_share(&request, &point, tag)
     }

@@ -291,7 +291,9 @@ impl<C: Curve> Batch<C> {
         }
         let commitment = commitment.to_compressed();
         let mut bases = Vec::from_iter(statements.iter().map(|one| *one.base));
-        C::g1_normalise(&mut bases);
+        if found > 1 {
+            C::g1_normalise(&mut bases);
+        }
         let shares = Zeroizing::new(Vec::from_iter(statements.iter().map(|one| *one.share)));
         let pairs = bases.iter().zip(shares.iter());
         let pairs = pairs.map(|(base, share)| [base, share].map(C::g1_to_compressed));
@@ -305,15 +307,17 @@ impl<C: Curve> Batch<C> {
             .field(&[b"Seed-", version.context_string()].concat())
             .digest();
         let weights = pairs.iter().enumerate().map(|(index, [base, share])| {
-            let transcript = Transcript::new().field(&seed).number(index);
-            let transcript = transcript.field(base).field(share);
+            let transcript = || {
+                let opening = Transcript::new().field(&seed).number(index);
+                opening.field(base).field(share)
+            };
             match (version, index) {
                 (ProofVersion::V1, _) => {
-                    transcript.hash_to_scalar::<C>(b"Composite", version.context_string())
+                    transcript().hash_to_scalar::<C>(b"Composite", version.context_string())
                 }
                 (ProofVersion::V2, 0) => short_scalar::<C>(&[1]),
                 (ProofVersion::V2, _) => {
-                    short_scalar::<C>(&transcript.end(b"Composite").digest()[..16])
+                    short_scalar::<C>(&transcript().end(b"Composite").digest()[..16])
                 }
             }
         });

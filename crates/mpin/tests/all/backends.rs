@@ -266,10 +266,12 @@ proptest! {
         prop_assert!(knowledge.verify(&commitment, b"context").is_ok());
         let point = IdentityPoint::hash(Suite::Ro, &identity);
         let (share, combed) = master.proven_client_share(&point, version, b"context").unwrap();
+        let (_, normalised) = master.proven_client_share(&point.normalised(), version, b"context").unwrap();
+        prop_assert_eq!(point.normalised().to_compressed(), point.to_compressed());
         let share = ClientShare::<Zkcrypto>::from_compressed(&share.to_compressed()[..]).unwrap();
         let point = IdentityPoint::<Zkcrypto>::hash(Suite::Ro, &identity);
         let statements = [Statement::client_share(&point, &share)];
-        for proof in [proof, combed.to_bytes()] {
+        for proof in [proof, combed.to_bytes(), normalised.to_bytes()] {
             let proof = ShareProof::<Zkcrypto>::from_bytes(&proof).unwrap();
             prop_assert!(proof.verify(&commitment, &statements, b"context").is_ok());
         }
