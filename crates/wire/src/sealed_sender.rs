@@ -3,6 +3,8 @@
 //! Nearly every reply is sealed, and aws-lc's X25519 takes a third of the time of the crate `hpke`, which cannot use
 //! it. Replies are still opened with that crate, so each checks the other.
 
+use std::sync::LazyLock;
+
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
 use aws_lc_rs::error::Unspecified;
@@ -18,6 +20,9 @@ const KEM: &[u8] = b"KEM\x00\x20";
 /// That, HKDF-SHA256 and ChaCha20-Poly1305.
 const SUITE: &[u8] = b"HPKE\x00\x20\x00\x01\x00\x03";
 const BASE_MODE: &[u8] = &[0];
+
+static NO_SALT: LazyLock<hmac::Key> = LazyLock::new(|| hmac::Key::new(hmac::HMAC_SHA256, &[]));
+static NO_PSK: LazyLock<hmac::Tag> = LazyLock::new(|| hash(b"psk_id_hash", &[]));
 
 /// As [`base::hpke::seal`] with an empty `aad`. Fails if `recipient` has small order, or there is no randomness.
 pub(super) fn seal(
@@ -45,8 +50,8 @@ fn encrypt(
     let prk = extract(KEM, &[], b"eae_prk", dh);
     let shared = expand::<32>(KEM, &prk, b"shared_secret", keys.as_flattened())?;
 
-    let hashes = [hash(b"psk_id_hash", &[]), hash(b"info_hash", info)];
-    let context = [BASE_MODE, hashes[0].as_ref(), hashes[1].as_ref()].concat();
+    let info = hash(b"info_hash", info);
+    let context = [BASE_MODE, NO_PSK.as_ref(), info.as_ref()].concat();
     let secret = extract(SUITE, &*shared, b"secret", &[]);
     let key = expand::<32>(SUITE, &secret, b"key", &context)?;
     let nonce = expand::<NONCE_LEN>(SUITE, &secret, b"base_nonce", &context)?;
@@ -68,8 +73,7 @@ fn extract(suite: &[u8], salt: &[u8], label: &[u8], ikm: &[u8]) -> Prk {
 
 /// `LabeledExtract` without a salt, as bytes, which a [`Prk`] does not give.
 fn hash(label: &[u8], text: &[u8]) -> hmac::Tag {
-    let no_salt = hmac::Key::new(hmac::HMAC_SHA256, &[]);
-    hmac::sign(&no_salt, &[VERSION, SUITE, label, text].concat())
+    hmac::sign(&NO_SALT, &[VERSION, SUITE, label, text].concat())
 }
 
 /// `LabeledExpand`.

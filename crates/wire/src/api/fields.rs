@@ -418,9 +418,9 @@ string_serde!(ProofHex);
 /// Decodes hex into `bytes`. The length must match exactly.
 pub(crate) fn decode_hex(text: &str, bytes: &mut [u8]) -> Result<(), String> {
     let digits = bytes.len() * 2;
-    let expected = format!(
+    let expected = format_args!(
         "expected {digits} hexadecimal digits ({} bytes)",
-        bytes.len()
+        digits / 2
     );
     if text.len() != digits {
         return Err(format!(

@@ -53,10 +53,10 @@ pub(crate) fn single_field<'a>(
             "header field `{name}` is longer than {MAX_FIELD} bytes"
         ));
     }
-    let clean =
-        |text: &str| text.bytes().all(|byte| (b' '..=b'~').contains(&byte)) && text.trim() == text;
+    // Unlike `all`, a fold looks at many bytes at once.
+    let is_visible = (value.iter()).fold(true, |all, byte| all & (b' '..=b'~').contains(byte));
     match std::str::from_utf8(value) {
-        Ok(text) if !text.is_empty() && clean(text) => Ok(Some(text)),
+        Ok(text) if is_visible && !text.is_empty() && text.trim() == text => Ok(Some(text)),
         _ => Err(format!(
             "header field `{name}` must be visible ASCII on one line, not empty, with no leading or trailing space"
         )),
