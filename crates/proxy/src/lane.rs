@@ -53,9 +53,10 @@ impl Lane {
                     }
                 }
             };
+            let is_busy = || (lock(&waiting).as_ref()).is_some_and(|open| open.callers.len() > 1);
             // After a failed write, the last replies of a stopping authority may still be on their way.
             if let Either::Right((Err(_), deliver)) =
-                select(pin!(deliver), pin!(writer.run())).await
+                select(pin!(deliver), pin!(writer.run(is_busy))).await
             {
                 deliver.await;
             }

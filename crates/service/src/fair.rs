@@ -132,6 +132,11 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         self.active.load(Ordering::Relaxed) == 0
     }
 
+    /// Whether anyone holds a place.
+    pub fn is_in_use(&self) -> bool {
+        self.book().taken > 0
+    }
+
     /// The book stays consistent, so a poisoned lock is safe to use.
     fn book(&self) -> MutexGuard<'_, Book<P>> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
@@ -148,7 +153,8 @@ pub struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 pub struct Turn<P: Clone + Eq + Hash> {
     // Dropped first, so that the place is free when the next turn starts.
     place: Active<P>,
-    /// The thread's CPU time at the start of a core's turn. Such a turn ends before the next `await`.
+    /// The thread's CPU time at the start of a core's turn, if other parties are active. Such a turn ends before the
+    /// next `await`.
     began: Option<Duration>,
     _permit: OwnedSemaphorePermit,
 }
@@ -203,21 +209,22 @@ impl<P: Clone + Eq + Hash> Place<P> {
         let (place, turns) = (Active::new(taken), Arc::clone(&taken.fair.turns));
         let permit = turns.acquire_owned().await.expect(OPEN);
         drop(head);
-        if taken.fair.cores {
+        if taken.fair.cores && !taken.is_alone() {
             // Let this thread's ready tasks, and new input, go first. So the next in line can take another core, and new
             // requests join their parties' queues. Otherwise each would find a turn free as soon as it has a thread,
-            // and everything would wait behind a flood in the runtime's own queue.
+            // and everything would wait behind a flood in the runtime's own queue. With only one place taken,
+            // yielding would just wake another thread for nothing.
             tokio::task::yield_now().await;
         }
         Turn {
             _permit: permit,
             place,
-            began: taken.fair.cores.then(computed),
+            began: taken.is_charged().then(computed),
         }
     }
 }
 
-/// This thread's CPU time, which excludes time spent waiting for a core.
+/// This thread's CPU time, which excludes time spent waiting for a core. Reading it takes a system call.
 fn computed() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).unwrap_or_default()
@@ -229,17 +236,29 @@ impl<P: Clone + Eq + Hash> Taken<P> {
         let book = self.fair.book();
         book.parties.get(&self.party)?.pace.pause(Instant::now())
     }
+
+    /// Whether no other place is taken.
+    fn is_alone(&self) -> bool {
+        self.fair.book().taken == self.size
+    }
+
+    /// Whether a turn that begins now leads to a pause.
+    fn is_charged(&self) -> bool {
+        let others_are_here = || self.fair.book().lately.besides(&self.party, Instant::now());
+        self.fair.cores && others_are_here()
+    }
 }
 
 impl<P: Clone + Eq + Hash> Drop for Turn<P> {
     fn drop(&mut self) {
         let Taken { fair, party, .. } = &*self.place.0;
-        let Some(began) = self.began else {
+        if !fair.cores {
             return;
-        };
+        }
         let now = Instant::now();
         let mut book = fair.book();
-        if book.lately.note(party, now)
+        book.lately.note(party, now);
+        if let Some(began) = self.began
             && let Some(party) = book.parties.get_mut(party)
         {
             let turns = u32::try_from(fair.limits.turns).unwrap_or(u32::MAX);

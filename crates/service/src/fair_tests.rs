@@ -137,6 +137,41 @@ async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
 }
 
 #[tokio::test]
+async fn only_the_only_place_gets_a_core_without_yielding() {
+    let fair = Fair::of_cores(Limits {
+        places: 10,
+        places_each: u32::MAX,
+        turns: 2,
+    });
+    let place = fair.enter("one", 2).unwrap();
+    assert!(place.turn().now_or_never().is_some());
+    for party in ["one", "two"] {
+        let _other = fair.enter(party, 1).unwrap();
+        assert!(place.turn().now_or_never().is_none());
+    }
+    assert!(fair.is_in_use());
+    drop(place);
+    assert!(!fair.is_in_use());
+}
+
+#[tokio::test]
+async fn a_turn_is_charged_only_if_another_party_has_just_had_one() {
+    let fair = Fair::of_cores(Limits {
+        places: 10,
+        places_each: u32::MAX,
+        turns: 1,
+    });
+    let one = fair.enter("one", 1).unwrap();
+    for _ in 0..2 {
+        assert!(one.turn().await.began.is_none());
+    }
+    // However slow this machine is, the other's turn is recent.
+    let later = Instant::now() + Duration::from_secs(3_600);
+    fair.book().lately.note(&"two", later);
+    assert!(one.turn().await.began.is_some());
+}
+
+#[tokio::test]
 async fn a_newcomer_overtakes_a_flood_that_reached_the_only_thread_before_it() {
     let fair = Fair::of_cores(Limits {
         places: 100,

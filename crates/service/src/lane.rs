@@ -129,11 +129,14 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Ends when all senders are gone and everything is written, or when the socket breaks.
-    pub async fn run(mut self) -> io::Result<()> {
+    /// Ends when all senders are gone and everything is written, or when the socket breaks. While this end `is_busy`
+    /// with other requests, it tries to put their messages into the same write.
+    pub async fn run(mut self, is_busy: impl Fn() -> bool) -> io::Result<()> {
         let mut messages = Vec::new();
         while self.queue.recv_many(&mut messages, MOST_IN_A_WRITE).await > 0 {
-            self.gather(&mut messages).await;
+            if is_busy() {
+                self.gather(&mut messages).await;
+            }
             // Replies hold shares, so the buffer never grows and is wiped.
             let length = messages.iter().map(|message| 4 + message.length()).sum();
             let mut bytes = Zeroizing::new(Vec::with_capacity(length));
@@ -216,6 +219,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use futures_util::FutureExt;
     use futures_util::future::join;
 
     use super::*;
@@ -269,9 +273,22 @@ mod tests {
         for id in 0..100 {
             assert!(near.outgoing.try_send(message(id)).is_ok());
         }
-        tokio::spawn(near.writer.run());
+        tokio::spawn(near.writer.run(|| true));
         for id in 0..100 {
             assert!(far.incoming.next().await == Some(message(id)));
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_busy_end_holds_a_message_back() {
+        for is_busy in [false, true] {
+            let (near, far) = tokio::net::UnixStream::pair().unwrap();
+            let (near, far) = join(End::open(near), End::open(far)).await;
+            let (near, _far) = (near.unwrap(), far.unwrap());
+            assert!(near.outgoing.try_send(written(1).0).is_ok());
+            drop(near.outgoing);
+            let at_once = near.writer.run(|| is_busy).now_or_never();
+            assert_eq!(at_once.map(Result::unwrap).is_none(), is_busy);
         }
     }
 

@@ -32,14 +32,21 @@ impl<P> Lately<P> {
 }
 
 impl<P: Clone + Eq> Lately<P> {
-    /// Records a turn that ends `now`. Returns whether another party is active too.
-    pub(super) fn note(&mut self, party: &P, now: Instant) -> bool {
+    /// Records a turn that ends `now`.
+    pub(super) fn note(&mut self, party: &P, now: Instant) {
         match &mut self.latest {
             Some((latest, time)) if latest == party => *time = now,
             latest => self.others = latest.replace((party.clone(), now)).map(|(_, time)| time),
         }
-        self.others
-            .is_some_and(|time| now.saturating_duration_since(time) <= HERE)
+    }
+
+    /// Whether another party is active.
+    pub(super) fn besides(&self, party: &P, now: Instant) -> bool {
+        let last = match &self.latest {
+            Some((latest, time)) if latest != party => Some(*time),
+            _ => self.others,
+        };
+        last.is_some_and(|time| now.saturating_duration_since(time) <= HERE)
     }
 }
 
@@ -84,7 +91,8 @@ mod tests {
             }
             now = pace.pause(now).unwrap_or(now) + MILLI;
             turns += 1;
-            if lately.note(&"flood", now) {
+            lately.note(&"flood", now);
+            if lately.besides(&"flood", now) {
                 pace.charge(MILLI, now, cores);
             }
         }
@@ -106,10 +114,19 @@ mod tests {
     fn who_had_no_turn_for_a_second_is_not_here_any_more() {
         let start = Instant::now();
         let mut lately = Lately::nobody();
-        assert!(!lately.note(&"one", start));
-        assert!(lately.note(&"two", start + MILLI));
-        assert!(lately.note(&"one", start + 2 * MILLI));
-        assert!(lately.note(&"one", start + 1001 * MILLI));
-        assert!(!lately.note(&"one", start + 1002 * MILLI));
+        let turns = [
+            ("one", 0),
+            ("two", 1),
+            ("one", 2),
+            ("one", 1001),
+            ("one", 1002),
+        ];
+        let had_company = turns.map(|(party, millis)| {
+            let now = start + millis * MILLI;
+            let company = lately.besides(&party, now);
+            lately.note(&party, now);
+            company
+        });
+        assert_eq!(had_company, [false, true, true, true, false]);
     }
 }

@@ -298,6 +298,11 @@ impl Issuer {
         rest?.await
     }
 
+    /// Whether any request is still without its reply.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.requests.is_in_use()
+    }
+
     /// Ends a turn. After the last one, the log stops waiting: an earlier entry may have announced one that has come
     /// already, or never will.
     pub(crate) fn end(&self, turn: Turn<Party>) {

@@ -105,7 +105,7 @@ async fn strangers_that_fill_their_places_keep_no_customer_out() {
     assert_eq!(reply.status(), 200);
 }
 
-/// Takes a request through so many turns, each of which yields once, and as far as it then gets without waiting.
+/// Takes a request through so many turns, each of which may yield once, and as far as it then gets without waiting.
 fn past_turns<F: Future + Unpin>(request: &mut F, turns: usize) -> Option<F::Output> {
     (0..=turns).find_map(|_| (&mut *request).now_or_never())
 }

@@ -41,7 +41,7 @@ pub(crate) async fn serve(
         select(stop, pin!(answer_all(issuer, end.incoming, end.outgoing))).await;
         Ok(())
     };
-    tokio::try_join!(read, end.writer.run()).map(drop)
+    tokio::try_join!(read, end.writer.run(|| issuer.is_busy())).map(drop)
 }
 
 /// Answers requests concurrently. Reads more only while there is room for a reply, and stops at a request that does not
