@@ -8,6 +8,7 @@
 //!
 //! Callers decide who a party is and what it may do.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,6 +20,16 @@ use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::pace::{Lately, Pace};
+
+thread_local! {
+    /// Whether this worker has run out of tasks since its last turn.
+    static HAS_RESTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A runtime's workers call this when they wake.
+pub(crate) fn note_rest() {
+    HAS_RESTED.set(true);
+}
 
 /// Places and turns of one kind.
 #[derive(Debug)]
@@ -212,8 +223,8 @@ impl<P: Clone + Eq + Hash> Place<P> {
         if taken.fair.cores && !taken.is_alone() {
             // Let this thread's ready tasks, and new input, go first. So the next in line can take another core, and new
             // requests join their parties' queues. Otherwise each would find a turn free as soon as it has a thread,
-            // and everything would wait behind a flood in the runtime's own queue. With only one place taken,
-            // yielding would just wake another thread for nothing.
+            // and everything would wait behind a flood in the runtime's own queue. A lone request would only wake
+            // another thread for nothing.
             tokio::task::yield_now().await;
         }
         Turn {
@@ -237,12 +248,13 @@ impl<P: Clone + Eq + Hash> Taken<P> {
         book.parties.get(&self.party)?.pace.pause(Instant::now())
     }
 
-    /// Whether no other place is taken.
+    /// Whether this is the only place, and this thread's first turn since it woke. Requests that have not run yet hold
+    /// no place, and a connection's requests share one, so the places alone do not show a flood.
     fn is_alone(&self) -> bool {
-        self.fair.book().taken == self.size
+        HAS_RESTED.replace(false) && self.fair.book().taken == self.size
     }
 
-    /// Whether a turn that begins now leads to a pause.
+    /// Whether a turn that begins now counts against the party's pace.
     fn is_charged(&self) -> bool {
         let others_are_here = || self.fair.book().lately.besides(&self.party, Instant::now());
         self.fair.cores && others_are_here()

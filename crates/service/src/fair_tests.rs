@@ -137,17 +137,20 @@ async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
 }
 
 #[tokio::test]
-async fn only_the_only_place_gets_a_core_without_yielding() {
+async fn a_turn_yields_unless_it_has_the_only_place_and_its_thread_has_just_woken() {
     let fair = Fair::of_cores(Limits {
         places: 10,
         places_each: u32::MAX,
         turns: 2,
     });
     let place = fair.enter("one", 2).unwrap();
-    assert!(place.turn().now_or_never().is_some());
+    let yields = || place.turn().now_or_never().is_none();
+    note_rest();
+    assert_eq!([yields(), yields()], [false, true]);
     for party in ["one", "two"] {
         let _other = fair.enter(party, 1).unwrap();
-        assert!(place.turn().now_or_never().is_none());
+        note_rest();
+        assert!(yields());
     }
     assert!(fair.is_in_use());
     drop(place);
@@ -161,14 +164,23 @@ async fn a_turn_is_charged_only_if_another_party_has_just_had_one() {
         places_each: u32::MAX,
         turns: 1,
     });
+    let start = Instant::now();
     let one = fair.enter("one", 1).unwrap();
+    let next_turn = || fair.book().parties["one"].pace.pause(start);
+    let at_first = next_turn();
     for _ in 0..2 {
-        assert!(one.turn().await.began.is_none());
+        drop(one.turn().await);
     }
+    assert_eq!(next_turn(), at_first);
+    assert!(fair.book().lately.besides(&"two", start));
+
     // However slow this machine is, the other's turn is recent.
-    let later = Instant::now() + Duration::from_secs(3_600);
+    let later = start + Duration::from_secs(3_600);
     fair.book().lately.note(&"two", later);
-    assert!(one.turn().await.began.is_some());
+    let turn = one.turn().await;
+    while Some(computed()) == turn.began {}
+    drop(turn);
+    assert!(next_turn() > at_first);
 }
 
 #[tokio::test]

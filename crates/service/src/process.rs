@@ -105,9 +105,9 @@ pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
     runtime_of(2 * cores())
 }
 
-/// A runtime with one worker per core, for a server whose requests compute in [turns](crate::fair). A core's turn lets
-/// other tasks go first, so no spare worker is needed, and under load no request pays for waking one. A single core
-/// still gets two, so that the occasional work without a turn does not stop everything.
+/// A runtime with one worker per core, for a server whose requests compute in [turns](crate::fair). A busy core's turn
+/// lets other tasks go first, so no spare worker is needed, and under load no request pays for waking one. A single
+/// core still gets two, so that the occasional work without a turn does not stop everything.
 pub fn lean_runtime() -> io::Result<tokio::runtime::Runtime> {
     runtime_of(cores().max(2))
 }
@@ -115,6 +115,7 @@ pub fn lean_runtime() -> io::Result<tokio::runtime::Runtime> {
 fn runtime_of(workers: usize) -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
+        .on_thread_unpark(crate::fair::note_rest)
         .enable_all()
         .build()
 }
