@@ -7,12 +7,16 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn fair(places: u32, turns: usize) -> Arc<Fair<&'static str>> {
-    Fair::new(Limits {
+fn limits(places: u32, turns: usize) -> Limits {
+    Limits {
         places,
         places_each: u32::MAX,
         turns,
-    })
+    }
+}
+
+fn fair(places: u32, turns: usize) -> Arc<Fair<&'static str>> {
+    Fair::new(limits(places, turns))
 }
 
 /// Takes as many one-unit places as `party` can get.
@@ -114,11 +118,7 @@ async fn who_stops_waiting_holds_nobody_up() {
 
 #[tokio::test]
 async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
-    let fair = Fair::of_cores(Limits {
-        places: 10,
-        places_each: u32::MAX,
-        turns: 2,
-    });
+    let fair = Fair::of_cores(limits(10, 2));
     let before = fair.enter("one", 1).unwrap();
     let both = [before.turn().await, before.turn().await];
     let requests = [(); 2].map(|()| {
@@ -138,11 +138,7 @@ async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
 
 #[tokio::test]
 async fn a_turn_yields_unless_it_has_the_only_place_and_its_thread_has_just_woken() {
-    let fair = Fair::of_cores(Limits {
-        places: 10,
-        places_each: u32::MAX,
-        turns: 2,
-    });
+    let fair = Fair::of_cores(limits(10, 2));
     let place = fair.enter("one", 2).unwrap();
     let yields = || place.turn().now_or_never().is_none();
     note_rest();
@@ -159,11 +155,7 @@ async fn a_turn_yields_unless_it_has_the_only_place_and_its_thread_has_just_woke
 
 #[tokio::test]
 async fn a_turn_is_charged_only_if_another_party_has_just_had_one() {
-    let fair = Fair::of_cores(Limits {
-        places: 10,
-        places_each: u32::MAX,
-        turns: 1,
-    });
+    let fair = Fair::of_cores(limits(10, 1));
     let start = Instant::now();
     let one = fair.enter("one", 1).unwrap();
     let next_turn = || fair.book().parties["one"].pace.pause(start);
@@ -185,11 +177,7 @@ async fn a_turn_is_charged_only_if_another_party_has_just_had_one() {
 
 #[tokio::test]
 async fn a_newcomer_overtakes_a_flood_that_reached_the_only_thread_before_it() {
-    let fair = Fair::of_cores(Limits {
-        places: 100,
-        places_each: u32::MAX,
-        turns: 1,
-    });
+    let fair = Fair::of_cores(limits(100, 1));
     let order = Arc::new(Mutex::new(Vec::new()));
     let parties = std::iter::repeat_n("flood", 20).chain(["other"]);
     let requests = Vec::from_iter(parties.map(|party| {
