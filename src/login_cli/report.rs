@@ -42,9 +42,15 @@ pub(super) fn list(owners: &[Owner]) {
     }
 }
 
-pub(super) fn changes(old: &login::User, new: &login::User) {
+pub(super) fn changes(before: &Owner, after: &Owner) {
+    let (old, new) = (&before.user, &after.user);
     let changes = old.changes_to(new);
-    if changes.is_empty() {
+    if old.email == new.email
+        && before.address_source().is_some()
+        && after.address_source().is_none()
+    {
+        eprintln!("confirmed the mail address");
+    } else if changes.is_empty() {
         eprintln!("nothing has changed");
     }
     changes
@@ -56,10 +62,11 @@ pub(super) fn changes(old: &login::User, new: &login::User) {
 }
 
 pub(super) fn owner(
-    Owner {
+    owner @ Owner {
         user,
         devices,
         shares_address_with,
+        ..
     }: &Owner,
 ) {
     for other in shares_address_with {
@@ -73,6 +80,12 @@ pub(super) fn owner(
     println!("{}{state}", user.name);
     println!("  sub     {}", user.id);
     println!("  email   {}", user.email.as_deref().unwrap_or("-"));
+    if let Some(source) = owner.address_source() {
+        println!("          given by console {}", source.given_by);
+        if source.needs_confirming {
+            println!("          invites nobody until `dta user set --email` confirms it");
+        }
+    }
     println!("  groups  {}", user.groups.join(", "));
     for (what, text) in [("name", &user.display_name()), ("id", &user.stable_id)] {
         text.iter().for_each(|text| println!("  {what:<7} {text}"));

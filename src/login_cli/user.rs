@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use base::error::failed;
+use base::error::{failed, refused};
 use base::files::{self, Draft, Privacy};
 use base::{Error, Exit, Result};
+use ceremony::terminal::console;
 use login::ids::Epoch;
 use login::mail::PhoneNumber;
 use login::roster::Roster;
@@ -73,6 +74,8 @@ enum Command {
     /// Change a user's mail address, groups, language or real name. An empty value clears the field.
     ///
     /// --group replaces all of the user's groups. --add-group and --remove-group leave the others as they are.
+    ///
+    /// Before the user joins a group that the help desk cannot reach, the command shows the devices and the address that came through the help desk, and asks at a terminal. --email also confirms an address that somebody gave at the console.
     #[command(after_help = "Example: dta user set alice --add-group admins")]
     Set {
         #[command(flatten)]
@@ -83,6 +86,9 @@ enum Command {
         /// Take the user out of this group; repeat for several.
         #[arg(long, value_name = "GROUP", conflicts_with = "groups")]
         remove_group: Vec<String>,
+        /// Do not ask about what came through the help desk.
+        #[arg(long)]
+        yes: bool,
     },
     /// Give a user another name. Their `sub` and their devices stay.
     #[command(after_help = "Example: dta user rename alice alice.smith")]
@@ -351,7 +357,8 @@ fn carry_out(common: &Common, command: Command) -> Result {
             person,
             add_group,
             remove_group,
-        } => set(common, person.into(), add_group, remove_group),
+            yes,
+        } => set(common, person.into(), add_group, remove_group, yes),
         Command::Rename { name, to } => about_one(Order::Rename { name, to }),
         Command::Remove { name } => common
             .order(&Order::Remove(name), report::removed)
@@ -421,26 +428,58 @@ fn carry_out(common: &Common, command: Command) -> Result {
     }
 }
 
-fn set(common: &Common, person: Person, join: Vec<String>, leave: Vec<String>) -> Result {
+fn set(
+    common: &Common,
+    person: Person,
+    join: Vec<String>,
+    leave: Vec<String>,
+    yes: bool,
+) -> Result {
     if let Some(group) = join.iter().find(|group| leave.contains(group)) {
         let both = format!("{group:?} is given to both --add-group and --remove-group");
         return Err(Error::new(Exit::Usage, both));
     }
-    let before: Owner = ask(&common.config()?, &Order::Show(person.name.clone()))?;
-    let doubts = common.doubts(person.groups.as_ref().unwrap_or(&join));
+    let config = common.config()?;
+    let before: Owner = ask(&config, &Order::Show(person.name.clone()))?;
+    let groups = person.groups.as_ref().unwrap_or(&join);
+    let desk = config.help_desk.as_ref().map(|desk| desk.settings());
+    let seen = match desk.and_then(|desk| desk.promotion(&before.user, groups)) {
+        Some(group) => agree_to_promotion(&before, group, yes)?,
+        None => None,
+    };
+    let doubts = common.doubts(groups);
     // A verifier of an earlier release knows only the first.
-    let order = match join.is_empty() && leave.is_empty() {
+    let order = match join.is_empty() && leave.is_empty() && seen.is_none() {
         true => Order::Change(person),
         false => Order::Regroup {
             person,
             join,
             leave,
+            seen,
         },
     };
     let after = common.order(&order, report::owner)?;
-    report::changes(&before.user, &after.user);
+    report::changes(&before, &after);
     doubts.warn();
     Ok(())
+}
+
+/// Shows what came to the user through the help desk, and asks at a terminal. Returns the version that it has shown.
+fn agree_to_promotion(owner: &Owner, group: &str, yes: bool) -> Result<Option<String>> {
+    let (name, doubts) = (&owner.user.name, owner.through_help_desk());
+    if !doubts.is_empty() {
+        eprintln!(
+            "warning: a member of the help desk may be able to sign in as {name}, and would gain the group {group}:"
+        );
+        doubts.iter().for_each(|doubt| eprintln!("  {doubt}"));
+        let question = format!("Does all of that belong to {name}, who shall join {group}?");
+        if !yes && console::can_ask() && !console::ask_yes(&question)? {
+            return Err(refused("nothing was changed").remedy_is(
+                "revoke the doubtful devices with `dta user revoke`, give the right address with --email, and invite the user yourself",
+            ));
+        }
+    }
+    Ok(owner.version().map(str::to_owned))
 }
 
 fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Order) -> Result {

@@ -15,23 +15,25 @@ use hyper::body::Incoming;
 use login::applications::Form;
 use login::help_desk::SESSION_LIFE;
 use login::{MINUTE, Secret};
-use login_server::verifier::help_desk::{Membership, NEEDS_PIN, Order};
+use login_server::verifier::help_desk::{Membership, Order};
 use login_server::verifier::now;
 use service::http::{Reply, read_body, see_other};
 use service::listener::{Host, Visitor};
 use subtle::ConstantTimeEq;
 
 use crate::Config;
+use crate::orders::Asked;
+use crate::pages::review::REVIEW;
 use crate::pages::{self, Frame};
 use crate::party::{Entered, Party};
-use crate::routes::Visit;
+use crate::routes::{Acted, NOTHING_HERE, Visit};
 use crate::verifier::{Declined, Verifier};
 
 const SESSION: &str = "session";
-/// Where an administrator sets out to type the PIN for a form, and where they come back.
+/// Where an administrator sets out to type the PIN for an order. They come back to its review.
 const CONFIRM: &str = "/confirm";
-const CONFIRMED: &str = "/confirmed";
-const LONGEST_FORM: usize = 16 << 10;
+/// As an order, such a form still fits into what the verifier reads.
+const LONGEST_FORM: usize = 60 << 10;
 const FORM_WITHIN: Duration = Duration::from_secs(15);
 const ALWAYS: [(&str, &str); 4] = [
     (
@@ -54,8 +56,17 @@ struct Session {
     entered: Entered,
     /// Each form carries it, and no other site can know it.
     token: Secret,
-    /// The path and the form that wait for a fresh PIN. Any other page drops them.
-    waiting: Mutex<Option<(String, Form)>>,
+    /// Any page but the review drops it.
+    waiting: Mutex<Option<Waiting>>,
+}
+
+/// An order that waits for a fresh PIN, or for the click on its review.
+#[derive(Clone)]
+struct Waiting {
+    asked: Asked,
+    form: Form,
+    /// The review's button carries it, so a click counts only for the order that its page showed.
+    ticket: Secret,
 }
 
 impl Session {
@@ -66,7 +77,12 @@ impl Session {
     async fn form_in(&self, body: Incoming) -> Result<Form> {
         let body = tokio::time::timeout(FORM_WITHIN, read_body(body, LONGEST_FORM)).await;
         let body = body.ok().and_then(Result::ok);
-        let form = Form::parse(&body.ok_or_else(|| failed("the form did not arrive whole"))?);
+        let form = Form::parse(&body.ok_or_else(|| {
+            failed(format!(
+                "the form did not arrive whole, or has more than {} KiB",
+                LONGEST_FORM >> 10
+            ))
+        })?);
         let token = form.get("token").unwrap_or_default();
         match token.as_bytes().ct_eq(self.token.0.as_bytes()).into() {
             true => Ok(form),
@@ -145,7 +161,7 @@ impl Console {
         if path == CONFIRM {
             return self
                 .party
-                .send_to_login(&[("prompt", "login")], CONFIRMED)
+                .send_to_login(&[("prompt", "login")], REVIEW)
                 .await;
         }
         let logout = self.party.logout(&session.entered).await?;
@@ -161,23 +177,54 @@ impl Console {
                 logout: logout.as_str(),
             },
         };
-        let waiting = lock(&session.waiting).take();
-        let (path, form) = match (path, waiting) {
-            _ if head.method == Method::POST => (path.to_owned(), session.form_in(body).await?),
-            (CONFIRMED, Some(waiting)) => waiting,
-            (CONFIRMED, None) => {
-                let none = "no change is waiting for your PIN. If it has not been made, send its form again";
-                return Ok(visit.frame.mistake(409, none));
-            }
-            _ => return Ok(visit.show(path, &query).await),
+        let none_waits = || {
+            let none = "no change is waiting for you. If it has not been made, send its form again";
+            visit.frame.mistake(409, none)
+        };
+        if head.method != Method::POST {
+            let waiting = match path {
+                REVIEW => lock(&session.waiting).clone(),
+                _ => {
+                    lock(&session.waiting).take();
+                    return Ok(visit.show(path, &query).await);
+                }
+            };
+            return Ok(match waiting {
+                Some(waiting) => visit.review(&waiting.asked, &waiting.ticket).await,
+                None => none_waits(),
+            });
+        }
+        let (sent, waiting) = (session.form_in(body).await?, lock(&session.waiting).take());
+        let (asked, form, seen) = match (path, waiting) {
+            (
+                REVIEW,
+                Some(Waiting {
+                    asked,
+                    form,
+                    ticket,
+                }),
+            ) if sent.get("ticket") == Some(&ticket.0) => (asked, form, sent.get("seen")),
+            (REVIEW, _) => return Ok(none_waits()),
+            _ => match Asked::of(path, &sent) {
+                Some(asked) => (asked, sent.clone(), None),
+                None => return Ok(visit.frame.mistake(404, NOTHING_HERE)),
+            },
         };
         // From here on, a shutdown waits for this request.
         visitor.activity.prove();
-        let reply = visit.act(&path, &form).await;
-        if reply.status() == NEEDS_PIN {
-            *lock(&session.waiting) = Some((path, form));
-        }
-        Ok(reply)
+        Ok(match visit.act(asked.clone().reviewed(seen), &form).await {
+            Acted::Settled(reply) => reply,
+            // The order waits without `seen`, because whoever types the PIN gets a review of their own.
+            Acted::Waits(reply) => {
+                let ticket = Secret::long();
+                *lock(&session.waiting) = Some(Waiting {
+                    asked,
+                    form,
+                    ticket,
+                });
+                reply
+            }
+        })
     }
 
     async fn admit(&self, head: &Parts, query: &Form, state: &str) -> Result<Reply> {
@@ -185,9 +232,9 @@ impl Console {
             return Ok(see_other("/"));
         };
         // The PIN of another administrator at this browser does not confirm the first one's form.
-        let confirmed = self.session_of(head).filter(|old| {
-            entered.wanted == CONFIRMED && old.entered.claims.sub == entered.claims.sub
-        });
+        let confirmed = self
+            .session_of(head)
+            .filter(|old| entered.wanted == REVIEW && old.entered.claims.sub == entered.claims.sub);
         let (session, cookie) = (
             Session {
                 entered,

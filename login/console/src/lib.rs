@@ -3,10 +3,12 @@
 //! The console holds no secret but its TLS key and its members' sessions, and decides nothing. It is an application of
 //! the login, and sends each order to the verifier with the access token of the member who gave it.
 //!
-//! This file is the process, `entry` has the sessions, `routes` the addresses and forms, and `pages` the HTML.
+//! This file is the process, `entry` has the sessions, `orders` reads the forms, `routes` answers each address, and
+//! `pages` has the HTML.
 #![forbid(unsafe_code)]
 
 mod entry;
+mod orders;
 mod pages;
 pub mod party;
 mod routes;

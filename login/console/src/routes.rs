@@ -1,4 +1,4 @@
-//! Which order each address and each form of the console stands for.
+//! Which page each address of the console shows, and what the console does with each order.
 
 mod administration;
 
@@ -6,19 +6,20 @@ use base::Exit;
 use base::error::refused;
 use login::Secret;
 use login::applications::Form;
-use login::help_desk::{Change, Newcomer};
+use login::help_desk::Change;
 use login::settings::HelpDesk;
 use login_server::verifier::help_desk::Order;
 use login_server::verifier::operator::Owner;
 use serde::de::DeserializeOwned;
 use service::http::{Reply, see_other};
 
+use crate::orders::Asked;
 use crate::pages::{self, Frame};
 use crate::verifier::{Declined, Verifier};
 
 const MOST_FOUND: u32 = 50;
 const DAYS: u16 = 14;
-const NOTHING_HERE: &str = "there is nothing at this address";
+pub(crate) const NOTHING_HERE: &str = "there is nothing at this address";
 
 type Page = Result<Reply, Declined>;
 
@@ -29,6 +30,14 @@ pub(crate) struct Visit<'a> {
     /// Only to leave out the buttons that the verifier would refuse.
     pub(crate) desk: &'a HelpDesk,
     pub(crate) frame: Frame<'a>,
+}
+
+/// What has become of an order.
+pub(crate) enum Acted {
+    /// The order was carried out, or refused.
+    Settled(Reply),
+    /// Nothing has changed. The reply leads to the PIN or to the review, for which the order must be kept.
+    Waits(Reply),
 }
 
 impl Visit<'_> {
@@ -86,53 +95,63 @@ impl Visit<'_> {
         self.explained(page.await)
     }
 
-    pub(crate) async fn act(&self, path: &str, form: &Form) -> Reply {
-        let field = |name| form.get(name).unwrap_or_default().trim().to_owned();
-        let by_mail = form.get("mail").is_some();
-        let change = match (path, form.get("device")) {
-            ("/add", _) => {
-                let user = newcomer(form);
-                return match self.order(Order::Add { user, by_mail }).await {
-                    Err(Declined::Other(error)) if error.exit() == Exit::Refused => {
-                        self.frame.adding(form, Some(&error.to_string()))
-                    }
-                    added => self.explained(added.map(|added| self.frame.invited(&added))),
-                };
-            }
-            ("/invite", _) => Change::Invite { by_mail },
-            ("/disable", _) => Change::Disable,
-            ("/enable", _) => Change::Enable,
-            ("/revoke", Some(device)) => Change::Revoke {
-                device: device.to_owned(),
-                lost: form.get("lost").is_some(),
+    /// Says what `asked` would do, and offers a button that carries it out. `ticket` ties that button to this order.
+    pub(crate) async fn review(&self, asked: &Asked, ticket: &Secret) -> Reply {
+        let page = async {
+            let review = match asked {
+                Asked::Add { user, by_mail } => pages::review::of_adding(user, *by_mail),
+                Asked::Change { name, change } => {
+                    pages::review::of_change(&self.owner(name).await?, change)
+                }
+                Asked::User { name, order, .. } => {
+                    pages::review::of_user(&self.owner(name).await?, order, self.desk)
+                }
+                Asked::App { id, order } => self.review_app(id, order).await?,
+            };
+            Ok(self.frame.review(review, ticket))
+        };
+        self.explained(page.await)
+    }
+
+    /// `form` is what `asked` was read from. It fills the page again after a mistake.
+    pub(crate) async fn act(&self, asked: Asked, form: &Form) -> Acted {
+        let page = match asked {
+            Asked::Add { user, by_mail } => match self.order(Order::Add { user, by_mail }).await {
+                Err(Declined::Other(error)) if error.exit() == Exit::Refused => {
+                    Ok(self.frame.adding(form, Some(&error.to_string())))
+                }
+                added => added.map(|added| self.frame.invited(&added)),
             },
-            _ => return self.explained(self.act_for_administrator(path, form).await),
+            Asked::Change { name, change } => self.change(name, change).await,
+            Asked::User { name, order, seen } => self.change_user(name, order, seen, form).await,
+            Asked::App { id, order } => self.change_app(&id, order, form).await,
         };
+        match page {
+            Err(Declined::NeedsPin) => Acted::Waits(self.frame.asking_for_pin()),
+            Err(Declined::NeedsReview) => Acted::Waits(see_other(pages::review::REVIEW)),
+            page => Acted::Settled(self.explained(page)),
+        }
+    }
+
+    async fn change(&self, name: String, change: Change) -> Page {
         let is_invitation = matches!(change, Change::Invite { .. });
-        let order = Order::Change {
-            name: field("name"),
-            change,
-        };
-        self.explained(match is_invitation {
+        let order = Order::Change { name, change };
+        match is_invitation {
             true => (self.order(order).await).map(|made| self.frame.invited(&made)),
             false => (self.order(order).await)
                 .map(|changed: Owner| see_other(&pages::address_of(&changed.user.name))),
-        })
+        }
     }
 
     fn explained(&self, page: Page) -> Reply {
-        match page {
-            Ok(page) => page,
-            Err(Declined::NeedsPin) => self.frame.asking_for_pin(),
-            Err(declined) => {
-                let error = base::Error::from(declined);
-                let status = match error.exit() {
-                    Exit::Refused => 409,
-                    _ => 503,
-                };
-                self.frame.mistake(status, &error.to_string())
-            }
-        }
+        page.unwrap_or_else(|declined| {
+            let error = base::Error::from(declined);
+            let status = match error.exit() {
+                Exit::Refused => 409,
+                _ => 503,
+            };
+            self.frame.mistake(status, &error.to_string())
+        })
     }
 
     async fn owner(&self, name: &str) -> Result<Owner, Declined> {
@@ -141,14 +160,5 @@ impl Visit<'_> {
 
     async fn order<T: DeserializeOwned>(&self, order: Order) -> Result<T, Declined> {
         self.verifier.order(self.access_token, order).await
-    }
-}
-
-fn newcomer(form: &Form) -> Newcomer {
-    let field = |name| form.get(name).unwrap_or_default().trim().to_owned();
-    Newcomer {
-        name: field("name"),
-        full_name: field("full_name"),
-        email: field("email"),
     }
 }

@@ -30,6 +30,8 @@ pub(crate) enum Declined {
     SignedOut,
     /// The order grants something, and the administrator's PIN is not fresh.
     NeedsPin,
+    /// The order promotes a user, and the administrator has not seen what came to that user through the help desk.
+    NeedsReview,
     /// The person is no member, the order has a mistake, or the verifier has failed.
     Other(Error),
 }
@@ -39,6 +41,7 @@ impl From<Declined> for Error {
         match declined {
             Declined::SignedOut => refused("your session has ended, so nothing was changed"),
             Declined::NeedsPin => refused("this needs your PIN again, so nothing was changed"),
+            Declined::NeedsReview => refused("this needs your review, so nothing was changed"),
             Declined::Other(error) => error,
         }
     }

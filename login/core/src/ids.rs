@@ -107,6 +107,7 @@ impl Epoch {
 }
 
 /// Who made an invitation. As text: `operator`, `mail`, `app:ID`, `app:ID:SUB:NAME`, or a device's identity.
+/// A member's `ID` ends in the suffix of its [`Channel`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Maker {
@@ -120,8 +121,31 @@ pub enum Maker {
         app: String,
         id: UserId,
         name: String,
+        channel: Channel,
     },
     Device(DeviceId),
+}
+
+/// How a member of the help desk may have got hold of an invitation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Channel {
+    /// The member ordered the invitation.
+    Console,
+    /// Somebody else had it mailed to an address that the member gave.
+    Address,
+    /// A visitor of the page asked for it, and it was mailed to an address that the member gave.
+    AskedMail,
+}
+
+impl Channel {
+    /// No application's id has a slash, so an earlier release refuses an invitation with a suffix.
+    fn suffix(self) -> &'static str {
+        match self {
+            Self::Console => "",
+            Self::Address => "/address",
+            Self::AskedMail => "/mail",
+        }
+    }
 }
 
 impl Maker {
@@ -135,8 +159,19 @@ impl Maker {
     /// As events and lists name the maker.
     pub fn for_people(&self) -> String {
         match self {
-            Self::Member { name, .. } => format!("console {name}"),
+            Self::Member { name, channel, .. } => match channel {
+                Channel::Console => format!("console {name}"),
+                _ => format!("mail to an address from console {name}"),
+            },
             other => other.to_string(),
+        }
+    }
+
+    /// Whether an operator or somebody at the console ordered the invitation.
+    pub(crate) fn is_staff(&self) -> bool {
+        match self {
+            Self::Member { channel, .. } => *channel != Channel::AskedMail,
+            other => *other == Self::Operator,
         }
     }
 
@@ -148,8 +183,16 @@ impl Maker {
                 .parse()
                 .ok()
                 .filter(|id: &UserId| id.to_string() == text)?;
+            let (app, channel) = [Channel::Address, Channel::AskedMail, Channel::Console]
+                .into_iter()
+                .find_map(|channel| Some((app.strip_suffix(channel.suffix())?, channel)))?;
             let [app, name] = [app, name].map(str::to_owned);
-            Some(Self::Member { app, id, name })
+            Some(Self::Member {
+                app,
+                id,
+                name,
+                channel,
+            })
         };
         member().unwrap_or_else(|| Self::App(app.to_owned()))
     }
@@ -161,7 +204,12 @@ impl fmt::Display for Maker {
             Self::Operator => f.write_str("operator"),
             Self::Mail => f.write_str("mail"),
             Self::App(id) => write!(f, "app:{id}"),
-            Self::Member { app, id, name } => write!(f, "app:{app}:{id}:{name}"),
+            Self::Member {
+                app,
+                id,
+                name,
+                channel,
+            } => write!(f, "app:{app}{}:{id}:{name}", channel.suffix()),
             Self::Device(device) => device.fmt(f),
         }
     }

@@ -49,7 +49,7 @@ pub mod words;
 
 pub use context::Login;
 pub use directory::revocations::{Ending, Listing};
-pub use directory::{devices, imports, invitations, roster, users};
+pub use directory::{addresses, devices, imports, invitations, roster, users};
 pub(crate) use error::unless_refused;
 pub use error::{Error, OAuth, Refusal, Result};
 pub use flows::pin::{Counted, Tested};

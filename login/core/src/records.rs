@@ -1,9 +1,12 @@
 //! What the store keeps. The rows have a MAC over all their fields, except [`Event`].
 
+use std::collections::BTreeMap;
+
+use base::Hex;
 use serde::{Deserialize, Serialize};
 
 use crate::Seconds;
-use crate::ids::{DeviceId, Era, LetterId, Maker, MasterId, SessionId, UserId};
+use crate::ids::{Channel, DeviceId, Era, LetterId, Maker, MasterId, SessionId, UserId};
 use crate::names::mailbox;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -317,6 +320,50 @@ pub struct Person {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stable_id: Option<String>,
 }
+
+/// A user's mail address that somebody gave at the console.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct GivenAddress {
+    pub(crate) user: UserId,
+    pub(crate) address: String,
+    /// The console's application.
+    pub(crate) app: String,
+    pub(crate) member: UserId,
+    pub(crate) member_name: String,
+    /// The group that let the member into the console.
+    pub(crate) group: String,
+    /// The member's entry in [`Tenures`] for that group.
+    pub(crate) tenure: Hex<16>,
+}
+
+impl GivenAddress {
+    /// A verifier of an earlier release may have changed the user's address, and left this record.
+    pub(crate) fn is_of(&self, user: &User) -> bool {
+        self.user == user.id && user.email.as_ref() == Some(&self.address)
+    }
+
+    /// Why the address invites nobody, and what an operator can do.
+    pub(crate) fn advice(&self, user: &User) -> String {
+        format!(
+            "{0} gave the mail address of {1} and has since lost the right to invite this user, so the address invites nobody \
+             until somebody confirms it; if {2} is right, give it again with `dta user set NAME --email ADDRESS`",
+            self.member_name, user.name, self.address
+        )
+    }
+
+    pub(crate) fn maker(&self, channel: Channel) -> Maker {
+        Maker::Member {
+            app: self.app.clone(),
+            id: self.member,
+            name: self.member_name.clone(),
+            channel,
+        }
+    }
+}
+
+/// For each group by which one member has given addresses, a random name for the member's present time in that group.
+/// Forgetting the name ends all those addresses at once, and for good.
+pub(crate) type Tenures = BTreeMap<String, Hex<16>>;
 
 /// Something that holds for the whole site, as JSON.
 pub(crate) struct SiteValue {

@@ -108,13 +108,18 @@ impl Login<'_> {
         *known = match decide()? {
             (false, next) => next,
             (true, _) => self.atomically(|| {
-                self.store.lock("the applications")?;
+                self.lock_apps()?;
                 let (_, next) = decide()?;
                 self.store.put_site_value(REGISTRY, &next.registry)?;
                 Ok(next)
             })?,
         };
         Ok(())
+    }
+
+    /// Nobody else changes the applications in this transaction.
+    pub(crate) fn lock_apps(&self) -> Result<()> {
+        self.store.lock("the applications")
     }
 
     /// For the next start.

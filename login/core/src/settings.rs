@@ -112,6 +112,14 @@ impl HelpDesk {
         [&self.group].into_iter().chain(protected)
     }
 
+    /// The first of `groups` that is out of the help desk's reach, and that `user` does not have yet.
+    pub fn promotion<'g>(&self, user: &User, groups: &'g [String]) -> Option<&'g String> {
+        let is_a_shield = |group: &str| self.shields().any(|one| folded(one) == folded(group));
+        groups
+            .iter()
+            .find(|group| !user.is_in(group) && is_a_shield(group))
+    }
+
     /// The group that puts this user out of the help desk's reach. A slip in its case must not lift that.
     pub fn shield_of(&self, user: &User) -> Option<&String> {
         let own = Vec::from_iter(user.groups.iter().map(|group| folded(group)));

@@ -1,23 +1,13 @@
 // Ada administers. Hana is of the help desk, and a group's name is markup.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { DTA, ISSUER, PHONE, PORT, browser, click, device, dta, enrol, examine, sees, serve, type } from './stage.js';
+import { DESK, PIN, app, member, said, stopClock, user } from './desk.js';
+import { DTA, ISSUER, PHONE, browser, click, dta, examine, sees, type } from './stage.js';
 
-const [PIN, DESK, ODD] = ['904711', `http://localhost:${PORT}`, '<b>{app}</b> & "co"'];
-const socket = readFileSync('etc/dta/login/verifier.toml', 'utf8').match(/^operator_socket = (.*)/m)[1];
-writeFileSync(
-  'etc/dta/login/console.toml',
-  `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\nverifier_socket = ${socket.replace('operator', 'console')}\n`,
-);
-dta('app', 'add', 'console', '--public', '--name', 'Console', '--redirect', `${DESK}/`);
-await serve(PORT, 'console', '--config', 'etc/dta/login/console.toml');
-const [ada, hana] = [await device({ viewport: { width: 1100, height: 800 } }), await device()];
-await enrol(ada, dta('user', 'add', 'ada', '--group', 'root'), PIN);
-await enrol(hana, dta('user', 'add', 'hana', '--group', 'desk'), PIN);
+const ODD = '<b>{app}</b> & "co"';
+const ada = await member('ada', 'root', { viewport: { width: 1100, height: 800 } });
+const hana = await member('hana', 'desk');
 dta('user', 'add', 'kim', '--group', 'staff');
-const user = (name) => JSON.parse(dta('user', 'show', name, '--json'));
-const said = (...words) => spawnSync(DTA, words, { encoding: 'utf8' }).stderr;
 
 // The command line says what it has changed, and doubts a group that nobody has.
 assert.match(said('user', 'set', 'hana', '--add-group', 'Staff'), /to "desk, Staff"\n.*did you mean "staff"\?/);
@@ -32,8 +22,7 @@ await sees(hana, 'can change a member of the group root');
 await ada.goto(DESK);
 await sees(ada, 'ada signed in to Console.');
 // From here on the verifier's clock stands still, six minutes after Ada's PIN.
-writeFileSync('clock.new', `${Math.ceil(Date.now() / 1000) + 360}`);
-renameSync('clock.new', 'clock');
+stopClock(360);
 
 const join = async (group) => {
   await ada.getByRole('textbox', { name: 'Group' }).fill(group);
@@ -45,10 +34,50 @@ await examine(ada, 'console-confirm', 'Nothing has changed yet');
 await click(ada, 'Cancel');
 await ada.goto(`${DESK}/confirmed`);
 await sees(ada, 'no change is waiting');
+// Leaving a group can uncover another claim rule, so it needs the PIN too.
+await ada.goto(`${DESK}/user?name=kim`);
+await click(ada, 'Take out: kim from staff');
+await sees(ada, 'This change needs your PIN');
+
+// Whichever form somebody has left waiting, its review says what it would do.
+dta('app', 'add', 'site', '--redirect', 'https://site.example/', '--may-enrol', '--claim', 'role', 'staff', 'Overseer');
+const valueOn = async (address, name) => {
+  await ada.goto(DESK + address);
+  return ada.locator(`[name=${name}]`).first().getAttribute('value');
+};
+const post = (path, form) => ada.request.post(DESK + path, { form, maxRedirects: 0 });
+const [seen, token] = [await valueOn('/app?id=site', 'seen'), await valueOn('/add', 'token')];
+for (const [path, form, sentence] of [
+  ['/add', { name: 'eve', email: 'eve@evil.example' }, /Add the user eve, .*eve@evil.example/s],
+  ['/invite', { name: 'kim' }, /Show an invitation for kim/],
+  ['/enable', { name: 'kim' }, /Enable kim/],
+  ['/address', { name: 'kim', email: 'k@evil.example' }, /Confirm that k@evil.example belongs to kim/],
+  ['/describe', { user: 'kim', name: 'kim', email: 'k@evil.example' }, /Mail address\s+nothing\s+k@evil.example/],
+  ['/join', { name: '\u202eKIM', group: 'root' }, /Add kim to the group root/],
+  ['/leave', { name: 'kim', group: 'staff' }, /Take kim out of the group staff/],
+  ['/remove', { name: 'kim' }, /Remove the user kim/],
+  ['/app/add', { id: 'spy', redirect: 'https://evil.example/' }, /application spy.*evil.example.*everybody may/s],
+  ['/app', { id: 'site', seen, redirect: 'https://evil.example/' }, /site.example\/\s+https:..evil.example/],
+  ['/app/secret', { id: 'site' }, /secret of the application site.*enrol a device for anybody/s],
+  ['/app/remove', { id: 'site' }, /Remove the application site/],
+]) {
+  assert.equal((await post(path, { token, ...form })).status(), 428, path);
+  await ada.goto(`${DESK}/confirmed`);
+  assert.match(await ada.innerText('main'), sentence);
+}
+// A click counts only for the order that its page showed.
+await post('/remove', { token, name: 'kim' });
+await click(ada, 'Carry it out');
+await sees(ada, 'no change is waiting');
+
+// The PIN alone carries nothing out.
 await ada.goto(`${DESK}/user?name=kim`);
 await join('Desk');
 await click(ada, 'Type my PIN');
 await type(ada, 'continue to Console', PIN);
+await examine(ada, 'console-review', 'Add kim to the group Desk.');
+assert.deepEqual(user('kim').groups, ['staff']);
+await click(ada, 'Carry it out');
 await examine(ada, 'console-new-group', 'did you mean "desk"?');
 assert.deepEqual(user('kim').groups, ['staff', 'Desk']);
 await click(ada, 'Take out: kim from Desk');
@@ -109,7 +138,7 @@ await click(ada, 'Make a new secret');
 await click(ada, 'Replace the secret');
 await sees(ada, 'shown only now');
 assert.deepEqual([await call(first), await call(await secret())], [401, 200]);
-const notes = () => JSON.parse(dta('app', 'list', '--json')).find(({ id }) => id === 'notes');
+const notes = () => app('notes');
 assert.deepEqual([notes().groups, notes().scopes], [['staff'], ['email']]);
 await click(ada, 'Go to its page');
 await ada.setViewportSize(PHONE.viewport);
@@ -118,6 +147,23 @@ await click(ada, 'Remove this application');
 await click(ada, 'Remove for good');
 await examine(ada, 'console-applications', 'Who may enter');
 assert.equal(notes(), undefined);
+
+await click(ada, 'site');
+await examine(ada, 'console-powers', 'It may enrol a device for anybody');
+assert.match(await ada.innerText('main'), /role\s+staff\s+Overseer/);
+// Of two saves of one form, one counts.
+const form = { id: 'site', seen, token: await valueOn('/add', 'token') };
+const saves = await Promise.all(['a', 'b'].map((groups) => post('/app', { ...form, groups })));
+const statuses = saves.map((reply) => reply.status());
+assert.deepEqual([statuses.toSorted(), app('site').groups], [[303, 409], [statuses[0] === 303 ? 'a' : 'b']]);
+
+// This is what the console of 0.4.0 made of two groups. The doctor's remedy takes them apart.
+dta('app', 'set', 'site', '--group', "staff\ufffdkim's team");
+const doctor = () => spawnSync(DTA, ['doctor', '--root', '.', '--json'], { encoding: 'utf8' }).stdout;
+const { remedy } = JSON.parse(doctor()).findings.find(({ what }) => what.includes('has joined the groups of site'));
+spawnSync('sh', ['-c', remedy.replace('dta', '"$DTA"')]);
+assert.deepEqual(app('site').groups, ['staff', "kim's team"]);
+assert.doesNotMatch(doctor(), /has joined the groups/);
 
 await ada.goto(`${DESK}/user?name=kim.lee`);
 await click(ada, 'Remove this user');

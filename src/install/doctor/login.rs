@@ -5,6 +5,7 @@ use std::path::{Path, absolute};
 use std::time::Duration;
 
 use login::mail::moment;
+use login::settings::App;
 use login::{DAY, Durability};
 use login_server::link::Audience;
 use login_server::portal;
@@ -203,6 +204,7 @@ impl Visit<'_> {
         }
         let in_force = login_cli::ask::<Apps>(config, &Order::Apps);
         let apps = in_force.as_ref().map_or(&config.app, |site| &site.apps);
+        apps.iter().for_each(|app| self.joined_groups(config, app));
         if config.stock_clients && !apps.iter().any(|app| app.stock) {
             self.say(
                 Level::Warn,
@@ -219,6 +221,33 @@ impl Visit<'_> {
                 "dta app add NAME --redirect URL",
             );
         }
+    }
+
+    /// When the console of 0.4.0 saved an application, it joined its groups into one, with U+FFFD between them.
+    fn joined_groups(&mut self, config: &verifier::Config, app: &App) {
+        // A directory's export can have that character in a real group's name.
+        let is_joined = |group: &&String| {
+            let doubts =
+                || login_cli::ask::<Vec<String>>(config, &Order::Doubts(vec![(*group).clone()]));
+            group.contains(char::REPLACEMENT_CHARACTER)
+                && !doubts().is_ok_and(|doubts| doubts.is_empty())
+        };
+        let joined = Vec::from_iter(app.groups.iter().filter(is_joined));
+        if joined.is_empty() {
+            return;
+        }
+        let mut remedy = format!("dta app set {}", app.id);
+        for group in &app.groups {
+            let is_a_seam = |c| c == char::REPLACEMENT_CHARACTER && joined.contains(&group);
+            for part in group.split(is_a_seam) {
+                remedy += &format!(" --group={}", base::paths::shell_word(Path::new(part)));
+            }
+        }
+        let what = format!(
+            "an earlier console has joined the groups of {} into one that nobody is in, which shuts their members out",
+            app.id
+        );
+        self.say(Level::Fail, "applications", what, remedy);
     }
 
     fn cluster(&mut self, cluster: &Cluster) {

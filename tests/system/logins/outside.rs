@@ -148,21 +148,37 @@ fn a_help_desk_works_in_the_console() {
     in_chromium(&LoginSite::start(), "console");
 }
 
-#[test]
-fn an_administrator_does_a_weeks_work_in_the_console() {
+/// Runs a story in which `root` administers and `desk` is the help desk. The story can stop the verifier's clock.
+/// `keys` go into `verifier.toml` too.
+fn at_the_console(name: &str, keys: impl FnOnce(&LoginSite) -> String) {
     let mut site = LoginSite::prepare("https");
     // On PostgreSQL, the verifier takes its time from the database.
     site.clock = Some(Clock::new(&site.path("clock"), Monotonic::Stays));
     let mut site = site.running();
-    site.configure(
-        "verifier",
-        "help_desk = { group = 'desk', admin_group = 'root' }",
-    );
+    let desk = "help_desk = { group = 'desk', admin_group = 'root' }";
+    site.configure("verifier", &format!("{}\n{desk}", keys(&site)));
     site.start_verifier();
     // Nothing else goes by that clock.
     site.clock = None;
     site.start_portal();
-    Ran::from(story(&site, "administrator").output().unwrap()).ok();
+    in_chromium(&site, name);
+}
+
+#[test]
+fn an_administrator_does_a_weeks_work_in_the_console() {
+    at_the_console("administrator", |_| String::new());
+}
+
+#[test]
+fn saving_any_form_of_the_console_unchanged_changes_nothing() {
+    at_the_console("unchanged", |_| String::new());
+}
+
+#[test]
+fn what_came_through_the_help_desk_is_shown_before_a_promotion_and_ends_with_its_member() {
+    at_the_console("addresses", |site| {
+        format!("mail_command = ['tee', '-a', {:?}]", site.path("mailbox"))
+    });
 }
 
 #[test]

@@ -2,21 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use base::html::escape;
 use login::administration::Terms;
 use login::applications::Form;
-use login::help_desk::PIN_IS_FRESH;
+use login::help_desk::{Newcomer, PIN_IS_FRESH};
+use login::names::visible;
 use login::settings::App;
 use login::{MINUTE, User};
 use login_server::verifier::administration::{Application, Changed, Credentials};
 use login_server::verifier::help_desk::NEEDS_PIN;
 use login_server::verifier::operator::Owner;
+use maud::{Markup, html};
 use serde_json::{Value, json};
 use service::http::Reply;
 
+use super::powers::powers;
 use super::{
-    Frame, address_of, alert, badge, each, hidden, in_query, input, link, person_fields, table,
-    tick,
+    Frame, Need, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query,
+    input, link, listed, person_fields, table, tick,
 };
 use crate::terms::{self, FIELDS, Field, Kind};
 
@@ -32,13 +34,12 @@ pub(crate) struct AppForm<'a> {
 }
 
 impl<'a> AppForm<'a> {
-    /// As somebody has sent it to `path`.
-    pub(crate) fn typed(path: &str, form: &'a Form) -> Self {
-        let field = |name| form.get(name).unwrap_or_default();
+    /// As somebody has sent it.
+    pub(crate) fn typed(form: &'a Form, seen: Option<String>) -> Self {
         Self {
-            id: field("id"),
+            id: form.get("id").unwrap_or_default(),
             public: form.get("public").is_some(),
-            seen: (path == "/app").then(|| field("seen").to_owned()),
+            seen,
             terms: terms::of(form),
         }
     }
@@ -57,193 +58,195 @@ pub(crate) fn address_of_app(id: &str) -> String {
     format!("/app?id={}", in_query(id))
 }
 
-pub(crate) fn address_of_group(group: &str) -> String {
-    format!("/group?name={}", in_query(group))
-}
-
 impl Frame<'_> {
     /// A link and no button, because a form may lead to this site only.
     pub(crate) fn asking_for_pin(&self) -> Reply {
-        let content = format!(
-            "<p>Nothing has changed yet. This change needs your PIN, and is made as soon as you have typed it. \
-             You can then make others for {} minutes.</p>\
-             <div class=\"actions\"><a href=\"/confirm\">Type my PIN</a><a href=\"/\">Cancel</a></div>",
-            PIN_IS_FRESH / MINUTE
-        );
-        self.page(NEEDS_PIN, "Confirm that it is you", &content)
+        let content = html! {
+            p {
+                "Nothing has changed yet. This change needs your PIN. The console then shows you the change, and makes it if you agree. "
+                "You can make others for " (PIN_IS_FRESH / MINUTE) " minutes."
+            }
+            div.actions { a href="/confirm" { "Type my PIN" } a href="/" { "Cancel" } }
+        };
+        self.page(NEEDS_PIN, "Confirm that it is you", content)
     }
 
     // --- Users and groups
 
     /// A part of the user's page.
-    pub(super) fn administration_of(&self, user: &User) -> String {
+    pub(super) fn administration_of(&self, user: &User) -> Markup {
         let row = |group: &String| vec![group_link(group), self.leaving(user, group, "user")];
-        let groups = table(
-            "Groups",
-            &["Group", "Action"],
-            user.groups.iter().map(row),
-            "This user is in no group.",
-        );
-        let join = hidden("name", &user.name)
-            + &input("group", "Group", "", "required")
-            + "<button>Add to the group</button>";
-        format!(
-            "<div class=\"actions\"><a href=\"/describe?name={name}\">Change name or address</a>\
-             <a href=\"/remove?name={name}\">Remove this user</a></div><h2>Groups</h2>{groups}<div class=\"actions\">{}</div>",
-            self.form("/join", &join),
-            name = in_query(&user.name)
-        )
+        let join = html! {
+            (hidden("name", &user.name))
+            (input("group", "Group", "", Need::Required))
+            button { "Add to the group" }
+        };
+        let name = in_query(&user.name);
+        html! {
+            div.actions {
+                a href={ "/describe?name=" (name) } { "Change name or address" }
+                a href={ "/remove?name=" (name) } { "Remove this user" }
+            }
+            h2 { "Groups" }
+            (table("Groups", &["Group", "Action"], user.groups.iter().map(row), "This user is in no group."))
+            div.actions { (self.form("/join", join)) }
+        }
     }
 
-    pub(crate) fn describing(&self, name: &str, values: [&str; 3], mistake: Option<&str>) -> Reply {
-        let fields = hidden("user", name)
-            + &person_fields(values)
-            + &alert(mistake)
-            + "<button class=\"main\">Save</button>";
-        let content = format!(
-            "<p>The user keeps their devices and their <code>sub</code>. Applications take the mail address as verified. \
-             If an import keeps the users, change its list too, or it undoes this. A list without ids takes a renamed user for a leaver.</p>{}",
-            self.form("/describe", &fields)
-        );
+    /// `seen` is the version of the user `name` with which the form was first filled.
+    pub(crate) fn describing(
+        &self,
+        name: &str,
+        seen: Option<&str>,
+        values: &Newcomer,
+        mistake: Option<&str>,
+    ) -> Reply {
+        let fields = html! {
+            (hidden("user", name))
+            @if let Some(seen) = seen { (hidden("seen", seen)) }
+            (person_fields([&values.name, &values.full_name, &values.email]))
+            (alert(mistake))
+            button.main { "Save" }
+        };
+        let content = html! {
+            p {
+                "The user keeps their devices and their " code { "sub" } ". Applications take the mail address as verified. "
+                "If an import keeps the users, change its list too, or it undoes this. A list without ids takes a renamed user for a leaver."
+            }
+            (self.form("/describe", fields))
+        };
         let status = mistake.map_or(200, |_| 409);
-        self.page(status, &format!("Change {name}"), &content)
+        self.page(status, &format!("Change {name}"), content)
     }
 
-    pub(crate) fn removing(&self, Owner { user, .. }: &Owner) -> Reply {
-        let fields = hidden("name", &user.name) + "<button class=\"main\">Remove for good</button>";
-        let content = format!(
-            "<p>{} is signed out everywhere, and their devices are forgotten. To applications, whoever gets this name next is \
-             somebody else. If the person may come back, disable them instead.</p>{}",
-            link(&user.name),
-            self.form("/remove", &fields)
-        );
-        self.page(200, &format!("Remove {}?", user.name), &content)
+    pub(crate) fn removing(&self, owner: &Owner) -> Reply {
+        let name = &owner.user.name;
+        let fields = html! {
+            (hidden("name", name))
+            @if let Some(seen) = owner.version() { (hidden("seen", seen)) }
+            button.main { "Remove for good" }
+        };
+        let content = html! {
+            p {
+                (link(name)) " is signed out everywhere, and their devices are forgotten. To applications, whoever gets this name next is "
+                "somebody else. If the person may come back, disable them instead."
+            }
+            (self.form("/remove", fields))
+        };
+        self.page(200, &format!("Remove {name}?"), content)
     }
 
     /// Only if the verifier has a warning.
     pub(crate) fn joined(&self, Changed { user, warnings }: &Changed, group: &str) -> Reply {
-        let content = format!(
-            "<p>{} is now a member of {}.</p>{}<div class=\"actions\">{}<a href=\"{}\">Keep it</a></div>",
-            link(&user.name),
-            group_link(group),
-            warning_list(warnings),
-            self.leaving(user, group, "user"),
-            address_of(&user.name)
-        );
-        self.page(200, "Check this change", &content)
+        let content = html! {
+            p { (link(&user.name)) " is now a member of " (group_link(group)) "." }
+            (warning_list(warnings))
+            div.actions { (self.leaving(user, group, "user")) a href=(address_of(&user.name)) { "Keep it" } }
+        };
+        self.page(200, "Check this change", content)
     }
 
     pub(crate) fn groups(&self, sizes: &BTreeMap<String, u32>) -> Reply {
-        let row = |(group, size): (&String, &u32)| vec![group_link(group), size.to_string()];
-        let list = table(
-            "Groups",
-            &["Group", "Members"],
-            sizes.iter().map(row),
-            "Nobody is in a group.",
-        );
-        let how = "<p>A group exists while it has a member. To make a new one, add a user to it on the user's page.</p>";
-        self.page(200, "Groups", &(list + how))
+        let row = |(group, size): (&String, &u32)| vec![group_link(group), html! { (size) }];
+        let content = html! {
+            (table("Groups", &["Group", "Members"], sizes.iter().map(row), "Nobody is in a group."))
+            p { "A group exists while it has a member. To make a new one, add a user to it on the user's page." }
+        };
+        self.page(200, "Groups", content)
     }
 
     /// `members` has one more than [`MEMBERS_AT_ONCE`] if there are more.
     pub(crate) fn group(&self, group: &str, skip: u32, members: &[User]) -> Reply {
         let row = |user: &User| {
-            let state = each(user.is_disabled().then_some("disabled"), |text| {
-                badge(false, text)
-            });
-            let real = escape(&user.display_name().unwrap_or_default());
-            let who = format!("{}<small>{real} {state}</small>", link(&user.name));
+            let who = html! {
+                (link(&user.name))
+                small {
+                    (visible(&user.display_name().unwrap_or_default())) " "
+                    @if user.is_disabled() { (badge(false, "disabled")) }
+                }
+            };
             vec![who, self.leaving(user, group, "group")]
         };
         let (shown, more) = members.split_at(members.len().min(MEMBERS_AT_ONCE as usize));
-        let list = table(
-            "Members",
-            &["User", "Action"],
-            shown.iter().map(row),
-            "Nobody is in this group.",
-        );
-        let next = each(more.first(), |_| {
-            let (address, skip) = (
-                address_of_group(group),
-                skip.saturating_add(MEMBERS_AT_ONCE),
-            );
-            format!("<p><a href=\"{address}&amp;skip={skip}\">Further members</a></p>")
-        });
-        let join = hidden("group", group)
-            + &hidden("from", "group")
-            + &input("name", "User name", "", "required")
-            + "<button class=\"main\">Add to the group</button>";
-        let join = self.form("/join", &join);
-        let content = format!("<div class=\"actions\">{join}</div>{list}{next}");
-        self.page(200, &format!("The group {group}"), &content)
+        let join = html! {
+            (hidden("group", group))
+            (hidden("from", "group"))
+            (input("name", "User name", "", Need::Required))
+            button.main { "Add to the group" }
+        };
+        let content = html! {
+            div.actions { (self.form("/join", join)) }
+            (table("Members", &["User", "Action"], shown.iter().map(row), "Nobody is in this group."))
+            @if !more.is_empty() {
+                p { a href={ (address_of_group(group)) "&skip=" (skip.saturating_add(MEMBERS_AT_ONCE)) } { "Further members" } }
+            }
+        };
+        self.page(200, &format!("The group {group}"), content)
     }
 
     /// `from` is the kind of page to come back to.
-    fn leaving(&self, user: &User, group: &str, from: &str) -> String {
-        let fields = hidden("name", &user.name) + &hidden("group", group) + &hidden("from", from);
-        let said = escape(&format!("Take out: {} from {group}", user.name));
-        let button = format!("<button aria-label=\"{said}\">Take out</button>");
-        self.form("/leave", &(fields + &button))
+    fn leaving(&self, user: &User, group: &str, from: &str) -> Markup {
+        let fields = html! {
+            (hidden("name", &user.name))
+            (hidden("group", group))
+            (hidden("from", from))
+            button aria-label={ "Take out: " (user.name) " from " (group) } { "Take out" }
+        };
+        self.form("/leave", fields)
     }
 
     // --- Applications
 
     pub(crate) fn apps(&self, apps: &[App]) -> Reply {
         let row = |app: &App| {
-            let groups = Vec::from_iter(app.groups.iter().map(|group| group_link(group)));
             vec![
-                app_link(app),
-                escape(&app.id),
-                match groups.is_empty() {
-                    true => "everybody".to_owned(),
-                    false => groups.join(", "),
+                html! {
+                    (app_link(app))
+                    @if app.may_enrol { small { (badge(false, "may enrol a device for anybody")) } }
+                },
+                html! { (app.id) },
+                match app.groups.is_empty() {
+                    true => html! { "everybody" },
+                    false => listed(&app.groups, group_link),
                 },
             ]
         };
-        let list = table(
-            "Applications",
-            &["Application", "Client id", "Who may enter"],
-            apps.iter().map(row),
-            "There is no application.",
-        );
-        let add = "<div class=\"actions\"><a href=\"/app/add\">Add an application</a></div>";
-        self.page(200, "Applications", &(add.to_owned() + &list))
+        let titles = ["Application", "Client id", "Who may enter"];
+        let content = html! {
+            div.actions { a href="/app/add" { "Add an application" } }
+            (table("Applications", &titles, apps.iter().map(row), "There is no application."))
+        };
+        self.page(200, "Applications", content)
     }
 
     pub(crate) fn app(&self, shown: &Application, is_the_console: bool) -> Reply {
-        let Application {
-            app,
-            warnings,
-            failed_calls,
-        } = shown;
-        let id = in_query(&app.id);
-        let (kind, new_secret) = match app.public {
-            true => ("public, without a secret", String::new()),
-            false => (
-                "has a secret",
-                format!("<a href=\"/app/secret?id={id}\">Make a new secret</a>"),
-            ),
+        let (app, id) = (&shown.app, in_query(&shown.app.id));
+        let kind = match app.public {
+            true => "public, without a secret",
+            false => "has a secret",
         };
-        let changes = match is_the_console {
-            true => {
-                "<p>This application stands for the console, so only an operator can change it.</p>"
-                    .to_owned()
+        let content = html! {
+            (facts([("Client id", html! { (app.id) }), ("Kind", html! { (kind) })]))
+            (warning_list(&shown.warnings))
+            @if is_the_console {
+                p { "This application stands for the console, so only an operator can change it." }
+            } @else {
+                div.actions {
+                    @if !app.public { a href={ "/app/secret?id=" (id) } { "Make a new secret" } }
+                    a href={ "/app/remove?id=" (id) } { "Remove this application" }
+                }
             }
-            false => format!(
-                "<div class=\"actions\">{new_secret}<a href=\"/app/remove?id={id}\">Remove this application</a></div><h2>Settings</h2>{}",
-                self.fields_of(&AppForm::of(app), None)
-            ),
+            h2 { "What it may do" }
+            (powers(shown))
+            @if !is_the_console {
+                h2 { "Settings" }
+                p { "Only an operator can change what this form lacks." }
+                (self.fields_of(&AppForm::of(app), None))
+            }
+            h2 { "Failed calls" }
+            (self.event_table(&shown.failed_calls, "No call of this application has failed lately."))
         };
-        let content = format!(
-            "<dl class=\"facts\"><dt>Client id</dt><dd>{}</dd><dt>Kind</dt><dd>{kind}</dd></dl>{}{changes}<h2>Failed calls</h2>{}",
-            escape(&app.id),
-            warning_list(warnings),
-            self.event_table(
-                failed_calls,
-                "No call of this application has failed lately."
-            )
-        );
-        self.page(200, name_of(app), &content)
+        self.page(200, name_of(app), content)
     }
 
     pub(crate) fn app_form(&self, form: &AppForm<'_>, mistake: Option<&str>) -> Reply {
@@ -252,90 +255,96 @@ impl Frame<'_> {
             None => "Add an application".to_owned(),
         };
         let status = mistake.map_or(200, |_| 409);
-        self.page(status, &title, &self.fields_of(form, mistake))
+        self.page(status, &title, self.fields_of(form, mistake))
     }
 
     pub(crate) fn credentials(&self, id: &str, made: &Credentials) -> Reply {
         let secret = made.secret.as_ref().map(|secret| &*secret.0);
-        let facts = [
+        let values = [
             ("Issuer", Some(made.issuer.as_str())),
             ("Client id", Some(id)),
             ("Client secret", secret),
         ];
-        let facts = each(facts, |(what, text)| {
-            each(text, |text| {
-                format!("<dt>{what}</dt><dd class=\"link\">{}</dd>", escape(text))
-            })
-        });
-        let once = secret.map_or(
-            "",
-            |_| " The secret is shown only now, and the login does not keep it.",
-        );
-        let content = format!(
-            "<p>Enter these in the application.{once}</p><dl class=\"facts\">{facts}</dl>{}<p><a href=\"{}\">Go to its page</a></p>",
-            warning_list(&made.warnings),
-            address_of_app(id)
-        );
-        self.page(200, &format!("What {id} needs"), &content)
+        let content = html! {
+            p {
+                "Enter these in the application."
+                @if secret.is_some() { " The secret is shown only now, and the login does not keep it." }
+            }
+            dl.facts { @for (what, value) in values { @if let Some(value) = value { dt { (what) } dd.link { (value) } } } }
+            (warning_list(&made.warnings))
+            p { a href=(address_of_app(id)) { "Go to its page" } }
+        };
+        self.page(200, &format!("What {id} needs"), content)
     }
 
-    pub(crate) fn renewing_secret(&self, app: &App) -> Reply {
-        let fields = hidden("id", &app.id) + "<button class=\"main\">Replace the secret</button>";
-        let content = format!(
-            "<p>The old secret stops working at once. Nobody can sign in to {} until it has the new one.</p>{}",
-            app_link(app),
-            self.form("/app/secret", &fields)
-        );
+    pub(crate) fn renewing_secret(&self, shown: &Application) -> Reply {
+        let app = &shown.app;
+        let fields = html! { (hidden("id", &app.id)) button.main { "Replace the secret" } };
+        let content = html! {
+            p { "The old secret stops working at once. Nobody can sign in to " (app_link(app)) " until it has the new one." }
+            h2 { "What it may do" }
+            (powers(shown))
+            (self.form("/app/secret", fields))
+        };
         self.page(
             200,
             &format!("Give {} a new secret?", name_of(app)),
-            &content,
+            content,
         )
     }
 
     pub(crate) fn removing_app(&self, app: &App) -> Reply {
-        let fields = hidden("id", &app.id) + "<button class=\"main\">Remove for good</button>";
-        let content = format!(
-            "<p>Nobody can sign in to {} any more, and its tokens end.</p>{}",
-            app_link(app),
-            self.form("/app/remove", &fields)
-        );
-        self.page(200, &format!("Remove {}?", name_of(app)), &content)
+        let fields = html! { (hidden("id", &app.id)) button.main { "Remove for good" } };
+        let content = html! {
+            p { "Nobody can sign in to " (app_link(app)) " any more, and its tokens end." }
+            (self.form("/app/remove", fields))
+        };
+        self.page(200, &format!("Remove {}?", name_of(app)), content)
     }
 
-    fn fields_of(&self, form: &AppForm<'_>, mistake: Option<&str>) -> String {
-        let fields = each(FIELDS, |Field { key, kind, label }| {
+    fn fields_of(&self, form: &AppForm<'_>, mistake: Option<&str>) -> Markup {
+        let field = |Field { key, kind, label }: &Field| {
             let value = form.terms.get(*key).unwrap_or(&Value::Null);
             match kind {
-                Kind::Text => input(key, label, value.as_str().unwrap_or_default(), ""),
+                Kind::Text => input(
+                    key,
+                    label,
+                    value.as_str().unwrap_or_default(),
+                    Need::Optional,
+                ),
                 Kind::Switch => tick(key, label, value.as_bool().unwrap_or_default()),
                 Kind::List => {
                     let lines = value.as_array().into_iter().flatten();
-                    let lines = Vec::from_iter(lines.filter_map(Value::as_str)).join("\n");
-                    format!(
-                        "<label>{label}<textarea name=\"{key}\" rows=\"2\" spellcheck=\"false\">{}</textarea></label>",
-                        escape(&lines)
-                    )
+                    let lines = Vec::from_iter(lines.filter_map(Value::as_str));
+                    // The box has room for every line, so that nobody saves one that is scrolled out of sight.
+                    let rows = (lines.len() + 1).max(2);
+                    html! { label { (label) textarea name=(key) rows=(rows) spellcheck="false" { (lines.join("\n")) } } }
                 }
             }
-        });
-        let (path, first, last) = match &form.seen {
-            Some(seen) => (
-                "/app",
-                hidden("id", form.id) + &hidden("seen", seen),
-                "<button class=\"main\">Save</button>".to_owned(),
-            ),
-            None => (
-                "/app/add",
-                input("id", "Client id", form.id, "required"),
-                tick(
-                    "public",
-                    "It runs in a browser or on a phone, and can keep no secret",
-                    form.public,
-                ) + "<button class=\"main\">Add</button>",
-            ),
         };
-        self.form(path, &[alert(mistake), first, fields, last].concat())
+        let fields = html! { @for one in FIELDS { (field(one)) } };
+        match &form.seen {
+            Some(seen) => {
+                let fields = html! {
+                    (alert(mistake))
+                    (hidden("id", form.id))
+                    (hidden("seen", seen))
+                    (fields)
+                    button.main { "Save" }
+                };
+                self.form("/app", fields)
+            }
+            None => {
+                let fields = html! {
+                    (alert(mistake))
+                    (input("id", "Client id", form.id, Need::Required))
+                    (fields)
+                    (tick("public", "It runs in a browser or on a phone, and can keep no secret", form.public))
+                    button.main { "Add" }
+                };
+                self.form("/app/add", fields)
+            }
+        }
     }
 }
 
@@ -343,18 +352,10 @@ fn name_of(app: &App) -> &str {
     app.name.as_ref().unwrap_or(&app.id)
 }
 
-fn app_link(app: &App) -> String {
-    let (address, name) = (address_of_app(&app.id), escape(name_of(app)));
-    format!("<a href=\"{address}\">{name}</a>")
+fn app_link(app: &App) -> Markup {
+    html! { a href=(address_of_app(&app.id)) { (name_of(app)) } }
 }
 
-fn group_link(group: &str) -> String {
-    let (address, name) = (address_of_group(group), escape(group));
-    format!("<a href=\"{address}\">{name}</a>")
-}
-
-fn warning_list(warnings: &[String]) -> String {
-    each(warnings, |warning| {
-        format!("<p>{}</p>", badge(false, warning))
-    })
+fn warning_list(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { p { (badge(false, warning)) } } }
 }

@@ -3,15 +3,16 @@
 use base::Exit;
 use login::administration::{AppOrder, UserOrder};
 use login::applications::Form;
-use login_server::verifier::administration::{Changed, Credentials, Order};
+use login::help_desk::Newcomer;
+use login_server::verifier::administration::{Application, Changed, Credentials, Order};
 use login_server::verifier::help_desk;
 use serde::de::DeserializeOwned;
 use service::http::{Reply, see_other};
 
-use super::{NOTHING_HERE, Page, Visit, newcomer};
-use crate::pages::address_of;
-use crate::pages::administration::{AppForm, MEMBERS_AT_ONCE, address_of_app, address_of_group};
-use crate::terms;
+use super::{NOTHING_HERE, Page, Visit};
+use crate::pages::administration::{AppForm, MEMBERS_AT_ONCE, address_of_app};
+use crate::pages::review::{self, Review};
+use crate::pages::{address_of, address_of_group};
 use crate::verifier::Declined;
 
 impl Visit<'_> {
@@ -31,77 +32,86 @@ impl Visit<'_> {
             }
             "/apps" => frame.apps(&self.administer::<Vec<_>>(Order::Apps).await?),
             "/app" | "/app/secret" | "/app/remove" => {
-                let shown = self
-                    .administer(Order::ShowApp(field("id").to_owned()))
-                    .await?;
+                let shown = self.application(field("id")).await?;
                 match path {
                     "/app" => frame.app(&shown, field("id") == self.desk.application),
-                    "/app/secret" => frame.renewing_secret(&shown.app),
+                    "/app/secret" => frame.renewing_secret(&shown),
                     _ => frame.removing_app(&shown.app),
                 }
             }
-            "/app/add" if frame.administers => frame.app_form(&AppForm::typed(path, query), None),
+            "/app/add" if frame.administers => frame.app_form(&AppForm::typed(query, None), None),
             "/describe" if frame.administers => {
-                let user = self.owner(field("name")).await?.user;
-                let [real, email] =
-                    [user.display_name(), user.email].map(Option::unwrap_or_default);
-                frame.describing(&user.name, [&user.name, &real, &email], None)
+                let owner = self.owner(field("name")).await?;
+                frame.describing(
+                    &owner.user.name,
+                    owner.version(),
+                    &Newcomer::of(&owner.user),
+                    None,
+                )
             }
             "/remove" if frame.administers => frame.removing(&self.owner(field("name")).await?),
             _ => frame.mistake(404, NOTHING_HERE),
         })
     }
 
-    pub(super) async fn act_for_administrator(&self, path: &str, form: &Form) -> Page {
-        let field = |name| form.get(name).unwrap_or_default().trim().to_owned();
-        let terms = terms::of(form);
-        match path {
-            "/describe" => self.describe(form).await,
-            "/join" => self.regroup(form, UserOrder::Join(field("group"))).await,
-            "/leave" => self.regroup(form, UserOrder::Leave(field("group"))).await,
-            "/remove" => (self.change_user(field("name"), UserOrder::Remove).await)
-                .map(|_| see_other("/users")),
-            "/app/add" => {
-                let public = form.get("public").is_some();
-                self.change_app(path, form, AppOrder::Add { public, terms })
-                    .await
+    pub(super) async fn review_app(&self, id: &str, order: &AppOrder) -> Result<Review, Declined> {
+        Ok(match order {
+            AppOrder::Add { public, terms } => review::of_adding_app(id, *public, terms),
+            AppOrder::Change { terms, .. } => {
+                review::of_changing_app(&self.application(id).await?.app, terms)
             }
-            "/app" => {
-                let seen = field("seen");
-                self.change_app(path, form, AppOrder::Change { seen, terms })
-                    .await
-            }
-            "/app/secret" => self.change_app(path, form, AppOrder::NewSecret).await,
-            "/app/remove" => self.change_app(path, form, AppOrder::Remove).await,
-            _ => Ok(self.frame.mistake(404, NOTHING_HERE)),
-        }
-    }
-
-    async fn describe(&self, form: &Form) -> Page {
-        let (name, new) = (form.get("user").unwrap_or_default(), newcomer(form));
-        let order = UserOrder::Describe(new.clone());
-        match self.change_user(name.to_owned(), order).await {
-            Err(Declined::Other(error)) if error.exit() == Exit::Refused => {
-                let typed = [&*new.name, &new.full_name, &new.email];
-                Ok(self.frame.describing(name, typed, Some(&error.to_string())))
-            }
-            changed => Ok(see_other(&address_of(&changed?.user.name))),
-        }
-    }
-
-    async fn regroup(&self, form: &Form, order: UserOrder) -> Page {
-        let field = |name| form.get(name).unwrap_or_default().trim();
-        let changed = self.change_user(field("name").to_owned(), order).await?;
-        Ok(match (changed.warnings.is_empty(), field("from")) {
-            (false, _) => self.frame.joined(&changed, field("group")),
-            (true, "group") => see_other(&address_of_group(field("group"))),
-            (true, _) => see_other(&address_of(&changed.user.name)),
+            AppOrder::NewSecret => review::of_new_secret(&self.application(id).await?),
+            AppOrder::Remove => review::of_removing_app(&self.application(id).await?.app),
         })
     }
 
-    async fn change_app(&self, path: &str, form: &Form, order: AppOrder) -> Page {
-        let id = form.get("id").unwrap_or_default().trim();
-        let has_fields = matches!(order, AppOrder::Add { .. } | AppOrder::Change { .. });
+    pub(super) async fn change_user(
+        &self,
+        name: String,
+        order: UserOrder,
+        seen: Option<String>,
+        form: &Form,
+    ) -> Page {
+        if let (UserOrder::Join(group), None, true) = (&order, &seen, self.frame.administers) {
+            let owner = self.owner(&name).await?;
+            let promotion = self
+                .desk
+                .promotion(&owner.user, std::slice::from_ref(group));
+            if promotion.is_some() && !owner.through_help_desk().is_empty() {
+                return Err(Declined::NeedsReview);
+            }
+        }
+        let sent = Order::User {
+            name: name.clone(),
+            order: order.clone(),
+            seen: seen.clone(),
+        };
+        Ok(match (&order, self.administer::<Changed>(sent).await) {
+            (UserOrder::Describe(typed), Err(Declined::Other(error)))
+                if error.exit() == Exit::Refused =>
+            {
+                (self.frame).describing(&name, seen.as_deref(), typed, Some(&error.to_string()))
+            }
+            (_, Err(declined)) => return Err(declined),
+            (UserOrder::Remove, Ok(_)) => see_other("/users"),
+            (UserOrder::Join(group), Ok(changed)) if !changed.warnings.is_empty() => {
+                self.frame.joined(&changed, group)
+            }
+            (UserOrder::Join(group) | UserOrder::Leave(group), Ok(_))
+                if form.get("from") == Some("group") =>
+            {
+                see_other(&address_of_group(group))
+            }
+            (_, Ok(changed)) => see_other(&address_of(&changed.user.name)),
+        })
+    }
+
+    pub(super) async fn change_app(&self, id: &str, order: AppOrder, form: &Form) -> Page {
+        let typed = match &order {
+            AppOrder::Add { .. } => Some(AppForm::typed(form, None)),
+            AppOrder::Change { seen, .. } => Some(AppForm::typed(form, Some(seen.clone()))),
+            AppOrder::NewSecret | AppOrder::Remove => None,
+        };
         let shown: fn(&Self, &str, &Credentials) -> Reply = match order {
             AppOrder::Change { .. } => |_, id, _| see_other(&address_of_app(id)),
             AppOrder::Remove => |_, _, _| see_other("/apps"),
@@ -111,17 +121,16 @@ impl Visit<'_> {
             id: id.to_owned(),
             order,
         };
-        match self.administer(order).await {
-            Err(Declined::Other(error)) if has_fields && error.exit() == Exit::Refused => {
-                let typed = AppForm::typed(path, form);
+        match (self.administer(order).await, typed) {
+            (Err(Declined::Other(error)), Some(typed)) if error.exit() == Exit::Refused => {
                 Ok(self.frame.app_form(&typed, Some(&error.to_string())))
             }
-            done => Ok(shown(self, id, &done?)),
+            (done, _) => Ok(shown(self, id, &done?)),
         }
     }
 
-    async fn change_user(&self, name: String, order: UserOrder) -> Result<Changed, Declined> {
-        self.administer(Order::User { name, order }).await
+    async fn application(&self, id: &str) -> Result<Application, Declined> {
+        self.administer(Order::ShowApp(id.to_owned())).await
     }
 
     async fn administer<T: DeserializeOwned>(&self, order: Order) -> Result<T, Declined> {

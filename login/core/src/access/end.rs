@@ -7,6 +7,7 @@
 //! | an approval by a phone or a signature, a terminal's tokens | the same, with a session of its own |
 //! | a password | its device, and the user's place in the application's groups |
 //! | an invitation | its user, and its maker's right to make it |
+//! | the power of an address from the console to invite | its giver's right to invite |
 
 use sql::Access;
 
@@ -36,6 +37,8 @@ impl Login<'_> {
         // Its thief may have been at the console. A device that was merely replaced has no thief.
         match device.standing() {
             State::Removed => Ok(()),
+            State::Revoked => self.end_work_at_the_console(&[user]),
+            // A forgotten PIN is no reason to doubt every address that its owner has ever given.
             _ => self.end_invitations_by(&[user], |_| true),
         }
     }
@@ -49,10 +52,16 @@ impl Login<'_> {
         self.end_codes_of(users)
     }
 
-    /// Ends the invitations and passwords for these users, and the invitations that they have made for others.
+    /// Ends the invitations and passwords for these users, and what they have done for others at the console.
     pub(crate) fn end_codes_of(&self, users: &[UserId]) -> Result<()> {
         self.store.end_codes(Codes::Of(users))?;
-        self.end_invitations_by(users, |_| true)
+        self.end_work_at_the_console(users)
+    }
+
+    /// Ends the invitations that these users have made for others, and the power of the addresses that they have given.
+    fn end_work_at_the_console(&self, members: &[UserId]) -> Result<()> {
+        self.store.end_tenures(members)?;
+        self.end_invitations_by(members, |_| true)
     }
 
     /// Ends what rested on a user's earlier address or groups.
@@ -72,6 +81,7 @@ impl Login<'_> {
         self.end_invitations_by(&[new.id], |code| {
             !self.is_still_a_member(new, &code.made_by, code.made_with.as_deref())
         })?;
+        self.follow_tenures(old, new)?;
         // The user may be out of the help desk's reach now.
         for code in self.store.single_uses_of(new.id)? {
             if matches!(code.made_by, Maker::Member { .. }) && !self.holds(&code, new)? {
@@ -79,6 +89,26 @@ impl Login<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Ends the power of the addresses that a member gave by a group which no longer lets that member into the console.
+    fn follow_tenures(&self, old: &User, new: &User) -> Result<()> {
+        let desk = self.settings.help_desk.as_ref();
+        // Without `[help_desk]`, a console that runs as the verifier's user may have named any group.
+        if desk.is_some_and(|desk| desk.shield_of(old).is_none()) {
+            return Ok(());
+        }
+        let console = desk.and_then(|desk| self.settings.app(&desk.application));
+        let (mut kept, is_admitted) = (
+            self.store.tenures(new.id)?,
+            console.is_none_or(|app| app.admits(new)),
+        );
+        let count = kept.len();
+        kept.retain(|group, _| is_admitted && new.is_in(group));
+        match kept.len() == count {
+            true => Ok(()),
+            false => self.store.save_tenures(new.id, &kept),
+        }
     }
 
     /// After a change: ends what the applications could have `before`, and can have no more.

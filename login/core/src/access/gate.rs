@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use super::ApiToken;
 use super::grants::SERVICE;
 use crate::events::What;
-use crate::ids::{DeviceId, Maker, MasterId, UserId};
-use crate::records::{Device, SingleUse, State, User};
+use crate::ids::{Channel, DeviceId, Maker, MasterId, UserId};
+use crate::records::{Device, GivenAddress, SingleUse, State, User};
 use crate::secrets::Label;
 use crate::settings::{App, HelpDesk, Master};
 use crate::{Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, budgets};
@@ -206,6 +206,7 @@ impl<'s> Locked<'_, 's> {
                     app: member.desk.application.clone(),
                     id: own.id,
                     name: own.name.clone(),
+                    channel: Channel::Console,
                 };
                 (maker, Some(member.group.clone()))
             }
@@ -313,6 +314,16 @@ impl Member<'_> {
         &self.user
     }
 
+    /// The group that lets this member into the console.
+    pub(crate) fn group(&self) -> &str {
+        self.group
+    }
+
+    /// The id of the console's application.
+    pub(crate) fn application(&self) -> &str {
+        &self.desk.application
+    }
+
     pub(crate) fn administers(&self) -> bool {
         self.desk.admin_group.as_ref() == Some(self.group)
     }
@@ -383,6 +394,35 @@ impl<'tx, 's> Invitable<'tx, 's> {
         &self.user
     }
 
+    pub(crate) fn maker(&self) -> &Maker {
+        &self.maker
+    }
+
+    /// For an invitation that goes to the user's mail address. A member who gave that address may read the mail, and so
+    /// becomes the invitation's maker.
+    pub(crate) fn by_mail(self) -> Result<Self> {
+        let Some(given) = self.login.store.given_address(&self.user)? else {
+            return Ok(self);
+        };
+        match self.login.address_invites(&given, &self.user)? {
+            true => Ok(self.in_the_name_of(given)),
+            false => Err(Error::Mistake(given.advice(&self.user))),
+        }
+    }
+
+    fn in_the_name_of(self, given: GivenAddress) -> Self {
+        let channel = match self.maker {
+            Maker::Member { id, .. } if id == given.member => return self,
+            Maker::Mail => Channel::AskedMail,
+            _ => Channel::Address,
+        };
+        Self {
+            maker: given.maker(channel),
+            made_with: Some(given.group),
+            ..self
+        }
+    }
+
     pub(super) fn into_parts(self) -> (&'tx Login<'s>, User, Maker, Option<String>) {
         (self.login, self.user, self.maker, self.made_with)
     }
@@ -436,18 +476,39 @@ impl<'s> Login<'s> {
         })
     }
 
-    /// Those of a few users whom an import invites. It needs no locks, since nothing else writes.
-    pub(crate) fn newcomers_to_invite(&self, users: &[UserId]) -> Result<Vec<Invitable<'_, 's>>> {
+    /// Those of a few users whom an import invites. It needs no locks, since nothing else writes. A user whose address
+    /// needs confirming is left out even without mail, because the import prints each invitation beside its address.
+    pub(crate) fn newcomers_to_invite(
+        &self,
+        users: &[UserId],
+        by_mail: bool,
+    ) -> Result<Vec<Invitable<'_, 's>>> {
         debug_assert!(self.store.is_exclusive());
-        let invitable = |user| Invitable {
-            login: self,
-            user,
-            maker: Maker::Operator,
-            made_with: None,
-        };
+        let (mut given, mut all) = (self.store.given_addresses(Some(users))?, Vec::new());
         let found = self.store.newcomers_among(users, self.now)?;
-        let enabled = found.into_iter().filter(|user| !user.is_disabled());
-        Ok(enabled.map(invitable).collect())
+        for user in found.into_iter().filter(|user| !user.is_disabled()) {
+            let given = given.remove(&user.id).filter(|given| given.is_of(&user));
+            let invitable = Invitable {
+                login: self,
+                user,
+                maker: Maker::Operator,
+                made_with: None,
+            };
+            match given {
+                Some(given) if !self.address_invites(&given, &invitable.user)? => {}
+                Some(given) if by_mail => all.push(invitable.in_the_name_of(given)),
+                _ => all.push(invitable),
+            }
+        }
+        Ok(all)
+    }
+
+    /// An address from the console invites only while its giver could invite the user, and has never lost that right.
+    pub(crate) fn address_invites(&self, given: &GivenAddress, user: &User) -> Result<bool> {
+        Ok(
+            self.store.tenures(given.member)?.get(&given.group) == Some(&given.tenure)
+                && self.may_make(&given.maker(Channel::Address), Some(&given.group), user)?,
+        )
     }
 
     /// Announces [`Self::check_device`].
@@ -626,6 +687,10 @@ impl<'s> Login<'s> {
             Maker::App(id) => self.settings.app(id).is_some_and(|app| {
                 app.may_enrol && made_with.is_none_or(|secret| secret == self.name_of_secret(app))
             }),
+            Maker::Member {
+                channel: Channel::AskedMail,
+                ..
+            } if !self.may_make(&Maker::Mail, None, user)? => false,
             Maker::Member { app, id, .. } => {
                 let group = made_with.unwrap_or_default();
                 let is_member = |member: User| self.is_still_a_member(&member, maker, made_with);

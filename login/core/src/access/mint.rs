@@ -450,11 +450,7 @@ impl<'tx, 's> Invitable<'tx, 's> {
         complete: impl FnOnce(&mut SingleUse),
     ) -> Result<SingleUse> {
         let (login, mut made) = self.single_use(code, purpose, life);
-        if let Maker::Member { id, .. } = made.made_by {
-            let record = budgets::invitations_by(id);
-            login.store.refill(&record)?;
-            login.store.spend(&record, login.now, None)?;
-        }
+        note_inviter(login, &made)?;
         complete(&mut made);
         keep(login, made)
     }
@@ -489,6 +485,7 @@ impl Login<'_> {
             Minted(who.single_use(&code, Use::Enrol, life).1)
         };
         let codes = Vec::from_iter(wanted.into_iter().map(mint));
+        codes.iter().try_for_each(|code| note_inviter(self, code))?;
         let users = Vec::from_iter(codes.iter().map(|code| code.user));
         if !users.is_empty() {
             self.store.end_codes(Codes::Enrolments(&users))?;
@@ -519,6 +516,16 @@ fn api_token(login: &Login<'_>, api: &App, owner: &str, mut claims: Value) -> Un
         kind: Kind::Access,
         claims: Minted(claims),
     }
+}
+
+/// Records that a member has an invitation open, so that the end of that member's right looks for it.
+fn note_inviter(login: &Login<'_>, code: &SingleUse) -> Result<()> {
+    let Maker::Member { id, .. } = code.made_by else {
+        return Ok(());
+    };
+    let record = budgets::invitations_by(id);
+    login.store.refill(&record)?;
+    login.store.spend(&record, login.now, None)
 }
 
 /// A maker has one enrolment and one password open for a user. A new one replaces the old, at whatever step.

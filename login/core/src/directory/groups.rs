@@ -63,7 +63,7 @@ impl Login<'_> {
                 ..person.clone()
             };
             person.check().map_err(Error::Mistake)?;
-            self.replace(Some(&before), person.applied_to(user))
+            self.replace(Some(&before), user, &person)
         })
     }
 

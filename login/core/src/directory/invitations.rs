@@ -5,7 +5,7 @@
 
 use url::form_urlencoded;
 
-use crate::access::{Extras, Inviter, LONGEST_INVITATION, Open};
+use crate::access::{Extras, Invitable, Inviter, LONGEST_INVITATION, Open};
 use crate::api::{DeviceName, Invited};
 use crate::events::What;
 use crate::ids::{LetterId, Maker, UserId};
@@ -20,6 +20,7 @@ pub struct Invitation {
     pub user: User,
     pub url: Secret,
     pub expires: Seconds,
+    pub maker: Maker,
     /// Its place in the outbox. The caller sends it and says so with [`Login::mailed`]; after a crash, the outbox does.
     pub letter: Option<LetterId>,
 }
@@ -77,13 +78,14 @@ impl Login<'_> {
         by_mail: bool,
     ) -> Result<Vec<Invitation>> {
         let (mut wanted, mut letters, mut invitations) = (Vec::new(), Vec::new(), Vec::new());
-        for invitable in self.newcomers_to_invite(users)? {
+        for invitable in self.newcomers_to_invite(users, by_mail && self.settings.sends_mail)? {
             let letter = self.held_letter(invitable.user(), by_mail);
             let code = self.code_for(letter.as_ref());
             invitations.push(Invitation {
                 user: invitable.user().clone(),
                 url: self.address_of(&code, invitable.user()),
                 expires: self.now + life,
+                maker: invitable.maker().clone(),
                 letter: letter.as_ref().map(|letter| letter.id),
             });
             letters.extend(letter);
@@ -167,7 +169,10 @@ impl Login<'_> {
         self.atomically(|| {
             self.store.lock("the budgets of mail")?;
             self.as_user(user.id, |locked| {
-                let letter = match locked.invitable(&Inviter::Mail) {
+                let letter = match locked
+                    .invitable(&Inviter::Mail)
+                    .and_then(Invitable::by_mail)
+                {
                     Ok(invitable) => self.letter(invitable.user(), None),
                     Err(error) if error.is_failure() => return Err(error),
                     Err(_) => None,
@@ -254,8 +259,7 @@ impl Login<'_> {
         if moved.is_none() && others.iter().filter(is_in_use).count() >= budgets::DEVICES {
             return Err(Refusal::TooManyDevices.into());
         }
-        let is_by_staff = matches!(code.made_by, Maker::Operator | Maker::Member { .. });
-        if !is_by_staff && !self.afford(&[budgets::enrolments(code.user)])? {
+        if !code.made_by.is_staff() && !self.afford(&[budgets::enrolments(code.user)])? {
             return Err(Refusal::TooManyEnrolments.into());
         }
         if let Some(abandoned) = code.device {
@@ -375,7 +379,10 @@ impl Login<'_> {
         extras: Extras,
     ) -> Result<Invitation> {
         self.as_user(user, |locked| {
-            let invitable = locked.invitable(inviter)?;
+            let invitable = match letter {
+                Some(_) => locked.invitable(inviter)?.by_mail()?,
+                None => locked.invitable(inviter)?,
+            };
             check_life(life)?;
             let code = self.code_for(letter.as_ref());
             let user = invitable.user().clone();
@@ -393,6 +400,7 @@ impl Login<'_> {
                 url: self.address_of(&code, &user),
                 user,
                 expires: made.expires,
+                maker: made.made_by,
                 letter: letter.map(|letter| letter.id),
             })
         })

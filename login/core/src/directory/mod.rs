@@ -1,5 +1,6 @@
 //! Who the users are, and which devices they have.
 
+pub mod addresses;
 pub mod devices;
 mod groups;
 pub mod imports;

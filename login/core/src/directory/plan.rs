@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::UserId;
 use crate::names::{folded, folded_as_before, mailbox};
-use crate::records::{Person, Step, User};
+use crate::records::{GivenAddress, Person, Step, User};
 use crate::{Error, Login, Result};
 
 /// What an import is given.
@@ -113,7 +113,8 @@ impl Login<'_> {
 
         let is_untouched = |user: &&User| !listed.contains(&user.id) || held.contains(&user.id);
         let mut addresses = Addresses::of(users.iter().filter(is_untouched));
-        let uninvited: HashSet<_> = if explains {
+        let given_addresses = self.store.given_addresses(None)?;
+        let uninvited: HashSet<_> = if explains || !given_addresses.is_empty() {
             self.store.newcomers(self.now)?.into_iter().collect()
         } else {
             HashSet::new()
@@ -140,7 +141,19 @@ impl Login<'_> {
                             .push(format!("{} is now called {}", old.name, new.name));
                     }
                     what = old.changes_to(&new);
-                    if new != *old {
+                    let given = given_addresses
+                        .get(&old.id)
+                        .filter(|given| given.is_of(old));
+                    // A list that states the address answers for it from now on.
+                    let takes_over = given.is_some() && person.email.is_some();
+                    let given = given.filter(|_| !takes_over);
+                    if takes_over && new.email == old.email {
+                        what.push("confirm the mail address".to_owned());
+                    }
+                    changes
+                        .warnings
+                        .extend(self.doubts_about_promoting(old, &new, given)?);
+                    if new != *old || takes_over {
                         steps.push(Step::Update(
                             old.id,
                             Person {
@@ -157,7 +170,14 @@ impl Login<'_> {
                     } else if new != *old {
                         changes.changed.push(new.name.clone());
                     }
-                    what.extend(uninvited.contains(&old.id).then(|| "invite".to_owned()));
+                    if uninvited.contains(&old.id) {
+                        match given {
+                            Some(given) if !self.address_invites(given, &new)? => {
+                                changes.warnings.push(given.advice(&new))
+                            }
+                            _ => what.push("invite".to_owned()),
+                        }
+                    }
                 }
             }
             changes.warnings.extend(addresses.take(&new));
@@ -168,6 +188,25 @@ impl Login<'_> {
             }
         }
         Ok((changes, steps))
+    }
+
+    /// If `new` has a protected group that `old` lacks: a warning for all that came to the user through the help desk.
+    fn doubts_about_promoting(
+        &self,
+        old: &User,
+        new: &User,
+        address: Option<&GivenAddress>,
+    ) -> Result<Vec<String>> {
+        let desk = self.settings.help_desk.as_ref();
+        let Some(group) = desk.and_then(|desk| desk.promotion(old, &new.groups)) else {
+            return Ok(Vec::new());
+        };
+        let mut doubts = self.devices_through_help_desk(old.id)?;
+        if let Some(given) = address {
+            doubts.extend(self.address_through_help_desk(given)?);
+        }
+        let warning = |doubt| format!("{} joins the group {group}, and {doubt}", new.name);
+        Ok(doubts.into_iter().map(warning).collect())
     }
 
     /// A list that would leave the console without an administrator is refused, or by force only warned of. With

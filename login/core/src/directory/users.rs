@@ -277,7 +277,7 @@ impl Login<'_> {
                 None => self.newcomer(&person.name)?,
             };
             self.store.lock_user(user.id)?;
-            self.replace(before.as_ref(), person.applied_to(user))
+            self.replace(before.as_ref(), user, person)
         })
     }
 
@@ -288,6 +288,7 @@ impl Login<'_> {
             self.lock_for_name(&person.name)?;
             self.store.lock_user(user)?;
             self.store.foresee(|_| self.find_user(&person.name));
+            self.store.foresee_given_address(user);
             let before = self.store.user(user)?;
             if let Some(other) = self
                 .find_user(&person.name)?
@@ -302,18 +303,26 @@ impl Login<'_> {
                 true => before.clone(),
                 false => self.newcomer(&person.name)?,
             };
-            self.replace(
-                Some(&before),
-                User {
-                    name,
-                    folded,
-                    ..person.applied_to(before.clone())
-                },
-            )
+            let renamed = User {
+                name,
+                folded,
+                ..before.clone()
+            };
+            self.replace(Some(&before), renamed, person)
         })
     }
 
-    pub(super) fn replace(&self, before: Option<&User>, user: User) -> Result<User> {
+    /// Stores `user` with what `person` says, in the place of `before`.
+    pub(super) fn replace(
+        &self,
+        before: Option<&User>,
+        user: User,
+        person: &Person,
+    ) -> Result<User> {
+        let user = person.applied_to(user);
+        if let Some(old) = before.filter(|_| person.email.is_some()) {
+            self.take_over_address(old, &user)?;
+        }
         match before {
             None => self.note(What::UserAdded, user.id, None, None)?,
             Some(old) if *old == user => return Ok(user),

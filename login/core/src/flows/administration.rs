@@ -12,10 +12,9 @@ use serde_json::{Map, Value, json};
 use super::help_desk::{Badge, Newcomer};
 use crate::crew::digest;
 use crate::events::What;
-use crate::ids::{Maker, UserId};
-use crate::names::folded;
+use crate::ids::UserId;
 use crate::records::{Person, User};
-use crate::registry::AppCommand;
+use crate::registry::{AppChange, AppCommand, KnownApps};
 use crate::settings::App;
 use crate::store::Note;
 use crate::{Error, Event, Login, Result, Secret};
@@ -52,11 +51,11 @@ pub enum AppOrder {
     Remove,
 }
 
-/// An order about an application that the gate has let through. [`Login::note_app_order`] records it once it is in force.
-pub struct Allowed {
+/// An order about an application that has been carried out.
+pub struct Ordered {
     pub command: AppCommand,
+    /// Only if the order has made one.
     pub secret: Option<Secret>,
-    by: UserId,
 }
 
 impl App {
@@ -91,13 +90,21 @@ impl Login<'_> {
         self.as_member(badge, None, |member| member.expect_to_administer())
     }
 
-    /// Returns the user as they are then, or as they were before their removal.
-    pub fn administer(&self, badge: Badge<'_>, user: UserId, order: &UserOrder) -> Result<User> {
+    /// Returns the user as they are then, or as they were before their removal. `seen` is the
+    /// [version](crate::addresses::Provenance::version) of the user that the administrator was shown.
+    pub fn administer(
+        &self,
+        badge: Badge<'_>,
+        user: UserId,
+        order: &UserOrder,
+        seen: Option<&str>,
+    ) -> Result<User> {
         if let UserOrder::Describe(new) = order {
             // This reads every user, so it holds no lock.
             self.expect_administrator(badge)?;
-            new.person().check().map_err(Error::Mistake)?;
-            self.refuse_look_alikes(new, Some(&self.store.user(user)?))?;
+            let before = self.store.user(user)?;
+            new.changes_to(&before).check().map_err(Error::Mistake)?;
+            self.refuse_look_alikes(new, Some(&before))?;
         }
         self.atomically(|| {
             if let UserOrder::Describe(new) = order {
@@ -105,33 +112,33 @@ impl Login<'_> {
             }
             self.as_member(badge, Some(user), |member| {
                 member.expect_to_administer()?;
+                // Each of these can give somebody more. Leaving a group may uncover a later claim rule, or lift what an
+                // application denies that group. A removal frees the name.
+                member.expect_to_grant()?;
+                seen.map_or(Ok(()), |seen| self.expect_as_seen(user, seen))?;
                 let before = self.store.user(user)?;
                 let same = Person::named(&before.name);
                 match order {
                     UserOrder::Describe(new) => {
-                        member.expect_to_grant()?;
-                        let mut person = new.person();
-                        // The form shows the given and the family name as the full one.
-                        person
-                            .full_name
-                            .take_if(|name| Some(&*name) == before.display_name().as_ref());
-                        self.update(user, &person)
+                        let after = self.update(user, &new.changes_to(&before))?;
+                        if after.email != before.email {
+                            self.give_address(member, &after)?;
+                        }
+                        Ok(after)
                     }
                     UserOrder::Join(group) => {
-                        member.expect_to_grant()?;
-                        self.regroup(user, &same, std::slice::from_ref(group), &[])
+                        let groups = std::slice::from_ref(group);
+                        if seen.is_none() && badge.desk.promotion(&before, groups).is_some() {
+                            self.expect_nothing_through_help_desk(&before)?;
+                        }
+                        self.regroup(user, &same, groups, &[])
                     }
                     UserOrder::Leave(group) => {
-                        // That would give the user to the help desk.
-                        if badge.desk.shields().any(|one| folded(one) == folded(group)) {
-                            member.expect_to_grant()?;
-                        }
                         let after = self.regroup(user, &same, &[], std::slice::from_ref(group))?;
                         member.expect_to_stay(self).map(|()| after)
                     }
                     UserOrder::Remove => {
                         member.expect_another(&before)?;
-                        member.expect_to_grant()?;
                         self.remove(user).map(|()| before)
                     }
                 }
@@ -139,94 +146,99 @@ impl Login<'_> {
         })
     }
 
-    /// A warning for each member of the help desk who has invited a device of `user`, if `group` is out of that member's
-    /// reach. They may have kept the invitation for themselves, and a device can add others.
-    pub fn doubts_about_promoting(
-        &self,
-        badge: Badge<'_>,
-        user: &User,
-        group: &str,
-    ) -> Result<Vec<String>> {
-        let desk = badge.desk;
-        let mut doubts = BTreeSet::new();
-        if !desk.shields().any(|one| folded(one) == folded(group)) {
-            return Ok(Vec::new());
+    fn expect_nothing_through_help_desk(&self, user: &User) -> Result<()> {
+        match self.provenance(user)?.through_help_desk.first() {
+            None => Ok(()),
+            Some(doubt) => Err(Error::Mistake(format!(
+                "{doubt}, and you have not been shown that; give the order again, in a console of the verifier's release"
+            ))),
         }
-        for device in self.store.devices_of(&[user.id])? {
-            let Maker::Member { id, name, .. } = device.added_by else {
-                continue;
-            };
-            let administers =
-                |maker: User| desk.admin_group.iter().any(|admins| maker.is_in(admins));
-            if !self.store.find_user(id)?.is_some_and(administers) {
-                doubts.insert(format!(
-                    "{name} of the help desk has invited a device of {0}; unless you know that {0} has every device on their page, revoke them and invite {0} yourself",
-                    user.name
-                ));
-            }
-        }
-        Ok(Vec::from_iter(doubts))
     }
 
-    /// The command that carries out an administrator's order about the application `id`.
-    pub fn allow_app_order(&self, badge: Badge<'_>, id: &str, order: &AppOrder) -> Result<Allowed> {
-        self.as_member(badge, None, |member| {
-            member.expect_to_administer()?;
-            let mistake = |what: &str| Error::Mistake(format!("application {id:?}: {what}"));
-            if id == badge.desk.application {
-                return Err(mistake(
-                    "it stands for this console, so only an operator can change it",
-                ));
-            }
-            let (old, secret) = (self.settings.app(id), Secret::long());
-            let secret_sha256 = Some(base::sha256(secret.0.as_bytes()));
-            let new = match (order, old) {
-                (AppOrder::Add { .. }, Some(_)) => {
-                    return Err(mistake("this id is already in use"));
-                }
-                (AppOrder::Add { public, terms }, None) => Some(App {
-                    id: id.to_owned(),
-                    public: *public,
-                    secret_sha256: secret_sha256.filter(|_| !public),
-                    ..App::default().with(terms)?
-                }),
-                (_, None) => return Err(mistake("there is none with this id")),
-                (AppOrder::Change { seen, .. }, Some(old)) if *seen != old.version() => {
-                    return Err(mistake(
-                        "somebody has changed it since this form was opened; open it again",
-                    ));
-                }
-                (AppOrder::Change { terms, .. }, Some(old)) => Some(old.with(terms)?),
-                (AppOrder::NewSecret, Some(old)) if old.public => {
-                    return Err(mistake("it is public, and has no secret"));
-                }
-                (AppOrder::NewSecret, Some(old)) => Some(App {
-                    secret_sha256,
-                    ..old.clone()
-                }),
-                (AppOrder::Remove, Some(_)) => None,
-            };
-            App::check_all(new.as_slice()).map_err(Error::Mistake)?;
-            let algorithms = self.settings.id_tokens.algorithms();
-            if new.iter().any(|new| !algorithms.contains(&new.algorithm)) {
-                return Err(mistake("`id_token_keys` has no key for its algorithm"));
-            }
-            member.expect_to_grant()?;
-            let has_it = new.iter().any(|new| new.secret_sha256 == secret_sha256);
-            Ok(Allowed {
-                secret: has_it.then_some(secret),
-                by: member.user().id,
-                command: AppCommand {
-                    id: id.to_owned(),
-                    old: old.cloned(),
-                    new,
-                    in_file: false,
-                },
+    /// Carries out an administrator's order about the application `id`. The check of the token, the check of the version,
+    /// the change and its event are one transaction. `known` learns of the change by the next [`Self::sync_apps`].
+    pub fn order_app(
+        &self,
+        known: &KnownApps,
+        badge: Badge<'_>,
+        id: &str,
+        order: &AppOrder,
+    ) -> Result<Ordered> {
+        self.atomically(|| {
+            let mut latest = known.clone();
+            self.lock_apps()?;
+            self.sync_apps(&mut latest, AppChange::None)?;
+            self.as_member(badge, None, |member| {
+                member.expect_to_administer()?;
+                let old = latest.apps().into_iter().find(|app| app.id == id);
+                let ordered = self.decide_app_order(badge, id, old, order)?;
+                member.expect_to_grant()?;
+                self.sync_apps(&mut latest, AppChange::Command(&ordered.command))?;
+                self.note_app_order(member.user().id, &ordered.command)?;
+                Ok(ordered)
             })
         })
     }
 
-    pub fn note_app_order(&self, Allowed { command, by, .. }: &Allowed) -> Result<()> {
+    fn decide_app_order(
+        &self,
+        badge: Badge<'_>,
+        id: &str,
+        old: Option<App>,
+        order: &AppOrder,
+    ) -> Result<Ordered> {
+        let mistake = |what: &str| Error::Mistake(format!("application {id:?}: {what}"));
+        if id == badge.desk.application {
+            return Err(mistake(
+                "it stands for this console, so only an operator can change it",
+            ));
+        }
+        let secret = Secret::long();
+        let secret_sha256 = Some(base::sha256(secret.0.as_bytes()));
+        let new = match (order, &old) {
+            (AppOrder::Add { .. }, Some(_)) => {
+                return Err(mistake("this id is already in use"));
+            }
+            (AppOrder::Add { public, terms }, None) => Some(App {
+                id: id.to_owned(),
+                public: *public,
+                secret_sha256: secret_sha256.filter(|_| !public),
+                ..App::default().with(terms)?
+            }),
+            (_, None) => return Err(mistake("there is none with this id")),
+            (AppOrder::Change { seen, .. }, Some(old)) if *seen != old.version() => {
+                return Err(mistake(
+                    "somebody has changed it since this form was opened; open it again",
+                ));
+            }
+            (AppOrder::Change { terms, .. }, Some(old)) => Some(old.with(terms)?),
+            (AppOrder::NewSecret, Some(old)) if old.public => {
+                return Err(mistake("it is public, and has no secret"));
+            }
+            (AppOrder::NewSecret, Some(old)) => Some(App {
+                secret_sha256,
+                ..old.clone()
+            }),
+            (AppOrder::Remove, Some(_)) => None,
+        };
+        App::check_all(new.as_slice()).map_err(Error::Mistake)?;
+        let algorithms = self.settings.id_tokens.algorithms();
+        if new.iter().any(|new| !algorithms.contains(&new.algorithm)) {
+            return Err(mistake("`id_token_keys` has no key for its algorithm"));
+        }
+        let has_it = new.iter().any(|new| new.secret_sha256 == secret_sha256);
+        Ok(Ordered {
+            secret: has_it.then_some(secret),
+            command: AppCommand {
+                id: id.to_owned(),
+                old,
+                new,
+                in_file: false,
+            },
+        })
+    }
+
+    fn note_app_order(&self, by: UserId, command: &AppCommand) -> Result<()> {
         let (what, changed) = match (&command.old, &command.new) {
             (_, None) => (What::AppRemoved, None),
             (None, _) => (What::AppAdded, None),
@@ -236,7 +248,7 @@ impl Login<'_> {
             return Ok(());
         }
         self.record(&Note {
-            user: Some(*by),
+            user: Some(by),
             client: Some(&command.id),
             detail: changed.as_deref(),
             ..Note::of(what)

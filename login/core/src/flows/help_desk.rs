@@ -40,15 +40,39 @@ impl Newcomer {
             ..Person::named(&self.name)
         }
     }
+
+    /// The fields as a form shows them for `user`. The given and the family name stand in for a missing full name.
+    pub fn of(user: &User) -> Self {
+        Self {
+            name: user.name.clone(),
+            full_name: user.display_name().unwrap_or_default(),
+            email: user.email.clone().unwrap_or_default(),
+        }
+    }
+
+    /// Only the fields that differ from what the form showed for `user`.
+    pub(super) fn changes_to(&self, user: &User) -> Person {
+        let (mut person, shown) = (self.person(), Self::of(user));
+        person.full_name.take_if(|typed| *typed == shown.full_name);
+        person.email.take_if(|typed| *typed == shown.email);
+        person
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Change {
-    Invite { by_mail: bool },
+    Invite {
+        by_mail: bool,
+    },
     Disable,
     Enable,
-    Revoke { device: String, lost: bool },
+    /// The member answers for this mail address from now on. It must still be the user's.
+    ConfirmAddress(String),
+    Revoke {
+        device: String,
+        lost: bool,
+    },
 }
 
 impl Login<'_> {
@@ -73,6 +97,7 @@ impl Login<'_> {
             self.as_member(badge, None, |member| {
                 member.expect_to_grant()?;
                 let user = self.add(&person)?;
+                self.give_address(member, &user)?;
                 self.invite_as(&Inviter::Member(member), user.id, INVITATION_LIFE, by_mail)
             })
         })
@@ -100,6 +125,20 @@ impl Login<'_> {
                 Change::Enable => {
                     member.expect_to_grant()?;
                     self.enable(user.id)?
+                }
+                Change::ConfirmAddress(address) => {
+                    member.expect_to_grant()?;
+                    if user.email.as_ref() != Some(address) {
+                        return Err(Error::Mistake(format!(
+                            "{} has another mail address by now",
+                            user.name
+                        )));
+                    }
+                    // An address that an operator or an import answers for stays theirs.
+                    if self.store.given_address(&user)?.is_some() {
+                        self.take_over_address(&user, &user)?;
+                        self.give_address(member, &user)?;
+                    }
                 }
                 Change::Revoke { device, lost } => {
                     let ending = if *lost {

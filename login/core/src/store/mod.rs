@@ -7,13 +7,14 @@
 //! | file | its job |
 //! |---|---|
 //! | this one | one decision's transactions and locks |
-//! | `people`, `grants`, `visits`, `ledger`, `pending`, `crew`, `site`, `sweep` | the queries |
+//! | `people`, `addresses`, `grants`, `visits`, `ledger`, `pending`, `crew`, `site`, `sweep` | the queries |
 //! | `sealed`, `columns`, `row_key` | rows and their MACs |
 //! | `database`, `home`, `refunds` | what a verifier keeps while it runs |
 //! | `file`, `schema`, `upgrade` | opening `login.db` |
 //! | `cluster`, `catalogue`, `marks` | opening PostgreSQL, and noticing that it has gone back |
 //! | `backup` | backup and restore |
 
+mod addresses;
 mod backup;
 mod catalogue;
 mod cluster;

@@ -162,6 +162,7 @@ impl Store<'_> {
         for table in ["invitation", "outbox", "device"] {
             self.run(&format!("DELETE FROM {table} WHERE user = ?1"), &[&user])?;
         }
+        self.forget_given_address(user)?;
         self.run("DELETE FROM user WHERE id = ?1", &[&user])
     }
 

@@ -14,13 +14,18 @@ use crate::secrets::Label;
 use crate::settings::Settings;
 use crate::{Error, Result};
 
+impl SiteValue {
+    pub(super) fn read<T: DeserializeOwned>(self) -> Result<T> {
+        serde_json::from_str(&self.content)
+            .map_err(|_| Error::Broken(format!("cannot read `{}` in the table `site`", self.name)))
+    }
+}
+
 impl Store<'_> {
     pub(crate) fn site_value<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        let read = |row: SiteValue| {
-            serde_json::from_str(&row.content)
-                .map_err(|_| Error::Broken(format!("cannot read `{name}` in the table `site`")))
-        };
-        self.one_with("name", &name)?.map(read).transpose()
+        self.one_with("name", &name)?
+            .map(SiteValue::read)
+            .transpose()
     }
 
     pub(crate) fn put_site_value(&self, name: &str, value: &impl Serialize) -> Result<()> {

@@ -4,17 +4,19 @@ use serde_json::{Value, json};
 
 use super::site::{app, site};
 use super::world::{World, code_in, refused, says};
-use crate::administration::{AppOrder, Terms, UserOrder};
+use crate::administration::{AppOrder, Ordered, Terms, UserOrder};
 use crate::help_desk::{Change, Newcomer, PIN_IS_FRESH};
 use crate::ids::UserId;
 use crate::imports::List;
+use crate::registry::{AppChange, KnownApps};
+use crate::settings::App;
 use crate::users::Person;
 use crate::{Refusal, Result, Secret, User};
 
 const INVITE: Change = Change::Invite { by_mail: false };
 
 /// A new user with these groups, and their token for the console.
-fn enter(world: &World, name: &str, groups: &[&str]) -> (UserId, Secret) {
+pub(super) fn enter(world: &World, name: &str, groups: &[&str]) -> (UserId, Secret) {
     let phone = world.person(name, groups);
     (
         phone.name.user(),
@@ -23,10 +25,31 @@ fn enter(world: &World, name: &str, groups: &[&str]) -> (UserId, Secret) {
 }
 
 fn order(world: &World, token: &Secret, user: UserId, order: &UserOrder) -> Result<User> {
-    world.login().administer(world.badge(token), user, order)
+    world
+        .login()
+        .administer(world.badge(token), user, order, None)
 }
 
-fn join(group: &str) -> UserOrder {
+/// A verifier's knowledge of the site's applications, each with a secret.
+fn known_apps(world: &World) -> KnownApps {
+    let with_secret = |app: &App| App {
+        secret_sha256: Some(base::sha256(app.id.as_bytes())),
+        ..app.clone()
+    };
+    let login = world.login();
+    let mut known = login.known_apps(&Vec::from_iter(world.settings.apps.iter().map(with_secret)));
+    login.sync_apps(&mut known, AppChange::None).unwrap();
+    known
+}
+
+fn order_app(world: &World, token: &Secret, id: &str, order: &AppOrder) -> Result<Ordered> {
+    let known = known_apps(world);
+    world
+        .login()
+        .order_app(&known, world.badge(token), id, order)
+}
+
+pub(super) fn join(group: &str) -> UserOrder {
     UserOrder::Join(group.to_owned())
 }
 
@@ -34,7 +57,7 @@ fn leave(group: &str) -> UserOrder {
     UserOrder::Leave(group.to_owned())
 }
 
-fn described(name: &str, email: &str) -> Newcomer {
+pub(super) fn described(name: &str, email: &str) -> Newcomer {
     let [name, full_name, email] = [name, "", email].map(str::to_owned);
     Newcomer {
         name,
@@ -59,13 +82,8 @@ fn the_help_desk_gives_no_administrators_order_and_cannot_touch_one() {
     for one in [join("staff"), leave("staff"), UserOrder::Remove, describe] {
         says(order(&world, &desk, kim, &one), only);
     }
+    says(order_app(&world, &desk, "shop", &AppOrder::NewSecret), only);
     let (login, badge) = (world.login(), world.badge(&desk));
-    says(
-        login
-            .allow_app_order(badge, "shop", &AppOrder::NewSecret)
-            .map(drop),
-        only,
-    );
     for change in [INVITE, Change::Disable] {
         says(
             login.change_for(badge, ada, &change),
@@ -75,7 +93,7 @@ fn the_help_desk_gives_no_administrators_order_and_cannot_touch_one() {
 }
 
 #[test]
-fn granting_needs_a_fresh_pin_and_taking_away_does_not() {
+fn whatever_can_give_somebody_more_needs_a_fresh_pin() {
     let world = site();
     let (_, token) = enter(&world, "ada", &["root"]);
     let kim = world.person("kim", &["admins"]).name.user();
@@ -83,15 +101,18 @@ fn granting_needs_a_fresh_pin_and_taking_away_does_not() {
     order(&world, &token, kim, &join("staff")).unwrap();
     world.wait(1);
     let describe = UserOrder::Describe(described("kim", "new@example.com"));
-    for one in [join("root"), leave("admins"), UserOrder::Remove, describe] {
+    for one in [
+        join("root"),
+        leave("admins"),
+        leave("staff"),
+        UserOrder::Remove,
+        describe,
+    ] {
         refused(order(&world, &token, kim, &one), Refusal::StaleRequest);
     }
-    assert_eq!(
-        order(&world, &token, kim, &leave("staff")).unwrap().groups,
-        ["admins"]
-    );
     let (login, badge) = (world.login(), world.badge(&token));
-    for change in [INVITE, Change::Enable] {
+    let confirm = Change::ConfirmAddress("kim@example.com".to_owned());
+    for change in [INVITE, Change::Enable, confirm] {
         refused(login.change_for(badge, kim, &change), Refusal::StaleRequest);
     }
     refused(
@@ -100,7 +121,7 @@ fn granting_needs_a_fresh_pin_and_taking_away_does_not() {
     );
     for one in [AppOrder::NewSecret, AppOrder::Remove] {
         refused(
-            login.allow_app_order(badge, "shop", &one).map(drop),
+            order_app(&world, &token, "shop", &one),
             Refusal::StaleRequest,
         );
     }
@@ -126,10 +147,8 @@ fn one_administrator_always_remains() {
             "would lock you out",
         );
     }
-    let removed = world
-        .login()
-        .allow_app_order(world.badge(&token), "console", &AppOrder::Remove);
-    says(removed.map(drop), "only an operator");
+    let removed = order_app(&world, &token, "console", &AppOrder::Remove);
+    says(removed, "only an operator");
 
     // None of that has left a trace, and whoever comes first stays.
     order(&world, &token, bob, &leave("root")).unwrap();
@@ -176,15 +195,10 @@ fn a_new_name_or_address_passes_for_nobody_elses() {
 
 #[test]
 fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
-    let mut world = site();
-    world.settings.apps[0].secret_sha256 = Some(base::sha256(b"the shop's secret"));
+    let world = site();
     let (_, token) = enter(&world, "ada", &["root"]);
-    let allow = |id, order| {
-        world
-            .login()
-            .allow_app_order(world.badge(&token), id, &order)
-    };
-    let shop = app("shop", &world);
+    let allow = |id, order| order_app(&world, &token, id, &order);
+    let shop = &known_apps(&world).apps()[0];
     let change = |seen: &str, table| {
         allow(
             "shop",
@@ -194,11 +208,6 @@ fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
             },
         )
     };
-    let allowed = change(&shop.version(), json!({ "name": "Store" })).unwrap();
-    let mut expected = json!(shop);
-    expected["name"] = json!("Store");
-    assert_eq!(json!(allowed.command.new), expected);
-    assert!(allowed.secret.is_none());
     for (table, why) in [
         (json!({ "secret_sha256": null }), "cannot be changed"),
         (
@@ -209,8 +218,13 @@ fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
     ] {
         says(change(&shop.version(), table).map(drop), why);
     }
+    let ordered = change(&shop.version(), json!({ "name": "Store" })).unwrap();
+    let mut expected = json!(shop);
+    expected["name"] = json!("Store");
+    assert_eq!(json!(known_apps(&world).apps()[0]), expected);
+    assert!(ordered.secret.is_none());
     says(
-        change("stale", json!({})).map(drop),
+        change(&shop.version(), json!({})),
         "somebody has changed it",
     );
 
@@ -228,6 +242,34 @@ fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
     };
     says(allow("shop", add(false)).map(drop), "already in use");
     assert!(allow("new", add(true)).unwrap().secret.is_none());
+}
+
+#[test]
+fn of_several_saves_of_one_version_exactly_one_counts() {
+    let world = site();
+    let tokens = ["ada", "bob", "cid", "dan"].map(|name| (name, enter(&world, name, &["root"]).1));
+    // No saver's verifier hears of another's change.
+    let (known, seen) = (known_apps(&world), app("shop", &world).version());
+    let save = |(name, token): &(&str, Secret)| {
+        let order = AppOrder::Change {
+            seen: seen.clone(),
+            terms: terms(json!({ "groups": [name] })),
+        };
+        world
+            .login()
+            .order_app(&known, world.badge(token), "shop", &order)
+    };
+    let outcomes = std::thread::scope(|scope| {
+        let saving = tokens.each_ref().map(|one| scope.spawn(|| save(one)));
+        saving.map(|thread| thread.join().unwrap())
+    });
+    let (mut saved, stale): (Vec<_>, Vec<_>) = outcomes.into_iter().partition(Result::is_ok);
+    assert_eq!((saved.len(), world.events("app-changed")), (1, 1));
+    stale
+        .into_iter()
+        .for_each(|one| says(one, "somebody has changed it"));
+    let winner = saved.remove(0).unwrap().command.new.unwrap();
+    assert_eq!(known_apps(&world).apps()[0].groups, winner.groups);
 }
 
 #[test]
@@ -276,18 +318,13 @@ fn a_promotion_is_doubted_if_the_help_desk_has_invited_a_device() {
     let [(_, desk), (_, root)] =
         [("hedy", "desk"), ("ada", "root")].map(|(name, group)| enter(&world, name, &[group]));
     let kim = world.user("kim");
-    let doubts = |group| {
-        world
-            .login()
-            .doubts_about_promoting(world.badge(&root), &kim, group)
-            .unwrap()
-    };
+    let doubts = || world.login().provenance(&kim).unwrap().through_help_desk;
     for (token, expected) in [(&root, 0), (&desk, 1)] {
         let made = world
             .login()
             .change_for(world.badge(token), kim.id, &INVITE);
         world.enrol(&code_in(&made.unwrap().unwrap().url));
-        assert_eq!([doubts("root").len(), doubts("staff").len()], [expected, 0]);
+        assert_eq!(doubts().len(), expected);
     }
 
     // A member without a device is no administrator who remains.

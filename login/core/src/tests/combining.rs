@@ -979,10 +979,11 @@ impl Run {
             true => UserOrder::Join(group.to_owned()),
             false => UserOrder::Leave(group.to_owned()),
         };
-        let done =
-            self.world
-                .login()
-                .administer(self.world.badge(&token), self.users[user], &order);
+        let (login, id) = (self.world.login(), self.users[user]);
+        let shown = login.store.find_user(id).unwrap();
+        let seen = shown.map(|shown| login.provenance(&shown).unwrap().version);
+        let done = login.administer(self.world.badge(&token), id, &order, seen.as_deref());
+        drop(login);
         let locks_out = member == user && group == ROOT && !joins;
         expect(done, self.model.may_help(member, user, true) && !locks_out)?;
         let groups = &mut self.model.users[user].groups;

@@ -2,6 +2,7 @@
 //!
 //! With `DTA_TEST_DATABASE=postgres` they run on PostgreSQL, except those about the file `login.db` itself.
 
+mod addresses;
 mod administering;
 mod apis;
 mod applications;

@@ -1,16 +1,18 @@
 //! What only an administrator can order through the console's socket. [`login::administration`] decides each order.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use login::administration::{AppOrder, UserOrder};
+use login::administration::{AppOrder, Ordered, UserOrder};
 use login::help_desk::Badge;
-use login::registry::AppChange;
+use login::registry::KnownApps;
 use login::settings::{App, Origin};
 use login::{Error, Event, Result, Secret, User};
 use serde::{Deserialize, Serialize};
+use tokio::task::block_in_place;
 
 use super::help_desk::MOST_ROWS;
-use super::operator::change_apps;
+use super::standing::Occasion;
 use super::state::Context;
 
 const FAILED_CALLS: u32 = 30;
@@ -23,7 +25,13 @@ pub enum Order {
     /// Returns [`User`]s.
     Members { group: String, skip: u32, most: u32 },
     /// Returns a [`Changed`].
-    User { name: String, order: UserOrder },
+    User {
+        name: String,
+        order: UserOrder,
+        /// The version of the user that the administrator was shown.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seen: Option<String>,
+    },
     /// Returns [`App`]s, without the hashes of their secrets.
     Apps,
     /// Returns an [`Application`].
@@ -43,6 +51,9 @@ pub struct Application {
     pub app: App,
     pub warnings: Vec<String>,
     pub failed_calls: Vec<Event>,
+    /// Whether MIRACL's client gets its tokens, which depends on the other applications too.
+    #[serde(default)]
+    pub takes_stock_clients: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -73,17 +84,13 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
             let most = most.min(MOST_ROWS.into());
             Answer::Members(context.on_store(|login| login.members(&group, skip, most))?)
         }
-        Order::User { name, order } => context.on_store(|login| {
+        Order::User { name, order, seen } => context.on_store(|login| {
             let user = login.named(&name)?;
             let warnings = match &order {
-                UserOrder::Join(group) => [
-                    login.doubts_about(std::slice::from_ref(group))?,
-                    login.doubts_about_promoting(badge, &user, group)?,
-                ]
-                .concat(),
+                UserOrder::Join(group) => login.doubts_about(std::slice::from_ref(group))?,
                 _ => Vec::new(),
             };
-            let user = login.administer(badge, user.id, &order)?;
+            let user = login.administer(badge, user.id, &order, seen.as_deref())?;
             Ok(Answer::Changed(Box::new(Changed { user, warnings })))
         })?,
         Order::Apps => Answer::Apps(settings.apps.iter().map(App::without_secret).collect()),
@@ -94,26 +101,42 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
                 app: app.without_secret(),
                 warnings: login.doubts_about(&app.groups)?,
                 failed_calls: login.failed_calls(app, FAILED_CALLS)?,
+                takes_stock_clients: settings.stock.is_some()
+                    && settings.stock_apps().any(|one| one.id == id),
             })))
         })?,
         Order::App { id, order } => {
-            let allowed = context.on_store(|login| login.allow_app_order(badge, &id, &order))?;
-            let groups = allowed
-                .command
-                .new
-                .as_ref()
-                .map_or(&[][..], |new| &new.groups);
-            let warnings = context.on_store(|login| login.doubts_about(groups))?;
-            change_apps(context, AppChange::Command(&allowed.command))?;
-            // The change is in force, so its secret must be shown whatever happens now.
-            if let Err(error) = context.on_store(|login| login.note_app_order(&allowed)) {
-                tracing::error!(%error, id, by = context.address, "cannot record the change of an application");
-            }
+            let Ordered { command, secret } = order_app(context, badge, &id, &order)?;
+            let groups = command.new.map(|new| new.groups).unwrap_or_default();
+            // The change is made, so its secret must be shown whatever happens now.
+            let warnings = context.on_store(|login| login.doubts_about(&groups));
             Answer::Credentials(Credentials {
                 issuer: settings.issuer.clone(),
-                secret: allowed.secret,
-                warnings,
+                secret,
+                warnings: warnings.unwrap_or_default(),
             })
         }
     })
+}
+
+/// Makes the change in the database, and puts it in force at this verifier.
+fn order_app(context: &Context, badge: Badge<'_>, id: &str, order: &AppOrder) -> Result<Ordered> {
+    let made = Cell::new(None);
+    let make = |known: &KnownApps| {
+        made.set(Some(
+            context.on_store(|login| login.order_app(known, badge, id, order))?,
+        ));
+        Ok(())
+    };
+    let stepped = context.noting(block_in_place(|| {
+        context.verifier.step(Occasion::Order(&make))
+    }));
+    match (made.take(), stepped) {
+        (Some(ordered), Ok(())) => Ok(ordered),
+        (Some(ordered), Err(error)) => {
+            tracing::error!(%error, id, "the change of this application takes effect when the database works again");
+            Ok(ordered)
+        }
+        (None, stepped) => Err(stepped.expect_err("the step has called the order")),
+    }
 }

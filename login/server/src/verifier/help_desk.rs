@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use login::help_desk::{Badge, Change, Newcomer};
+use login::ids::Maker;
 use login::imports::Changes;
 use login::settings::HelpDesk;
 use login::{Error, Refusal, Result, Secret};
@@ -167,7 +168,17 @@ async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> 
             let made = context
                 .on_store(|login| login.change_for(badge, login.named(&name)?.id, &change))?;
             if let Some(made) = made {
-                return deliver(context, (Changes::default(), vec![made]), None).await;
+                let is_own = matches!(made.maker, Maker::Member { id, .. } if id == member.id);
+                return match deliver(context, (Changes::default(), vec![made]), None).await? {
+                    // The invitation bears the name of whoever gave the address, so only that mailbox may get it.
+                    Answer::Outcome(sent) if !is_own && sent.invitations[0].mail_failed => {
+                        Err(Error::Mistake(
+                            "the mail could not be sent; try again, or invite with a QR code"
+                                .to_owned(),
+                        ))
+                    }
+                    answer => Ok(answer),
+                };
             }
             if matches!(change, Change::Revoke { .. }) {
                 context.pay_revocations().await?;

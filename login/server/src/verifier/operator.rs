@@ -5,6 +5,7 @@ use std::fs::File;
 use base::sync::lock;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use login::addresses::{AddressSource, Provenance};
 use login::api::DeviceView;
 use login::crew::Member;
 pub use login::imports::Delivery;
@@ -60,6 +61,9 @@ pub enum Order {
         person: Person,
         join: Vec<String>,
         leave: Vec<String>,
+        /// The version of the user that the operator was shown before a promotion.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seen: Option<String>,
     },
     Disable(String),
     Enable(String),
@@ -152,6 +156,9 @@ pub struct Owner {
     /// Only for a single user: others who have the same address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares_address_with: Vec<String>,
+    /// Only for a single user, and not from a verifier of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provenance: Option<Provenance>,
 }
 
 impl From<(User, Vec<DeviceView>)> for Owner {
@@ -160,7 +167,27 @@ impl From<(User, Vec<DeviceView>)> for Owner {
             user,
             devices,
             shares_address_with: Vec::new(),
+            provenance: None,
         }
+    }
+}
+
+impl Owner {
+    /// `None` unless somebody gave the user's mail address at the console.
+    pub fn address_source(&self) -> Option<&AddressSource> {
+        self.provenance.as_ref()?.address.as_ref()
+    }
+
+    /// What somebody must see before they put the user into a protected group.
+    pub fn through_help_desk(&self) -> &[String] {
+        self.provenance
+            .as_ref()
+            .map_or(&[], |known| &known.through_help_desk)
+    }
+
+    /// For an order that holds only while the user is as shown.
+    pub fn version(&self) -> Option<&str> {
+        Some(&self.provenance.as_ref()?.version)
     }
 }
 
@@ -243,9 +270,14 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             person,
             join,
             leave,
+            seen,
         } => change(context, &person.name, |login, user| {
             login.check_language(&person)?;
-            login.regroup(user.id, &person, &join, &leave).map(drop)
+            login.as_user(user.id, |_| {
+                seen.iter()
+                    .try_for_each(|seen| login.expect_as_seen(user.id, seen))?;
+                login.regroup(user.id, &person, &join, &leave).map(drop)
+            })
         })?,
         Order::Doubts(groups) => {
             Answer::Warnings(context.on_store(|login| login.doubts_about(&groups))?)
@@ -377,7 +409,7 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
     })
 }
 
-pub(super) fn change_apps(context: &Context, change: AppChange<'_>) -> Result<Answer> {
+fn change_apps(context: &Context, change: AppChange<'_>) -> Result<Answer> {
     block_in_place(|| {
         context.noting(context.verifier.step(Occasion::Change(change)))?;
         let standing = lock(&context.verifier.standing);
@@ -430,6 +462,7 @@ fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
     Ok(Owner {
         devices: login.devices(user.id)?,
         shares_address_with: login.sharing_with(&user)?,
+        provenance: Some(login.provenance(&user)?),
         user,
     })
 }
@@ -458,6 +491,7 @@ pub(super) async fn deliver(
         url,
         expires,
         letter,
+        ..
     } in made
     {
         let mut is_sent = false;

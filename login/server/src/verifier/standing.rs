@@ -61,6 +61,8 @@ pub(super) enum Occasion<'a> {
     Start,
     Reload(&'a Arc<Loaded>),
     Change(AppChange<'a>),
+    /// An administrator's order, which changes the applications in a transaction of its own.
+    Order(&'a dyn Fn(&KnownApps) -> Result<()>),
     Look,
 }
 
@@ -91,12 +93,15 @@ impl Verifier {
         if let Occasion::Reload(new) = occasion {
             loaded = Arc::clone(new);
         }
+        if let Occasion::Order(order) = occasion {
+            order(&standing.apps)?;
+        }
         let (login, known) = (
             Login::new(&self.database, &loaded.settings, "")?,
             standing.apps.clone(),
         );
         let change = match occasion {
-            Occasion::Start | Occasion::Look => AppChange::None,
+            Occasion::Start | Occasion::Look | Occasion::Order(_) => AppChange::None,
             Occasion::Change(change) => change,
             Occasion::Reload(_) => {
                 let tables = &loaded.config.app;
@@ -105,7 +110,8 @@ impl Verifier {
             }
         };
         login.sync_apps(&mut standing.apps, change)?;
-        let (synced, is_own) = (standing.apps.revision(), !matches!(change, AppChange::None));
+        let synced = standing.apps.revision();
+        let is_own = matches!(occasion, Occasion::Order(_)) || !matches!(change, AppChange::None);
         // At a start, what ended while this verifier was away has been ended by the one that changed it.
         let earlier = match occasion {
             Occasion::Start => standing.apps.apps(),
@@ -217,7 +223,7 @@ impl Verifier {
         }
         let (waiting, differing) = (standing.apps.waiting(), standing.apps.differing());
         match occasion {
-            Occasion::Look | Occasion::Change(_) => {}
+            Occasion::Look | Occasion::Change(_) | Occasion::Order(_) => {}
             _ if !waiting.is_empty() => tracing::warn!("{}", not_in_force(&waiting)),
             _ if !differing.is_empty() => tracing::info!("{}", behind(&differing)),
             _ => {}

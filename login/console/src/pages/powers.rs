@@ -1,0 +1,133 @@
+//! All that an application may do, in words. That includes the settings which only an operator can change.
+
+use login::id_tokens::Algorithm;
+use login::settings::{App, ClaimRule};
+use login_server::verifier::administration::Application;
+use maud::{Markup, html};
+
+use super::{badge, group_link, listed, table};
+
+pub(super) fn powers(shown: &Application) -> Markup {
+    // Without `..`, a new setting does not compile until this page shows it.
+    let App {
+        id: _,
+        name: _,
+        secret_sha256: _,
+        public: _,
+        // `takes_stock_clients` says what this and the same key of the other applications come to.
+        stock: _,
+        redirect,
+        logout_redirect,
+        backchannel_logout,
+        plain_backchannel,
+        groups,
+        refresh_tokens,
+        scopes,
+        visible_groups,
+        claims,
+        list_claims,
+        resource,
+        introspect,
+        may_call,
+        client_credentials,
+        algorithm,
+        may_enrol,
+        radius,
+        password_form,
+        phone,
+        device_grant,
+        may_sign,
+    } = &shown.app;
+    let switches = [
+        (
+            *may_sign,
+            "It may ask people to sign a text with their PIN.",
+        ),
+        (
+            *refresh_tokens,
+            "It keeps people signed in, with refresh tokens.",
+        ),
+        (
+            *phone,
+            "A phone may sign somebody in to it on another screen.",
+        ),
+        (*device_grant, "A terminal may sign in to it by a code."),
+        (
+            shown.takes_stock_clients,
+            "MIRACL's client may sign people in to it.",
+        ),
+        (
+            *radius,
+            "It may check one-time passwords, for RADIUS or LDAP.",
+        ),
+        (
+            *client_credentials,
+            "It may call its APIs in its own name, without a person.",
+        ),
+        (*introspect, "It may ask whether a token for it is active."),
+        (
+            *plain_backchannel,
+            "It may hear of a logout in plain HTTP, on a private network.",
+        ),
+    ];
+    let addresses = [
+        ("People return to it after signing in at", &redirect[..]),
+        ("People return to it after signing out at", logout_redirect),
+        ("It hears of a logout at", backchannel_logout.as_slice()),
+        (
+            "Its one-time passwords go to the form at",
+            password_form.as_slice(),
+        ),
+        ("It is the API", resource.as_slice()),
+        ("In the name of whoever signs in, it may call", may_call),
+    ];
+    html! {
+        ul.powers {
+            @if *may_enrol {
+                li { (badge(false, "It may enrol a device for anybody, so whoever has its secret can sign in as any user, everywhere.")) }
+            }
+            li {
+                @if groups.is_empty() { "Everybody may enter." }
+                @else { "Only members of these groups may enter: " (listed(groups, group_link)) "." }
+            }
+            li {
+                @match scopes.as_deref() {
+                    None => "It may read each person's profile, mail address and groups.",
+                    Some([]) => "It may read nothing about a person but their id.",
+                    Some(scopes) => { "It may read only these scopes: " (listed(scopes, code)) "." },
+                }
+            }
+            @match visible_groups.as_deref() {
+                None => {},
+                Some([]) => li { "It sees none of a person's groups." },
+                Some(groups) => li { "Of a person's groups, it sees only " (listed(groups, group_link)) "." },
+            }
+            @for (_, sentence) in switches.iter().filter(|(is_on, _)| *is_on) { li { (sentence) } }
+            @for (words, all) in addresses.iter().filter(|(_, all)| !all.is_empty()) {
+                li { (words) " " (listed(all, code)) "." }
+            }
+            li {
+                "Its tokens are signed with "
+                @match algorithm { Algorithm::Rs256 => "RS256.", Algorithm::Es256 => "ES256." }
+            }
+        }
+        (rules("Claims: the first rule that fits a person gives the value", claims))
+        (rules("Claims that are lists: each rule that fits adds its value", list_claims))
+    }
+}
+
+fn rules(title: &str, rules: &[ClaimRule]) -> Markup {
+    let row = |ClaimRule { name, group, value }: &ClaimRule| {
+        vec![code(name), group_link(group), code(value)]
+    };
+    html! {
+        @if !rules.is_empty() {
+            h2 { (title) }
+            (table(title, &["Claim", "Members of", "Get the value"], rules.iter().map(row), ""))
+        }
+    }
+}
+
+fn code(text: &str) -> Markup {
+    html! { code { (text) } }
+}

@@ -1,0 +1,82 @@
+// Hana of the help desk adds users with a mail address of her own, and is dismissed. Ada administers.
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { setTimeout } from 'node:timers/promises';
+import { DESK, PIN, member, said, stopClock, user } from './desk.js';
+import { DTA, ISSUER, browser, click, device, dta, enrol, examine, sees } from './stage.js';
+
+writeFileSync('mailbox', '');
+const hana = await member('hana', 'desk');
+for (const name of ['neo', 'una']) {
+  await hana.goto(`${DESK}/add`);
+  await hana.getByLabel('User name').fill(name);
+  await hana.getByLabel('Mail address').fill(`hana+${name}@example.org`);
+  await click(hana, 'Add and invite');
+  await sees(hana, 'Show this only to');
+}
+
+// She asks for Neo's invitation on the page, like any visitor.
+const stranger = await device();
+await stranger.request.post(`${ISSUER}/api/mail`, { data: { name: 'neo' } });
+const mailed = () =>
+  readFileSync('mailbox', 'utf8')
+    .replace(/=\r?\n/g, '')
+    .match(/code=(?:3D)?(\w{43})\b/)?.[1];
+while (!mailed()) await setTimeout(50);
+await enrol(stranger, `${ISSUER}/#code=${mailed()}`, PIN);
+assert.match(dta('user', 'show', 'neo'), /given by console hana[^]*by mail to an address from console hana/);
+dta('user', 'disable', 'hana');
+assert.match(said('user', 'invite', 'una'), /hana gave the mail address of una .* invites nobody/s);
+
+/** Promotes Neo at a terminal, and gives this answer. Returns the screen and the exit code. */
+async function promote(answer) {
+  const terminal = spawn('script', ['-qec', `'${DTA}' user set neo --add-group desk`, '/dev/null']);
+  let screen = '';
+  terminal.stdout.on('data', (text) => {
+    screen += text;
+    if (screen.endsWith('[y/N] ')) terminal.stdin.write(`${answer}\n`);
+  });
+  const [code] = await once(terminal, 'close');
+  return [screen, code];
+}
+const DOUBTS = /Chrome on Linux[^]*console hana[^]*hana\+neo@example.org was given by hana/;
+const [screen, code] = await promote('n');
+assert.match(screen, DOUBTS);
+assert.deepEqual([code, user('neo').groups], [4, []]);
+assert.deepEqual([(await promote('y'))[1], user('neo').groups], [0, ['desk']]);
+// A script goes on, with the same warning.
+assert.match(said('user', 'set', 'neo', '--group', 'root'), DOUBTS);
+dta('user', 'set', 'neo', '--group', '');
+
+const ada = await member('ada', 'root');
+stopClock(0);
+const join = async () => {
+  await ada.goto(`${DESK}/user?name=neo`);
+  await ada.getByRole('textbox', { name: 'Group' }).fill('root');
+  await click(ada, 'Add to the group');
+  await sees(ada, 'Add neo to the group root.');
+};
+await join();
+await examine(ada, 'console-promotion', 'What came through the help desk');
+assert.match(await ada.innerText('main'), DOUBTS);
+assert.deepEqual(user('neo').groups, []);
+// The click counts only for the user whom the page showed.
+dta('user', 'set', 'neo', '--full-name', 'Neo Other');
+await click(ada, 'Carry it out');
+await sees(ada, 'neo has changed since you looked');
+await join();
+await click(ada, 'Carry it out');
+await ada.getByRole('button', { name: 'Take out: neo from root' }).waitFor();
+
+await ada.goto(`${DESK}/user?name=una`);
+await examine(ada, 'console-unconfirmed-address', 'It invites nobody until somebody confirms it');
+assert.equal(await ada.getByRole('button', { name: 'Invite by mail' }).count(), 0);
+await click(ada, 'Confirm the mail address');
+await sees(ada, 'given by ada');
+await click(ada, 'Invite by mail');
+await sees(ada, 'was sent to hana+una@example.org');
+assert.match(said('user', 'set', 'una', '--email', 'hana+una@example.org'), /confirmed the mail address/);
+assert.equal(user('una').provenance.address, undefined);
+await browser.close();

@@ -1,0 +1,80 @@
+// A property: whatever an operator has set, an administrator who saves a form unchanged changes nothing.
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { DESK, app, member, stopClock, user } from './desk.js';
+import { browser, click, dta, sees } from './stage.js';
+
+const SEED = process.env.PROPTEST_RNG_SEED ?? `${Date.now()}`;
+const CASES = process.env.DTA_TEST_LONG ? 100 : 8;
+console.log(`seed ${SEED}`);
+let drawn = 0;
+const below = (bound) => createHash('sha256').update(`${SEED} ${drawn++}`).digest().readUInt32BE() % bound;
+const several = (make, least) => Array.from({ length: least + below(3) }, make);
+
+// What HTML, a form's encoding or a list in a box could take for its own.
+const WORDS = ['a', 'Bü', 'u\u0308', '<b>', '</textarea>', '&amp;', '&#10;', '"', "'", '%0A', '+', '\\n', 'x  y', ','];
+WORDS.push('a\u00a0b', '\ufffd', '{user}', '👩\u200d💻', 'שלום', '=');
+const text = () => `t${several(() => WORDS[below(WORDS.length)], 1).join('')}${below(1000)}`;
+const url = () => `https://h${below(1e6)}.example/${['', '?a=1&amp;b=%0A+', '"<\'>', ',;'][below(4)]}`;
+
+/** In the first case every setting has a value, and every list several. Later cases draw them. */
+function flagsFor(number) {
+  const [flags, maybe] = [[], () => number === 0 || below(2) === 0];
+  const one = (flag, value) => maybe() && flags.push(flag, value());
+  const list = (flag, value) => maybe() && flags.push(...several(() => [flag, value()].flat(), 2).flat());
+  one('--name', text);
+  for (const flag of ['--backchannel-logout', '--resource']) one(flag, url);
+  for (const flag of ['--redirect', '--logout-redirect', '--may-call']) list(flag, url);
+  for (const flag of ['--group', '--visible-group']) list(flag, text);
+  list('--scope', () => ['profile', 'email', 'groups'][below(3)]);
+  list('--claim', () => ['role', text(), text()]);
+  list('--list-claim', () => ['roles', text(), text()]);
+  flags.push(...['--refresh-tokens', '--phone', '--device-grant', '--plain-backchannel', '--stock'].filter(maybe));
+  if (number > 0 && below(4) === 0) return [...flags, '--public'];
+  flags.push(...['--introspect', '--radius', number % 2 ? '--may-enrol' : '--may-sign'].filter(maybe));
+  if (flags.includes('--radius')) one('--password-form', url);
+  if (flags.includes('--may-call') && maybe()) flags.push('--client-credentials');
+  return flags;
+}
+
+const ada = await member('ada', 'root');
+stopClock(0);
+const events = () => dta('user', 'events', '--json', '--last', '10000').match(/"(user|app)-changed"/g)?.length;
+/** The names of the form's fields that have a value. */
+const filled = () =>
+  ada
+    .locator('main form')
+    .evaluate((form) => [...new FormData(form)].filter(([, value]) => value).map(([name]) => name));
+const fields = () => ada.locator('main form [name]').evaluateAll((all) => all.map(({ name }) => name));
+async function saveUnchanged(address, number, read) {
+  const before = [read(), events()];
+  await ada.goto(`${DESK}${address}`);
+  // So a new field of a form fails here until the first case fills it.
+  if (number === 0) assert.deepEqual(await filled(), await fields());
+  const answered = ada.waitForResponse((reply) => reply.request().method() === 'POST');
+  await click(ada, 'Save');
+  assert.equal((await answered).status(), 303, `seed ${SEED}, ${address}`);
+  await ada.waitForLoadState();
+  assert.deepEqual([read(), events()], before, `seed ${SEED}, ${address}`);
+}
+
+for (let number = 0; number < CASES; number++) {
+  const id = `app${number}`;
+  dta('app', 'add', id, ...flagsFor(number));
+  await saveUnchanged(`/app?id=${id}`, number, () => app(id));
+
+  const name = text();
+  const parts = { '--full-name': text(), '--given-name': text(), '--family-name': text(), '--id': text() };
+  Object.assign(parts, { '--email': `o'b+${number}&=@müller.example`, '--group': text(), '--language': 'de' });
+  const given = Object.entries(parts).filter(() => number === 0 || below(2));
+  dta('user', 'add', name, '--no-mail', ...given.flat());
+  await saveUnchanged(`/describe?name=${encodeURIComponent(name)}`, number, () => user(name));
+}
+
+// A form that was opened before somebody else's change does not undo that change.
+await ada.goto(`${DESK}/describe?name=ada`);
+dta('user', 'set', 'ada', '--email', 'ada@example.com');
+await click(ada, 'Save');
+await sees(ada, 'ada has changed since you looked');
+assert.equal(user('ada').email, 'ada@example.com');
+await browser.close();
