@@ -12,8 +12,10 @@ pub(crate) const SESSIONS: u32 = 100;
 pub(crate) const OPEN_CODES: u32 = 64;
 pub(crate) const TOKENS: u32 = 1_000;
 pub(crate) const VISITS: u32 = 1_000;
-/// In one day. After that, only events that have a budget of their own are recorded.
+/// A user's events of one kind in one day. Further ones are summed up.
 pub(crate) const EVENTS: u32 = 1_000;
+/// The sums of one kind in one day that tell a user's addresses apart.
+pub(crate) const SUMS_BY_ADDRESS: u32 = 200;
 
 const MONTH: Seconds = 30 * DAY;
 

@@ -212,13 +212,7 @@ impl<'a> Login<'a> {
         device: Option<DeviceId>,
         client: Option<&str>,
     ) -> Result<()> {
-        self.record(&Note {
-            what,
-            user: Some(user),
-            device,
-            client,
-            detail: None,
-        })
+        self.record(&Note::about(what, user, device, client))
     }
 
     pub(crate) fn note_with(&self, what: What, user: UserId, detail: &str) -> Result<()> {
@@ -250,17 +244,18 @@ impl<'a> Login<'a> {
         self.store.record(&notes, self.now, self.address)
     }
 
-    /// How many events the user has caused since midnight.
-    pub(crate) fn events_today(&self, user: UserId) -> Result<u32> {
-        self.store.count_events(user, self.midnight())
+    /// Announces what [`Self::note_routine`] reads for an event of this kind.
+    pub(crate) fn foresee_note(&self, note: &Note<'_>) {
+        self.store.foresee(|store| {
+            let sum = (note.what == What::TokenRefreshed)
+                .then(|| store.last_alike(note, Some(self.address), self.midnight()));
+            (store.count_events(note, self.midnight()), sum)
+        });
     }
 
-    fn midnight(&self) -> Seconds {
-        self.now - self.now % DAY
-    }
-
-    /// An event that a user can cause at will. A flood of them must neither fill the disk nor lock the user out, so
-    /// beyond the budget one event says that the rest are missing.
+    /// Records an event that a user can cause at will. A flood of them must not fill the disk, lock the user out, or hide
+    /// another event. So each kind has a room of its own, and beyond it events are summed up instead of dropped. The first
+    /// event of a device at an application always gets a row. Refreshes come all day, so they are summed up from the start.
     pub(crate) fn note_routine(
         &self,
         what: What,
@@ -268,15 +263,27 @@ impl<'a> Login<'a> {
         device: Option<DeviceId>,
         client: Option<&str>,
     ) -> Result<()> {
-        if self.events_today(user)? < budgets::EVENTS {
-            return self.note(what, user, device, client);
+        let (note, midnight) = (Note::about(what, user, device, client), self.midnight());
+        let rows = self.store.count_events(&note, midnight)?;
+        let is_refresh = what == What::TokenRefreshed;
+        let singles = if is_refresh { 0 } else { budgets::EVENTS };
+        if rows < singles {
+            return self.record(&note);
         }
-        match self
-            .store
-            .has_event(user, What::EventsDropped, self.midnight(), self.now)?
-        {
+        let address = (rows < singles + budgets::SUMS_BY_ADDRESS).then_some(self.address);
+        let Some(sum) = self.store.last_alike(&note, address, midnight)? else {
+            return self.record(&note);
+        };
+        self.store.add_to(&sum, self.now)?;
+        // A clean-up must know that the times of some logins are lost.
+        let is_usual = is_refresh && address.is_some();
+        match is_usual || (self.store).has_event(user, What::EventsDropped, midnight, self.now)? {
             true => Ok(()),
             false => self.note(What::EventsDropped, user, None, None),
         }
+    }
+
+    fn midnight(&self) -> Seconds {
+        self.now - self.now % DAY
     }
 }

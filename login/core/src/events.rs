@@ -33,6 +33,7 @@ pub(crate) enum What {
     UnprovenLimit,
 
     Token,
+    TokenRefreshed,
     TokenRevoked,
     TokenReused,
     PasswordUsed,
@@ -53,7 +54,7 @@ pub(crate) enum What {
     WrongHost,
 
     MailDropped,
-    /// The user's routine events are not recorded from here until midnight UTC.
+    /// From here until midnight UTC, not all of the user's events have a row and a time of their own.
     EventsDropped,
 }
 
@@ -87,6 +88,7 @@ impl What {
             Self::ProofRequired => "A device of {user} was refused, because it sent no proof",
             Self::UnprovenLimit => "{user} has no more tries on devices that send no proof",
             Self::Token => "{user} signed in to {app}",
+            Self::TokenRefreshed => "{app} refreshed its tokens for {user}",
             Self::TokenRevoked => "{app} gave up its tokens for {user}",
             Self::TokenReused => {
                 "A token of {user} at {app} was used twice, so that access has ended"
@@ -108,7 +110,7 @@ impl What {
             Self::WrongHost => "The portal was asked for another site",
             Self::MailDropped => "A mail to {user} could not be sent",
             Self::EventsDropped => {
-                "{user} caused so many events that the rest of this day's are missing"
+                "{user} caused so many events that not all of this day's are listed one by one"
             }
         }
     }

@@ -123,6 +123,14 @@ impl Flow {
         self.expect_at(app, login).is_ok()
     }
 
+    /// The event that records tokens which this flow has given out.
+    pub(crate) fn event_of_tokens(self) -> What {
+        match self {
+            Self::Refresh => What::TokenRefreshed,
+            _ => What::Token,
+        }
+    }
+
     /// MIRACL's devices sign nothing, so they have a master key of their own and no part in the other flows.
     fn master<'s>(self, login: &Login<'s>) -> Result<&'s Master> {
         match self {

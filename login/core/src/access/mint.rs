@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::grants::SERVICE;
 use super::{Admitted, Chain, Code, Flow, Invitable, Presented, Recognised, Service};
-use crate::events::What;
 use crate::id_tokens::{Algorithm, Kind};
 use crate::ids::{Maker, SessionId};
 use crate::records::{Authorization, Grant, Session, SingleUse, Use, Via};
@@ -370,7 +369,7 @@ impl Admitted<'_, '_> {
             let until = login.now + VISIT_LIFE;
             login.store.save_visit(&grant, until, budgets::VISITS)?;
         }
-        self.note(What::Token)?;
+        self.note(self.flow().event_of_tokens())?;
 
         let mut claims = app.claims(self.user(), grant.authorization.scopes_of_token());
         claims["iat"] = json!(login.now);

@@ -12,6 +12,7 @@ use crate::events::What;
 use crate::ids::UserId;
 use crate::records::Grant;
 use crate::settings::App;
+use crate::store::Note;
 use crate::{Error, Login, OAuth, Result, budgets, unless_refused};
 
 const DEAD_CODE: Error = OAuth::InvalidGrant.because("the code is unknown, used or expired");
@@ -102,7 +103,8 @@ impl Login<'_> {
                 Err(error) => self.store.end_grant(&code.hash).map(|()| Err(error)),
             }
         };
-        self.with_locked(|| self.code(code), |code| self.owner_to_serve(code), redeem)?
+        let owner = |code: &Code| self.owner_to_serve(code, code.flow());
+        self.with_locked(|| self.code(code), owner, redeem)?
             .transpose()
     }
 
@@ -130,17 +132,23 @@ impl Login<'_> {
             };
             issued.for_audience(api).map(Ok)
         };
-        self.with_locked(find, |chain| self.owner_to_serve(chain), refresh)?
+        let owner = |chain: &Chain| self.owner_to_serve(chain, Flow::Refresh);
+        self.with_locked(find, owner, refresh)?
             .unwrap_or(Err(DEAD_REFRESH))
     }
 
     /// Returns the user to lock, and announces what the gate and the mint will read under that lock.
-    fn owner_to_serve(&self, grant: &Grant) -> UserId {
+    fn owner_to_serve(&self, grant: &Grant, flow: Flow) -> UserId {
         self.foresee_device(grant.device, grant.user);
-        self.store.foresee(|store| {
-            let surplus = store.surplus_grants(grant.user, true, budgets::TOKENS);
-            (surplus, self.events_today(grant.user))
-        });
+        self.store
+            .foresee(|store| store.surplus_grants(grant.user, true, budgets::TOKENS));
+        let (device, client) = (Some(grant.device), Some(&*grant.authorization.client));
+        self.foresee_note(&Note::about(
+            flow.event_of_tokens(),
+            grant.user,
+            device,
+            client,
+        ));
         grant.user
     }
 }

@@ -13,7 +13,7 @@ use crate::events::What;
 use crate::ids::{DeviceId, UserId};
 use crate::records::{Device, State};
 use crate::settings::Master;
-use crate::store::{Pledge, Refund};
+use crate::store::{Note, Pledge, Refund};
 use crate::{Error, Login, Refusal, Result, Seconds, Secret, budgets, random};
 
 const MOST_IN_A_ROW: u32 = 3;
@@ -280,10 +280,15 @@ impl Login<'_> {
             (
                 store.find_user(user),
                 store.take_news(refund.device),
-                self.events_today(user),
                 store.surplus_sessions(user, kept),
             )
         });
+        self.foresee_note(&Note::about(
+            What::Login,
+            refund.user,
+            Some(refund.device),
+            None,
+        ));
         let (before, after) = self.refund(refund)?;
         // The device or its user may have ended during the pairing.
         let who = locked.recognise_row(master, after)?;

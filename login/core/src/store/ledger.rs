@@ -6,6 +6,7 @@ use super::columns::{ToColumn, Values, column, to_columns};
 use super::{AT_ONCE, Store, places, rows_of};
 use crate::events::What;
 use crate::ids::{DeviceId, Epoch, LetterId, UserId};
+use crate::mail::moment;
 use crate::names::visible;
 use crate::records::{Batch, Event, Letter};
 use crate::{Result, Seconds, random};
@@ -19,7 +20,7 @@ pub(crate) struct Note<'a> {
     pub(crate) detail: Option<&'a str>,
 }
 
-impl Note<'_> {
+impl<'a> Note<'a> {
     pub(crate) fn of(what: What) -> Self {
         Self {
             what,
@@ -29,6 +30,26 @@ impl Note<'_> {
             detail: None,
         }
     }
+
+    pub(crate) fn about(
+        what: What,
+        user: UserId,
+        device: Option<DeviceId>,
+        client: Option<&'a str>,
+    ) -> Self {
+        Self {
+            user: Some(user),
+            device,
+            client,
+            ..Self::of(what)
+        }
+    }
+}
+
+/// A recorded event, to which later ones can be added.
+pub(crate) struct Sum {
+    row: i64,
+    times: u32,
 }
 
 /// How often something may happen to one user, device or network.
@@ -113,10 +134,50 @@ impl Store<'_> {
             .unwrap_or_default())
     }
 
-    pub(crate) fn count_events(&self, user: UserId, since: Seconds) -> Result<u32> {
+    /// The rows that have the user and the kind of `note`.
+    pub(crate) fn count_events(&self, note: &Note<'_>, since: Seconds) -> Result<u32> {
         self.value(
-            "SELECT count(*) FROM event WHERE user = ?1 AND at >= ?2",
-            &[&user, &since],
+            "SELECT count(*) FROM event WHERE user = ?1 AND at >= ?2 AND what = ?3",
+            &[&note.user, &since, &note.what.name()],
+        )
+    }
+
+    /// The latest event that says the same as `note`. With an `address`, it must also have come from there.
+    pub(crate) fn last_alike(
+        &self,
+        note: &Note<'_>,
+        address: Option<&str>,
+        since: Seconds,
+    ) -> Result<Option<Sum>> {
+        let sql = "SELECT rowid, detail FROM event WHERE user = ?1 AND at >= ?2 AND what = ?3
+                   AND coalesce(device, '') = coalesce(?4, '') AND coalesce(client, '') = coalesce(?5, '')
+                   AND address = coalesce(?6, address) ORDER BY at DESC, rowid DESC LIMIT 1";
+        let what = note.what.name();
+        let values: Values<'_> = &[
+            &note.user,
+            &since,
+            &what,
+            &note.device,
+            &note.client,
+            &address,
+        ];
+        let read = |row: &[sql::Value]| {
+            let detail = column::<Option<String>>(row, 1)?.unwrap_or_default();
+            let times = detail.split(' ').next().and_then(|word| word.parse().ok());
+            Ok(Sum {
+                row: column(row, 0)?,
+                times: times.unwrap_or(1),
+            })
+        };
+        Ok(self.rows(sql, values, read)?.pop())
+    }
+
+    /// Counts one more event. The row keeps the time of the first, and its `detail` has the count and the time of the last.
+    pub(crate) fn add_to(&self, sum: &Sum, at: Seconds) -> Result<()> {
+        let detail = format!("{} times until {}", sum.times.saturating_add(1), moment(at));
+        self.run(
+            "UPDATE event SET detail = ?2 WHERE rowid = ?1",
+            &[&sum.row, &detail],
         )
     }
 

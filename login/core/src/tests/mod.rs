@@ -23,6 +23,7 @@ mod model;
 mod moving;
 mod naming;
 mod proofs;
+mod recording;
 mod refreshing;
 mod registering;
 mod restoring;

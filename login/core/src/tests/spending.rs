@@ -71,14 +71,19 @@ fn a_users_sessions_codes_tokens_and_events_are_bounded_and_hide_nothing_from_a_
     (0..=budgets::OPEN_CODES).for_each(|_| drop(world.authorize(&browser).unwrap()));
     let own = |table| world.count(&format!("{table} WHERE user = '{}'", ann.name.user()));
     assert_eq!(
-        ["session", "code", "event"].map(own),
-        [
-            budgets::SESSIONS,
-            budgets::TOKENS + budgets::OPEN_CODES,
-            budgets::EVENTS + 1
-        ]
+        ["session", "code"].map(own),
+        [budgets::SESSIONS, budgets::TOKENS + budgets::OPEN_CODES]
     );
     world.userinfo(&others).unwrap();
+    world.flood(What::Login, &ann, None);
+    let rows = |what| {
+        let user = ann.name.user();
+        world.count(&format!("event WHERE user = '{user}' AND what = '{what}'"))
+    };
+    assert_eq!(
+        ["token", "login", "events-dropped"].map(rows),
+        [budgets::EVENTS, budgets::EVENTS, 1]
+    );
     let [_, unrecorded, _] = [(); 3].map(|()| {
         world.wait(HOUR);
         world.sign_in(&ann);
