@@ -254,6 +254,9 @@ pub struct Approval {
     /// As that screen describes itself.
     pub browser: String,
     pub same_address: bool,
+    /// The name of the API that the screen wants its first token for. That API must let the person in too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub needs: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub terminal: Option<Terminal>,
 }
@@ -265,6 +268,19 @@ pub struct Terminal {
     pub code: Secret,
     /// It gets a refresh token.
     pub stays: bool,
+    /// For how long its refresh tokens work.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub days: Option<Seconds>,
+    /// The scopes by which it learns about the person.
+    pub scopes: Vec<String>,
+    /// It can get tokens for each of these.
+    pub apis: Vec<Api>,
+}
+
+#[derive(Serialize)]
+pub struct Api {
+    pub name: String,
+    pub resource: String,
 }
 
 #[derive(Serialize)]

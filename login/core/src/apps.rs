@@ -192,6 +192,11 @@ impl App {
         ))
     }
 
+    /// What the page calls the application.
+    pub(crate) fn title(&self) -> &str {
+        self.name.as_ref().unwrap_or(&self.id)
+    }
+
     /// All of the application's registered URLs.
     pub fn addresses(&self) -> impl Iterator<Item = &String> {
         self.redirect.iter().chain(&self.logout_redirect)

@@ -247,11 +247,32 @@ pub(crate) struct Authorization {
     /// The scopes of the access token, if its refresh has asked for fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) narrowed: Option<Vec<String>>,
+    /// Only for a terminal, and not from a verifier of 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) offer: Option<Offer>,
+}
+
+/// What a terminal's application could have when the terminal asked. The person sees no more than this, so the terminal
+/// gets no more, whatever its application is given later.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) resources: Vec<String>,
+    pub(crate) refresh_tokens: bool,
 }
 
 impl Authorization {
     pub(crate) fn scopes_of_token(&self) -> &[String] {
         self.narrowed.as_ref().unwrap_or(&self.scopes)
+    }
+
+    pub(crate) fn covers_refreshes(&self) -> bool {
+        self.offer.as_ref().is_none_or(|offer| offer.refresh_tokens)
+    }
+
+    pub(crate) fn covers(&self, resource: &str) -> bool {
+        let is_offered = |offer: &Offer| offer.resources.iter().any(|one| one == resource);
+        self.resource.as_ref().is_none_or(|only| only == resource)
+            && self.offer.as_ref().is_none_or(is_offered)
     }
 }
 

@@ -67,7 +67,7 @@ if (LDAP) {
   await page.goto(ISSUER);
   await click(page, 'One-time password');
   await click(page, 'wiki');
-  await type(page, 'PIN', PIN);
+  await type(page, 'signs you in to wiki once', PIN);
   const own = ['-x', '-H', LDAP, '-D', 'uid=alice,dc=example', '-w', await page.locator('.code').innerText()];
   const input = 'dn: uid=alice,dc=example\nchangetype: modify\nreplace: userPassword\nuserPassword: for-good\n';
   assert.match(spawnSync('ldapmodify', own, { input, encoding: 'utf8' }).stderr, /Insufficient access/);

@@ -40,7 +40,13 @@ await phone.goto(sent.verification_uri_complete);
 await examine(phone, 'terminal', 'Sign a terminal in to Cluster?');
 await sees(phone, 'Did somebody send you this code');
 await sees(phone, 'It will stay signed in');
+await sees(phone, 'refresh tokens. They work for 30 days');
+await sees(phone, 'It learns your name.');
 assert.equal(await phone.locator('.code').innerText(), sent.user_code);
+// The page does not claim to have ended a code that still works.
+await phone.route('**/api/decline', (route) => route.abort(), { times: 1 });
+await click(phone, 'Not me');
+await sees(phone, 'There is no connection');
 await click(phone, 'Not me');
 await sees(phone, 'Nobody was signed in');
 await assert.rejects(poll(sent), { error: 'access_denied' });
@@ -56,6 +62,39 @@ await type(phone, 'sign the terminal in to Cluster', PIN);
 await examine(phone, 'terminal-done', 'The terminal is signed in to Cluster');
 const tokens = await oidc.refreshTokenGrant(config, (await polling).refresh_token);
 assert.equal((await oidc.fetchUserInfo(config, tokens.access_token, sub)).preferred_username, 'ann');
+
+// The page names each API that the terminal can reach, as text, and in each of its languages.
+const [ORDERS, PAYROLL] = ['https://orders.example', 'https://payroll.example'];
+dta('app', 'add', 'orders', '--resource', ORDERS, '--name', '<b>Orders</b>');
+dta('app', 'add', 'payroll', '--resource', PAYROLL, '--group', 'accounting');
+dta('app', 'set', 'cli', '--may-call', ORDERS, '--may-call', PAYROLL);
+const apis = () => phone.locator('li strong, li small').allInnerTexts();
+await phone.goto((await ask()).verification_uri_complete);
+await examine(phone, 'terminal-apis', 'It can use these APIs as you');
+assert.deepEqual(await apis(), ['<b>Orders</b>', ORDERS, 'payroll', PAYROLL]);
+await click(phone, 'Deutsch');
+await sees(phone, 'kann diese APIs in Ihrem Namen nutzen');
+await sees(phone, 'Refresh-Tokens. Sie gelten 30 Tage');
+await click(phone, 'English');
+await sees(phone, 'It can use these APIs as you');
+
+// Ann is not in the group of the API that this terminal wants, so the page asks for no PIN.
+dta('app', 'set', 'cli', '--refresh-tokens=false');
+await phone.goto((await oidc.initiateDeviceAuthorization(config, { resource: PAYROLL })).verification_uri_complete);
+await sees(phone, 'Its access ends within an hour');
+assert.deepEqual(await apis(), ['payroll', PAYROLL]);
+await click(phone, 'Continue');
+await examine(phone, 'terminal-denied', 'needs both Cluster and the API payroll');
+assert.equal(await phone.locator('input').count(), 0);
+
+// Nor does it for a code that has ended while she read.
+const ended = await ask();
+await phone.goto(ended.verification_uri_complete);
+await sees(phone, 'Sign a terminal in');
+await phone.request.post(`${ISSUER}/api/decline`, { data: { code: ended.user_code } });
+await click(phone, 'Continue');
+await sees(phone, 'This code is mistyped, used or expired');
+assert.equal(await phone.locator('input').count(), 0);
 
 dta('app', 'set', 'cli', '--device-grant=false');
 await assert.rejects(ask(), { error: 'unauthorized_client', status: 400 });

@@ -22,6 +22,7 @@ import {
   describeBrowser,
   explain,
   h,
+  listed,
   p,
   pinForm,
   post,
@@ -37,6 +38,7 @@ import { mayVerifyPeople } from './wrapping.js';
 
 /**
  * @import { Accepted, Device, Invited, Local, Purpose } from './device.js'
+ * @import { Screen } from './phone.js'
  * @typedef {{ name: string, device: string, devices: Device[] }} Account
  * @typedef {{ application: string, name: ?string, hint: ?string, languages: ?string, posts: boolean, refuses: boolean, phone: boolean, signing: ?Signing }} Asked
  * @typedef {{ authorization_details: { text: string, sha256?: string }[] }} Signing
@@ -51,17 +53,19 @@ import { mayVerifyPeople } from './wrapping.js';
  * @property {(local: Local) => Purpose | Promise<Purpose>} purpose
  * @property {(accepted: Accepted) => unknown} then
  * @property {(Node | false | undefined)[]} more
- * @property {{ name: string, wanted: Purpose }} [at] The application, if its groups can refuse the task.
+ * @property {{ name: string, api?: string, wanted: Purpose }} [at] The application and its API, if their groups can refuse the task.
  */
 
 /** Refusals after which another PIN does not help. */
 const FINAL = ['locked', 'revoked', 'removed', 'disabled'];
+/** Refusals of a task that a right PIN would get too. */
+const IN_VAIN = ['not-allowed', 'other-user', 'unknown-phone-code', 'stale-request', 'no-passwords'];
 /** How long a code for another device works, and how often the page looks whether it was used. In milliseconds. */
 const [CODE_LIFE, LOOK_EVERY] = [300_000, 2_000];
 /** @type {Context} */
 let context;
 let chosenLanguage = '';
-/** The screen that this phone is about to sign in. @type {?{ code: string, application: string, isTerminal: boolean }} */
+/** @type {?Screen} */
 let approving = null;
 
 const wish = () => new URLSearchParams(location.hash.slice(1));
@@ -165,7 +169,8 @@ async function signIn(local) {
   if (previous) return signIn(previous);
   if (is(refusal, ...FINAL)) return deviceIsOut(local, refusal);
   const { why, submit, purpose, then, more, at } = task();
-  if (at && (await isRefused(local, at.wanted))) return notAllowed(at.name, t('denied.who', { name: local.name }));
+  const refused = at && (await refusalOf(local, at.wanted));
+  if (refused) return turnAway(local, at, refused);
   const attempt = (/** @type {string} */ pin) =>
     afterMoving(local, pin, (device, itsPin) => tryPin(device, itsPin, purpose, then));
   show(
@@ -181,11 +186,25 @@ async function signIn(local) {
 }
 
 /** Asks before the PIN, so that nobody types it in vain. @param {Local} local @param {Purpose} wanted */
-const isRefused = ({ device }, wanted) =>
+const refusalOf = ({ device }, wanted) =>
   call('admission', { device, wanted }).then(
-    () => false,
-    (error) => is(error, 'not-allowed'),
+    () => null,
+    (error) => is(error, ...IN_VAIN) && error,
   );
+
+/** @param {Local} local @param {{ name: string, api?: string }} at @param {unknown} refusal */
+function turnAway(local, { name, api }, refusal) {
+  if (!is(refusal, 'not-allowed'))
+    return show(
+      t('problem.title'),
+      p(explain(refusal)),
+      is(refusal, 'other-user') && button(t('pin.other'), chooseUser),
+      button(t('problem.home'), home, 'quiet'),
+    );
+  if (!api) return notAllowed(name, t('denied.who', { name: local.name }));
+  const both = listed([name, api], 'disjunction');
+  return notAllowed(both, t('denied.api', { name: local.name, application: name, api }));
+}
 
 const taker = () => context.passwords?.find(({ id }) => id === wish().get('password'));
 
@@ -198,7 +217,7 @@ const sentBy = () => !!destination() && p(t('pin.for', { application: destinatio
 function task() {
   const [request, signing, form] = [wish().get('request'), context.asked?.signing, taker()];
   if (approving) {
-    const { code, application, isTerminal } = approving;
+    const { code, application, needs, isTerminal } = approving;
     const then = (/** @type {Accepted} */ accepted) =>
       isTerminal ? showSignedIn(application, home) : showDigits(accepted.code, home);
     const wanted = { to: 'approve', code };
@@ -208,7 +227,7 @@ function task() {
       purpose: () => wanted,
       then,
       more: [],
-      at: { name: application, wanted },
+      at: { name: application, api: needs, wanted },
     };
   }
   if (signing) {
@@ -255,8 +274,8 @@ function askForScreen() {
 
 /** @param {string} code */
 function approve(code) {
-  const agree = (/** @type {string} */ application, /** @type {boolean} */ isTerminal) => {
-    approving = { code, application, isTerminal };
+  const agree = (/** @type {Screen} */ screen) => {
+    approving = screen;
     return welcome();
   };
   return askApproval(code, agree, home);
@@ -480,6 +499,7 @@ async function enrolled(local, pin, accepted) {
   show(
     t('replace.title'),
     button(t('replace.none'), proceed, 'main'),
+    p(t('replace.why')),
     tick(lost, t('replace.lost')),
     h('ul', {}, ...others.map((old) => deviceRow(old, t('replace.do'), replace(old)))),
   );
@@ -502,7 +522,7 @@ async function account(mine) {
     ),
     button(
       t('add.title'),
-      () => codeFor(local, { to: 'add-device' }, t('add.title'), t('add.how', { site: location.host })),
+      () => codeFor(local, { to: 'add-device' }, t('add.title'), t('add.why'), t('add.how', { site: location.host })),
       'main',
     ),
     button(t('change.title'), () => changePin(local, mine)),
@@ -517,7 +537,8 @@ async function account(mine) {
 function password(local, takers) {
   const get = async (/** @type {Taker} */ { id, name }, /** @type {string} */ how) => {
     const wanted = { to: 'get-password', application: id };
-    return (await isRefused(local, wanted)) ? notAllowed(name ?? id) : codeFor(local, wanted, t('otp.title'), how);
+    if (is(await refusalOf(local, wanted), 'not-allowed')) return notAllowed(name ?? id);
+    return codeFor(local, wanted, t('otp.title'), t('otp.why', { application: name ?? id }), how);
   };
   const named = (/** @type {Taker} */ one) => get(one, t('otp.for', { application: one.name ?? one.id }));
   if (takers.length === 1) return takers[0].form ? named(takers[0]) : get(takers[0], t('otp.how'));
@@ -583,8 +604,8 @@ function changePin(local, mine) {
   show(t('change.title'), p(t('change.first')), pinForm({ ...local, submit: t('continue') }, check), back(home));
 }
 
-/** @param {Local} local @param {Purpose} purpose @param {string} title @param {string} how */
-function codeFor(local, purpose, title, how) {
+/** @param {Local} local @param {Purpose} purpose @param {string} title @param {string} why @param {string} how */
+function codeFor(local, purpose, title, why, how) {
   const present = async (/** @type {Accepted} */ { code, qr }) => {
     const shown = showCode(code);
     await refresh();
@@ -593,6 +614,7 @@ function codeFor(local, purpose, title, how) {
   };
   show(
     title,
+    p(why),
     p(t('pin.first')),
     pinFor(local, t('continue'), () => purpose, present),
     back(home),

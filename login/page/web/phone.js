@@ -1,7 +1,12 @@
 // The views in which a phone signs in another screen. The digits travel from the phone to the screen, never the other way.
 // A terminal of the device grant is approved in the same views, and takes no digits.
 import { call } from './device.js';
-import { button, describeBrowser, digitsForm, h, p, qrCode, show, showCode, t } from './view.js';
+import { button, describeBrowser, digitsForm, h, listed, p, qrCode, show, showCode, t } from './view.js';
+
+/**
+ * @typedef {{ code: string, application: string, needs?: string, isTerminal: boolean }} Screen A screen that this phone is about to sign in.
+ * @typedef {{ stays: boolean, days?: number, scopes?: string[], apis?: { name: string, resource: string }[] }} Powers A verifier of 0.4.0 sends only `stays`.
+ */
 
 const DIGITS = 6;
 
@@ -26,11 +31,12 @@ export async function usePhone(request, then, leave) {
   );
 }
 
-/** On the phone: what the code is for. @param {string} code @param {(application: string, isTerminal: boolean) => unknown} agree @param {() => unknown} leave */
+/** On the phone: what the code is for. @param {string} code @param {(screen: Screen) => unknown} agree @param {() => unknown} leave */
 export async function askApproval(code, agree, leave) {
-  const { application, browser, same_address, terminal } = await call('approval', { code });
+  const { application, browser, same_address, needs, terminal } = await call('approval', { code });
   const decline = async () => {
-    await call('decline', { code }).catch(() => {});
+    // After any other failure, the code would still work.
+    await call('decline', { code }).catch((error) => error.message === 'unknown-phone-code' || Promise.reject(error));
     show(t('approve.declined'), p(t('approve.nothing')), button(t('done'), leave, 'main'));
   };
   const network = h('p', same_address ? {} : { class: 'warn' }, same_address ? t('approve.near') : t('approve.far'));
@@ -39,16 +45,31 @@ export async function askApproval(code, agree, leave) {
         p(t('terminal.compare')),
         showCode(terminal.code),
         network,
-        terminal.stays && p(t('terminal.stays')),
+        ...powersOf(terminal),
         h('p', { class: 'warn' }, t('terminal.sent', { application })),
       ]
     : [p(t('approve.browser', { browser })), network, p(t('approve.only'))];
   show(
     terminal ? t('terminal.title', { application }) : t('approve.title', { application }),
     ...about,
-    button(t('continue'), () => agree(application, Boolean(terminal))),
+    button(t('continue'), () => agree({ code, application, needs, isTerminal: Boolean(terminal) })),
     button(t('approve.not-me'), decline),
   );
+}
+
+/** Says all that a terminal gets. @param {Powers} powers */
+function powersOf({ stays, days, scopes = [], apis = [] }) {
+  const known = { profile: t('terminal.profile'), email: t('terminal.email'), groups: t('terminal.groups') };
+  const facts = Object.entries(known).flatMap(([scope, fact]) => (scopes.includes(scope) ? [fact] : []));
+  const rows = apis.map(({ name, resource }) =>
+    h('li', { translate: 'no' }, h('div', {}, h('strong', {}, name), h('small', {}, resource))),
+  );
+  return [
+    facts.length > 0 && p(t('terminal.learns', { facts: listed(facts) })),
+    ...(rows.length ? [p(t('terminal.apis')), h('ul', {}, ...rows)] : []),
+    p(stays ? t('terminal.stays') : t('terminal.brief')),
+    !!days && p(t('terminal.refresh', { count: days })),
+  ];
 }
 
 /** On the phone, after the PIN. @param {string} digits @param {() => unknown} leave */

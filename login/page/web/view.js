@@ -51,6 +51,9 @@ export function brand({ site, logo, help }) {
 export const when = (seconds) =>
   new Date(seconds * 1000).toLocaleString(root.lang, { dateStyle: 'medium', timeStyle: 'short' });
 
+/** Joins them with the "and" or the "or" of the page's language. @param {string[]} items @param {Intl.ListFormatType} [type] */
+export const listed = (items, type) => new Intl.ListFormat(root.lang, { type }).format(items);
+
 /** @param {unknown} error */
 export function explain(error) {
   if (error instanceof Refusal && words[`error.${error.message}`]) {

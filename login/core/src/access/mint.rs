@@ -265,7 +265,9 @@ impl Admitted<'_, '_> {
                 .take_if(|via| !matches!(via, Via::Terminal)),
         );
         // A PIN that was typed for one code keeps nobody signed in, except at a terminal.
-        let has_chain = via.is_none() && Flow::Refresh.is_on_at(self.app(), login);
+        let has_chain = via.is_none()
+            && grant.authorization.covers_refreshes()
+            && Flow::Refresh.is_on_at(self.app(), login);
         let secrets = (Secret::long(), has_chain.then(Secret::long));
         let mut issued = self.issue(grant, secrets, login.now)?;
         let claims = &mut issued.id_token.claims.0;

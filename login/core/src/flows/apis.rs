@@ -5,8 +5,9 @@
 use serde_json::{Value, json};
 
 use crate::access::{Admitted, ApiToken, Flow, Locked};
+use crate::api::Api;
 use crate::applications::Form;
-use crate::records::Grant;
+use crate::records::{Authorization, Grant};
 use crate::settings::App;
 use crate::{Login, OAuth, Result, unless_refused};
 
@@ -50,8 +51,7 @@ impl Login<'_> {
         resource_in(app, form).map(check).transpose()
     }
 
-    /// The grant's user at the API that its next access token is for, if it is for one. A grant that began with a
-    /// `resource` stays with it (RFC 8707, section 2.2).
+    /// The grant's user at the API that its next access token is for, if it is for one.
     pub(super) fn audience<'tx, 's>(
         &'tx self,
         locked: &'tx Locked<'_, 's>,
@@ -59,19 +59,47 @@ impl Login<'_> {
         grant: &Grant,
         form: &Form,
     ) -> Result<Option<Admitted<'tx, 's>>> {
-        let (asked, granted) = (
-            resource_in(app, form),
-            grant.authorization.resource.as_deref(),
-        );
-        let Some(resource) = asked.or(granted) else {
+        let Some(api) = self.api_for(app, &grant.authorization, form)? else {
+            return Ok(None);
+        };
+        let outside = OAuth::InvalidTarget.because("the user is in none of this resource's groups");
+        let admitted = unless_refused(locked.admit(grant.device, api, Flow::Api))?;
+        admitted.ok_or(outside).map(Some)
+    }
+
+    /// The API that a request to `/token` wants its access token for. A grant that began with a `resource` stays with it
+    /// (RFC 8707, section 2.2).
+    pub(super) fn api_for(
+        &self,
+        app: &App,
+        authorization: &Authorization,
+        form: &Form,
+    ) -> Result<Option<&App>> {
+        let granted = authorization.resource.as_deref();
+        let Some(resource) = resource_in(app, form).or(granted) else {
             return Ok(None);
         };
         if granted.is_some_and(|granted| granted != resource) {
             return Err(OAuth::InvalidTarget.because("the login was for another resource"));
         }
-        let admitted = locked.admit(grant.device, self.check_call(app, resource)?, Flow::Api);
-        let outside = OAuth::InvalidTarget.because("the user is in none of this resource's groups");
-        unless_refused(admitted)?.ok_or(outside).map(Some)
+        let api = self.check_call(app, resource)?;
+        let unseen =
+            OAuth::InvalidTarget.because("the user was not shown this resource; sign in again");
+        authorization
+            .covers(resource)
+            .then_some(Some(api))
+            .ok_or(unseen)
+    }
+
+    /// The APIs that `app` may call.
+    pub(super) fn apis_of(&self, app: &App) -> impl Iterator<Item = Api> {
+        let describe = |resource: &String| {
+            Some(Api {
+                name: self.check_call(app, resource).ok()?.title().to_owned(),
+                resource: resource.clone(),
+            })
+        };
+        app.may_call.iter().filter_map(describe)
     }
 
     fn describe_api_token(&self, caller: &App, token: &ApiToken) -> Result<Option<Value>> {

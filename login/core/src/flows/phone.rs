@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::code::{Entry, Proven};
 use crate::access::{Flow, Recognised};
-use crate::api::{Approval, Terminal};
+use crate::api::Approval;
 use crate::events::What;
-use crate::ids::UserId;
+use crate::ids::{DeviceId, UserId};
 use crate::names::shortened;
 use crate::records::{Authorization, Via, Waiting};
 use crate::secrets::{Label, same};
@@ -36,9 +36,12 @@ pub(super) struct Screen {
     /// With a tag of the digits.
     approved: Option<(Proven, String)>,
     tries: u32,
+    /// The API that its first access token is for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) resource: Option<String>,
     /// What a terminal has asked for. It has no browser, and takes no digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    terminal: Option<Authorization>,
+    pub(super) terminal: Option<Authorization>,
 }
 
 impl Screen {
@@ -46,9 +49,14 @@ impl Screen {
         Self {
             client: authorization.client.clone(),
             address: address.to_owned(),
+            resource: authorization.resource.clone(),
             terminal: Some(authorization),
             ..Self::default()
         }
+    }
+
+    pub(super) fn in_row(waiting: &Waiting) -> Option<Self> {
+        serde_json::from_str(&waiting.content).ok()
     }
 
     fn flow(&self) -> Flow {
@@ -74,6 +82,7 @@ impl Login<'_> {
             request: self.fleeting().tag(Label::Screen, &[packed]),
             client: app.id.clone(),
             user: request.user,
+            resource: request.authorization.resource,
             browser: shortened(described),
             address: self.address.to_owned(),
             ..Screen::default()
@@ -106,13 +115,11 @@ impl Login<'_> {
     pub fn screen_to_approve(&self, code: &Secret) -> Result<Approval> {
         let (_, screen, app) = self.unapproved(code)?;
         Ok(Approval {
-            application: app.name.as_ref().unwrap_or(&app.id).clone(),
+            application: app.title().to_owned(),
+            needs: self.api_of(&screen, app)?.map(|api| api.title().to_owned()),
             same_address: screen.address == self.address,
             browser: screen.browser,
-            terminal: screen.terminal.map(|_| Terminal {
-                code: code.as_meant(),
-                stays: Flow::Refresh.is_on_at(app, self),
-            }),
+            terminal: (screen.terminal).map(|asked| self.terminal_to_approve(code, app, &asked)),
         })
     }
 
@@ -123,19 +130,31 @@ impl Login<'_> {
             .map(drop)
     }
 
-    /// The application of a screen that `user` could approve, and its flow.
-    pub(super) fn app_to_approve(&self, code: &Secret, user: UserId) -> Result<(&App, Flow)> {
+    /// Refuses, before the PIN, an approval that would not get the screen its tokens.
+    pub(super) fn check_approval(
+        &self,
+        code: &Secret,
+        device: DeviceId,
+        user: UserId,
+    ) -> Result<()> {
         let (_, screen, app) = self.unapproved(code)?;
-        match screen.user {
-            Some(wanted) if wanted != user => Err(Refusal::OtherUser.into()),
-            _ => Ok((app, screen.flow())),
+        if screen.user.is_some_and(|wanted| wanted != user) {
+            return Err(Refusal::OtherUser.into());
         }
+        self.check_before_the_pin(device, user, app, screen.flow())?;
+        let api = self.api_of(&screen, app)?;
+        api.map_or(Ok(()), |api| {
+            self.check_before_the_pin(device, user, api, Flow::Api)
+        })
     }
 
     /// Returns the digits, unless it is a terminal. Only the first approval counts.
     pub(super) fn approve(&self, code: &Secret, who: Recognised<'_, '_>) -> Result<Option<Secret>> {
         let (waiting, mut screen, app) = self.unapproved(code)?;
         let admitted = who.enter(app, screen.flow())?;
+        if let Some(api) = self.api_of(&screen, app)? {
+            self.check_entry(admitted.device(), admitted.user().id, api, Flow::Api)?;
+        }
         if let Some(authorization) = screen.terminal {
             self.let_terminal_in(&waiting, authorization, &admitted)?;
             return admitted.note(What::Approved).map(|()| None);
@@ -191,6 +210,15 @@ impl Login<'_> {
         }
     }
 
+    /// The API that a screen needs. If its application may no longer call that API, the code is of no use.
+    fn api_of(&self, screen: &Screen, app: &App) -> Result<Option<&App>> {
+        let api = screen
+            .resource
+            .as_ref()
+            .map(|one| self.check_call(app, one));
+        api.transpose().or(Err(Refusal::UnknownPhoneCode.into()))
+    }
+
     fn unapproved(&self, code: &Secret) -> Result<(Waiting, Screen, &App)> {
         let found = Some(self.screen(code)?).filter(|(_, screen, _)| screen.approved.is_none());
         Ok(found.ok_or(Refusal::UnknownPhoneCode)?)
@@ -198,7 +226,7 @@ impl Login<'_> {
 
     fn screen(&self, code: &Secret) -> Result<(Waiting, Screen, &App)> {
         let read = |waiting: Waiting| {
-            let screen: Screen = serde_json::from_str(&waiting.content).ok()?;
+            let screen = Screen::in_row(&waiting)?;
             let app = self
                 .apps_with(screen.flow())
                 .find(|app| app.id == screen.client)?;

@@ -113,7 +113,7 @@ impl Login<'_> {
                 self.password_app(application.as_deref(), state.as_deref())?,
                 Flow::Password,
             ),
-            Wanted::Approve { code } => self.app_to_approve(code, user)?,
+            Wanted::Approve { code } => return self.check_approval(code, device, user),
             Wanted::Sign { request } => {
                 let (app, request) = self.held_request(request, browser)?;
                 request.expect_user(user)?;

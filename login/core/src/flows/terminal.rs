@@ -7,16 +7,17 @@ use serde_json::{Value, json};
 
 use super::phone::Screen;
 use crate::access::{Admitted, Flow, Issued};
+use crate::api::Terminal;
 use crate::applications::Form;
-use crate::records::{Authorization, Via, Waiting};
+use crate::records::{Authorization, Offer, Via, Waiting};
 use crate::secrets::Label;
-use crate::settings::App;
-use crate::{Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, Secret, budgets};
+use crate::settings::{App, SCOPES};
+use crate::{DAY, Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, Secret, budgets};
 
 pub(crate) const GRANT_TYPE: &str = "urn:ietf:params:oauth:grant-type:device_code";
 
 const LIFE: Seconds = 10 * MINUTE;
-/// A poll only reads, so no terminal is told to `slow_down`.
+/// Polls only read, except the first that names an API. So no terminal is told to `slow_down`.
 const INTERVAL: Seconds = 5;
 const IS_OFF: Error = OAuth::GrantTypeOff.because("this application does not have device_grant");
 
@@ -30,6 +31,10 @@ impl Login<'_> {
             scopes: self.scopes_for(app, &asked),
             resource: self.checked_resource(app, form)?,
             via: Some(Via::Terminal),
+            offer: Some(Offer {
+                resources: self.apis_of(app).map(|api| api.resource).collect(),
+                refresh_tokens: Flow::Refresh.is_on_at(app, self),
+            }),
             ..Authorization::default()
         };
         let screen = Screen::of_terminal(authorization, self.address);
@@ -42,6 +47,28 @@ impl Login<'_> {
             "expires_in": LIFE,
             "interval": INTERVAL,
         }))
+    }
+
+    /// All that an approval would give the terminal.
+    pub(super) fn terminal_to_approve(
+        &self,
+        code: &Secret,
+        app: &App,
+        asked: &Authorization,
+    ) -> Terminal {
+        let stays = asked.covers_refreshes() && Flow::Refresh.is_on_at(app, self);
+        let scopes = asked
+            .scopes
+            .iter()
+            .filter(|scope| SCOPES.contains(&scope.as_str()) && *scope != "openid");
+        let apis = self.apis_of(app).filter(|api| asked.covers(&api.resource));
+        Terminal {
+            code: code.as_meant(),
+            stays,
+            days: stays.then_some(self.settings.refresh_life / DAY),
+            scopes: scopes.cloned().collect(),
+            apis: apis.collect(),
+        }
     }
 
     /// Of several approvals, only the one that takes the row counts.
@@ -68,7 +95,8 @@ impl Login<'_> {
             .unpack_dated::<(String, String)>(Label::DeviceCode, code, Seconds::MIN)
             .filter(|(_, (client, _))| *client == app.id)
             .ok_or(OAuth::InvalidGrant.because("the device code is unknown"))?;
-        if self.store.waiting(&hash, self.now)?.is_some() {
+        if let Some(waiting) = self.store.waiting(&hash, self.now)? {
+            self.heed_resource(&waiting, app, form)?;
             return Err(OAuth::AuthorizationPending.because("nobody has approved the code yet"));
         }
         let ended = match self.now < expires {
@@ -76,6 +104,27 @@ impl Login<'_> {
             false => OAuth::ExpiredToken.because("the code has expired; ask for a new one"),
         };
         self.spend_code(app, form, code, |_| Ok(()))?.ok_or(ended)
+    }
+
+    /// A terminal may name its API only at `/token`. The page must know of that API to refuse before the PIN, and nobody
+    /// should approve a terminal that has been refused.
+    fn heed_resource(&self, waiting: &Waiting, app: &App, form: &Form) -> Result<()> {
+        let Some(mut screen) = Screen::in_row(waiting) else {
+            return Ok(());
+        };
+        let wanted = screen
+            .terminal
+            .as_ref()
+            .map(|asked| self.api_for(app, asked, form));
+        match wanted.transpose().map(Option::flatten) {
+            Err(refusal) => self.store.take_waiting(&waiting.hash).and(Err(refusal)),
+            Ok(Some(api)) if screen.resource.is_none() => {
+                screen.resource.clone_from(&api.resource);
+                let content = json!(screen).to_string();
+                self.store.change_waiting(waiting, content).map(drop)
+            }
+            Ok(_) => Ok(()),
+        }
     }
 
     /// It names its row under our MAC. So the approval can make it again, and the database never holds it.

@@ -3,10 +3,11 @@
 use serde_json::json;
 
 use super::apis::{make_apis, resource_of};
-use super::site::{app, form, part, site, text};
-use super::world::{RIGHT, refused, says};
-use crate::api::Purpose;
-use crate::{MINUTE, Refusal, Secret};
+use super::site::{app, form, new_browser, part, site, text};
+use super::world::{Phone, RIGHT, World, refused, says};
+use crate::api::{Admission, Purpose, Wanted};
+use crate::flows::terminal::GRANT_TYPE;
+use crate::{Browser, MINUTE, Refusal, Secret};
 
 const WRONG: u32 = 1;
 
@@ -170,4 +171,145 @@ fn an_api_can_tell_a_terminals_token_and_taking_the_grant_away_ends_it_for_good(
     says(world.login().claims_for(&tokens), "invalid_token");
     says(world.login().renew("shop", &tokens, ""), "invalid_grant");
     world.login().claims_for(&of_a_browser).unwrap();
+}
+
+#[test]
+fn a_terminal_gets_what_the_page_has_shown_and_nothing_that_its_application_gains_later() {
+    let mut world = site();
+    make_apis(&mut world);
+    let (wiki, stock) = (resource_of("wiki"), resource_of("stock"));
+    world.change_app("wiki", |app| app.name = Some("The wiki".to_owned()));
+    world.change_app("console", |app| app.resource = Some(stock.clone()));
+    world.change_app("wiki", |app| app.refresh_tokens = false);
+    let phone = world.person("kim", &[]);
+    let [(staying, first), (brief, second)] =
+        ["shop", "wiki"].map(|app| world.terminal(app, "email offline_access").unwrap());
+    world.change_app("shop", |app| app.may_call.push(stock.clone()));
+    world.change_app("wiki", |app| app.refresh_tokens = true);
+
+    let shown = |code| json!(world.login().screen_to_approve(code).unwrap().terminal);
+    assert_eq!(
+        shown(&first),
+        json!({
+            "code": first.as_meant(),
+            "stays": true,
+            "days": 30,
+            "scopes": ["email"],
+            "apis": [{ "name": "The wiki", "resource": wiki }],
+        })
+    );
+    assert_eq!(shown(&second)["stays"], false);
+    // A terminal that names one API gets no other.
+    let named = form(&[("resource", &stock)]);
+    let named = world
+        .login()
+        .authorize_terminal(app("shop", &world), &named);
+    let named = Secret(text(&named.unwrap()["user_code"]).to_owned());
+    assert_eq!(
+        shown(&named)["apis"],
+        json!([{ "name": "console", "resource": stock }])
+    );
+
+    for code in [first, second] {
+        world
+            .type_pin(&phone, RIGHT, Purpose::Approve { code })
+            .unwrap();
+    }
+    let login = world.login();
+    assert!(login.buy_at_terminal("wiki", &brief).unwrap()["refresh_token"].is_null());
+    let tokens = login.buy_at_terminal("shop", &staying).unwrap();
+    let tokens = login.renew_for("shop", &tokens, &wiki).unwrap();
+    says(
+        login.renew_for("shop", &tokens, &stock),
+        "was not shown this resource",
+    );
+}
+
+/// A site whose API `wiki` is only for the group `staff`, with one user outside it and one in it.
+fn site_with_a_closed_api() -> (World, [Phone; 2]) {
+    let mut world = site();
+    make_apis(&mut world);
+    world.change_app("wiki", |app| app.groups = vec!["staff".to_owned()]);
+    let people = [world.person("kim", &[]), world.person("lee", &["staff"])];
+    (world, people)
+}
+
+#[test]
+fn somebody_whom_the_api_of_a_screen_would_refuse_is_refused_before_the_pin() {
+    let (world, [outsider, member]) = site_with_a_closed_api();
+    let (shop, wiki) = (app("shop", &world), resource_of("wiki"));
+    let poll = |own: &str, resource: &str| {
+        let fields = [
+            ("grant_type", GRANT_TYPE),
+            ("device_code", own),
+            ("resource", resource),
+        ];
+        world.login().token(shop, &form(&fields))
+    };
+    let named = world
+        .login()
+        .authorize_terminal(shop, &form(&[("resource", &wiki)]));
+    let named = Secret(text(&named.unwrap()["user_code"]).to_owned());
+    let (own, polled) = world.terminal("shop", "").unwrap();
+    says(poll(&own, &wiki), "authorization_pending");
+    let browser = new_browser();
+    let request = world
+        .request(&browser, "shop", &[("resource", &wiki)])
+        .unwrap();
+    let (of_a_screen, _) = world.login().ask_phone(&request, &browser, "").unwrap();
+
+    for code in [named, polled, of_a_screen] {
+        let shown = world.login().screen_to_approve(&code).unwrap();
+        assert_eq!(shown.needs.unwrap(), "wiki");
+        let admission = Admission {
+            device: outsider.name.clone(),
+            wanted: Wanted::Approve { code: code.clone() },
+        };
+        refused(
+            world.login().admission(&admission, &Browser::default()),
+            Refusal::NotAllowed,
+        );
+        let purpose = Purpose::Approve { code };
+        refused(
+            world.answer(&outsider, RIGHT, purpose.clone()),
+            Refusal::NotAllowed,
+        );
+        world.type_pin(&member, RIGHT, purpose).unwrap();
+    }
+    assert_eq!(
+        part(text(&poll(&own, &wiki).unwrap()["access_token"]), 1)["aud"],
+        wiki
+    );
+
+    // Nobody can approve a terminal that has been refused.
+    let (own, code) = world.terminal("shop", "").unwrap();
+    says(poll(&own, "https://other.example"), "invalid_target");
+    refused(
+        world.login().screen_to_approve(&code),
+        Refusal::UnknownPhoneCode,
+    );
+}
+
+#[test]
+fn an_approval_fails_if_the_person_or_the_application_loses_the_api_meanwhile() {
+    let (mut world, [_, member]) = site_with_a_closed_api();
+    let asked = form(&[("resource", &resource_of("wiki"))]);
+    let asked = world
+        .login()
+        .authorize_terminal(app("shop", &world), &asked);
+    let code = Secret(text(&asked.unwrap()["user_code"]).to_owned());
+    let answer = world.answer(&member, RIGHT, Purpose::Approve { code: code.clone() });
+    let counted = world
+        .login()
+        .count(&answer.unwrap(), &world.browser)
+        .unwrap();
+    world.put_into(member.name.user(), &[]);
+    refused(world.conclude(counted), Refusal::NotAllowed);
+    assert_eq!(world.events("approved"), 0);
+
+    world.change_app("wiki", |app| app.resource = None);
+    refused(
+        world.login().screen_to_approve(&code),
+        Refusal::UnknownPhoneCode,
+    );
 }
