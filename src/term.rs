@@ -44,6 +44,11 @@ pub(crate) fn is_coloured() -> bool {
     !forbidden && !console::is_plain()
 }
 
+/// Whether a person would see a question and can answer it. A script that was started at a terminal often has only its input.
+pub(crate) fn is_watched() -> bool {
+    console::can_ask() && std::io::stderr().is_terminal()
+}
+
 /// Prints the error, if any, and returns the exit code.
 pub(crate) fn finish(result: Result) -> ExitCode {
     match result {

@@ -11,7 +11,8 @@ use login::settings::{App, ClaimRule};
 use login_server::verifier::standing::behind;
 use serde_json::json;
 
-use super::app_change::{Changed, apply_tables, change, in_force};
+use super::app_apply;
+use super::app_change::{Changed, change, in_force};
 use super::example::{self, ExampleArgs};
 use super::link::Common;
 
@@ -55,8 +56,14 @@ enum Command {
         id: String,
     },
     /// Make the site's applications exactly those of this machine's verifier.toml. It removes all others.
-    #[command(after_help = "Example: dta app apply")]
-    Apply,
+    ///
+    /// It shows each difference. If one undoes a change from elsewhere, such as the console, it asks at a terminal, and warns in a script.
+    #[command(after_help = "Example: dta app apply --dry-run")]
+    Apply {
+        /// Show the differences, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Create a key for `id_token_keys`.
     #[command(after_help = "Example: dta app new-key --out id-token.pem")]
     NewKey {
@@ -245,13 +252,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
             change(&common, &id, remove)?.outcome?;
             common.print(&json!({ "removed": id }), |_| println!("removed {id}"))
         }
-        Command::Apply => {
-            let ids = apply_tables(&common)?;
-            common.print(&json!({ "changed": ids }), |_| match &ids[..] {
-                [] => println!("these tables were in force already"),
-                _ => println!("changed {}", ids.join(", ")),
-            })
-        }
+        Command::Apply { dry_run } => app_apply::run(&common, dry_run),
         Command::NewKey { out, es256 } => {
             files::create(
                 &out,

@@ -6,17 +6,22 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use base::Result;
 use base::error::{causes, failed, refused};
 use base::files::{Draft, Privacy};
-use login::registry::{AppChange, AppCommand};
+use base::{Hash, Result};
+use ceremony::terminal::console;
+use login::registry::{AppChange, AppCommand, Comparison, Difference};
 use login::settings::{App, Origin};
 use login_server::verifier::operator::{Apps, Order, UNKNOWN_ORDER};
 use login_server::verifier::{Config, Loaded, database};
 use rustix::fs::{StatVfsMountFlags, statvfs};
+use serde::de::DeserializeOwned;
 use toml_edit::{DocumentMut, Table, value};
 
 use super::link::{Common, ask};
+use crate::term::is_watched;
+
+const KEEP_IT: &str = "to keep what is in force, correct the [[app]] tables of verifier.toml; `dta app list --json` prints the values";
 
 /// How a command reaches the site.
 enum Way {
@@ -59,7 +64,7 @@ pub(super) fn change(
     let named = common.path()?;
     let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
     let path = named.canonicalize().map_err(cannot)?;
-    let _turn = take_turn(common)?;
+    let turn = take_turn_to_reload(common)?;
     let mut config = common.config()?;
     // What somebody has changed in the file by hand comes first. If that has a mistake, this change may be its mend.
     let reload = |config: &Config| ask::<()>(config, &Order::Reload);
@@ -103,7 +108,7 @@ pub(super) fn change(
     };
     let sent = match way {
         Way::Verifier => ask(&config, &Order::ChangeApp(Box::new(command))),
-        Way::Database(loaded) => in_database(&loaded, AppChange::Command(&command)),
+        Way::Database(loaded) => in_database(&loaded, AppChange::OperatorCommand(&command)),
         Way::Reload => reload(&config).map(|()| Apps::default()),
         Way::File(None) => {
             eprintln!("note: the verifier is not running; it reads this when it starts");
@@ -127,7 +132,9 @@ pub(super) fn change(
     };
     let mut outcome = sent.map(warn_of_earlier_releases);
     if is_reload_owed {
-        outcome = outcome.and_then(|()| reload(&config));
+        drop(turn);
+        let turn = outcome.and_then(|()| take_turn_to_reload(common));
+        outcome = turn.and_then(|_turn| reload(&config));
     }
     if let Some(new) = new.as_ref().filter(|new| new.groups != old_groups) {
         common.doubts(&new.groups).warn();
@@ -142,41 +149,95 @@ pub(super) fn change(
     })
 }
 
-/// Returns the ids of the applications that it has changed.
-pub(super) fn apply_tables(common: &Common) -> Result<Vec<String>> {
-    let (config, _turn) = (common.config()?, take_turn(common)?);
-    let (before, after): (Apps, Apps) = match reach(common, &config)? {
+/// How this machine's tables differ from the applications in force.
+pub(super) fn compare_tables(common: &Common) -> Result<Comparison> {
+    let (_turn, config) = (take_turn(common)?, common.config()?);
+    match reach(common, &config)? {
+        (Way::File(Some(error)), _) => Err(error),
+        (Way::Database(loaded), _) => database::compare_tables(&loaded, warn),
+        (Way::Verifier, site) => Ok(ask_if_known(&config, &Order::CompareTables)?
+            .unwrap_or_else(|| Comparison::between(&site.apps, &config.app))),
+        // The error says that the verifier is stopped, or too old.
+        (Way::Reload | Way::File(None), _) => ask(&config, &Order::CompareTables),
+    }
+}
+
+/// Puts this machine's tables in force, unless their comparison is no longer the one that the operator has `seen`.
+pub(super) fn apply_tables(common: &Common, seen: Hash) -> Result {
+    let (_turn, config) = (take_turn(common)?, common.config()?);
+    let after = match reach(common, &config)? {
         (Way::File(Some(error)), _) => return Err(error),
-        (Way::Database(loaded), before) => (before, in_database(&loaded, AppChange::Apply)?),
-        (_, before) => {
-            ask::<()>(&config, &Order::Reload)?;
-            (before, ask(&config, &Order::ApplyTables)?)
+        (Way::Database(loaded), _) => {
+            let tables = &loaded.config.app;
+            in_database(&loaded, AppChange::ApplyAsSeen { tables, seen })?
         }
+        (_, site) => match ask_if_known(&config, &Order::ApplyAsSeen(seen))? {
+            Some(after) => after,
+            // A verifier of 0.4.0 cannot check and apply in one step.
+            None => {
+                let comparison = Comparison::between(&site.apps, &config.app);
+                comparison.expect_as(seen).map_err(refused)?;
+                ask::<()>(&config, &Order::Reload)?;
+                ask(&config, &Order::ApplyTables)?
+            }
+        },
     };
-    let entry =
-        |site: &Apps, id: &str| serde_json::json!(site.apps.iter().find(|app| app.id == id));
-    let mut ids = Vec::from_iter(
-        before
-            .apps
-            .iter()
-            .chain(&after.apps)
-            .map(|app| app.id.clone()),
-    );
-    ids.sort();
-    ids.dedup();
-    ids.retain(|id| entry(&before, id) != entry(&after, id));
     warn_of_earlier_releases(after);
-    Ok(ids)
+    Ok(())
+}
+
+/// Shows the differences. If one undoes a change from elsewhere, warns, and puts the `question` to a person who is there.
+/// All of it goes to standard error, so that standard output has only the command's result.
+pub(super) fn agree_to(differences: &[Difference], question: &str) -> Result {
+    differences.iter().for_each(|one| eprintln!("{one}"));
+    let undoing = differences.iter().filter(|one| one.undoes);
+    let ids = Vec::from_iter(undoing.map(|one| &*one.id));
+    if ids.is_empty() {
+        return Ok(());
+    }
+    eprintln!(
+        "warning: this undoes what the console, a command or another machine has changed in {}",
+        ids.join(", ")
+    );
+    match !is_watched() || console::ask_yes(question)? {
+        true => Ok(()),
+        false => Err(refused("nothing was applied").remedy_is(KEEP_IT)),
+    }
+}
+
+/// [`take_turn`] for a command that reloads the verifier. That puts edits of the file in force which the operator has not
+/// named, so they are shown first. Nobody waits for the turn while a question is open.
+fn take_turn_to_reload(common: &Common) -> Result<File> {
+    let mut agreed = None;
+    loop {
+        let turn = take_turn(common)?;
+        // A verifier that is stopped, or finds a mistake in the file, takes no edits. One of 0.4.0 cannot name them.
+        match ask::<Comparison>(&common.config()?, &Order::CompareEdits) {
+            Ok(edits) if !edits.differences.is_empty() && agreed != Some(edits.seen) => {
+                drop(turn);
+                eprintln!("note: this command also puts these edits of verifier.toml in force:");
+                agree_to(&edits.differences, "Put these edits in force?")?;
+                agreed = Some(edits.seen);
+            }
+            _ => return Ok(turn),
+        }
+    }
+}
+
+/// `None` if the verifier is of a release without this order.
+fn ask_if_known<T: DeserializeOwned>(config: &Config, order: &Order) -> Result<Option<T>> {
+    match ask(config, order) {
+        Err(error) if error.to_string() == UNKNOWN_ORDER => Ok(None),
+        answer => answer.map(Some),
+    }
 }
 
 fn reach(common: &Common, config: &Config) -> Result<(Way, Apps)> {
     if is_running(config) {
-        return match ask(config, &Order::Apps) {
-            Err(error) if error.to_string() == UNKNOWN_ORDER => {
-                Ok((Way::Reload, tables_of(config)))
-            }
-            site => Ok((Way::Verifier, site?)),
-        };
+        return Ok(match ask_if_known(config, &Order::Apps)? {
+            Some(site) => (Way::Verifier, site),
+            None => (Way::Reload, tables_of(config)),
+        });
     }
     let has_a_set = config.database.is_some() || login::Database::knows_apps(&config.state_dir);
     let asked = has_a_set.then(|| {
@@ -208,7 +269,11 @@ fn take_turn(common: &Common) -> Result<File> {
 }
 
 fn in_database(loaded: &Loaded, change: AppChange<'_>) -> Result<Apps> {
-    database::change_apps(loaded, change, |warning| eprintln!("warning: {warning}"))
+    database::change_apps(loaded, change, warn)
+}
+
+fn warn(warning: &str) {
+    eprintln!("warning: {warning}");
 }
 
 fn is_running(config: &Config) -> bool {

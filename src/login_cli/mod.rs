@@ -2,6 +2,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod app;
+mod app_apply;
 mod app_change;
 mod example;
 mod link;

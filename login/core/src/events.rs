@@ -11,7 +11,7 @@ pub(crate) enum What {
     UserEnabled,
     UserRemoved,
 
-    /// The user of these is the administrator.
+    /// The user of these is the administrator. An operator's have none.
     AppAdded,
     AppChanged,
     AppRemoved,
@@ -119,6 +119,11 @@ impl What {
 impl Event {
     /// What has happened, with `{user}` and `{app}` in the place of those names. `None` for a later release's event.
     pub fn sentence(&self) -> Option<&'static str> {
-        self.what.parse().ok().map(What::sentence)
+        Some(match (self.what.parse().ok()?, self.user.is_empty()) {
+            (What::AppAdded, true) => "An operator added the application {app}",
+            (What::AppChanged, true) => "An operator changed the application {app}",
+            (What::AppRemoved, true) => "An operator removed the application {app}",
+            (what, _) => what.sentence(),
+        })
     }
 }

@@ -8,20 +8,28 @@
 //! | a command | that change |
 //! | a reload | what has changed in the tables since this verifier last read them |
 //! | a start | what has changed since its last run, once all running verifiers have the same tables |
-//! | `dta app apply` | the tables as they are |
+//! | `dta app apply` | the tables as they are, if they and the set are still what the operator has seen |
+//!
+//! Nobody can be asked at a reload or a start, so neither brings back a secret that a command has replaced. Each change
+//! is recorded in the transaction that makes it.
 //!
 //! The set has a MAC and a revision. A verifier keeps the newest that it has seen, and writes it back over an older one.
 
+mod differences;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::Hash;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+pub use self::differences::{Action, Comparison, Difference, KeyDifference};
 use crate::crew::digest;
 use crate::settings::App;
 use crate::{Error, Login, Result};
 
 const REGISTRY: &str = "applications";
+const SECRET: &str = "secret_sha256";
 /// For one application, and for one of its keys.
 const MOST_OVERRULED: usize = 32;
 
@@ -40,6 +48,10 @@ struct Registry {
     /// edited table are stale.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     overruled_values: BTreeMap<String, BTreeMap<String, Vec<String>>>,
+    /// For each id, digests of the secrets that commands have replaced. They stay when all files have caught up, because
+    /// an old file can return at any time. A verifier of 0.4.0 drops them when it changes the set.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    replaced_secrets: BTreeMap<String, Vec<String>>,
 }
 
 /// What one verifier knows of the applications. It keeps this in its state directory.
@@ -70,27 +82,27 @@ pub struct AppCommand {
 pub enum AppChange<'a> {
     /// Only what other verifiers have changed.
     None,
+    /// From the console.
     Command(&'a AppCommand),
+    /// From `dta app`.
+    OperatorCommand(&'a AppCommand),
     /// Unless this verifier `is_alone`, its new tables may be a copy of another's stale ones.
-    Reload {
-        tables: &'a [App],
-        is_alone: bool,
-    },
+    Reload { tables: &'a [App], is_alone: bool },
     /// At a start: other verifiers have other tables.
     Disputed,
     /// All running verifiers have this machine's tables. `takes` what has changed in them while it was stopped.
-    Agreed {
-        takes: bool,
-        is_alone: bool,
-    },
+    Agreed { takes: bool, is_alone: bool },
+    /// The tables that this verifier has last read, unseen. The `dta app apply` of 0.4.0 orders this.
     Apply,
+    /// `seen` is from the [`Comparison`] that the operator has agreed to.
+    ApplyAsSeen { tables: &'a [App], seen: Hash },
 }
 
 impl Login<'_> {
     /// For a start with these `tables`. [`Self::sync_apps`] must follow.
     pub fn known_apps(&self, tables: &[App]) -> KnownApps {
         KnownApps {
-            read: tables.iter().map(table_of).collect(),
+            read: tables_of(tables),
             ..self
                 .store
                 .remembered_apps(self.settings)
@@ -98,23 +110,30 @@ impl Login<'_> {
         }
     }
 
-    /// Brings `known` and the database to the newer of their two sets, with `change` made.
-    pub fn sync_apps(&self, known: &mut KnownApps, change: AppChange<'_>) -> Result<()> {
+    /// Brings `known` and the database to the newer of their two sets, with `change` made. Returns the differences that
+    /// it has recorded.
+    pub fn sync_apps(
+        &self,
+        known: &mut KnownApps,
+        change: AppChange<'_>,
+    ) -> Result<Vec<Difference>> {
         let decide = || {
             let stored: Registry = self.store.site_value(REGISTRY)?.unwrap_or_default();
             let next = known.after(&stored, change, self.store.is_shared())?;
-            Ok::<_, Error>((next.registry != stored, next))
+            Ok::<_, Error>((stored, next))
         };
-        *known = match decide()? {
-            (false, next) => next,
-            (true, _) => self.atomically(|| {
+        let (next, differences) = match decide()? {
+            (stored, next) if next.registry == stored => (next, Vec::new()),
+            _ => self.atomically(|| {
                 self.lock_apps()?;
-                let (_, next) = decide()?;
+                let (stored, next) = decide()?;
                 self.store.put_site_value(REGISTRY, &next.registry)?;
-                Ok(next)
+                let differences = self.note_differences(&known.with(&stored), &next, change)?;
+                Ok((next, differences))
             })?,
         };
-        Ok(())
+        *known = next;
+        Ok(differences)
     }
 
     /// Nobody else changes the applications in this transaction.
@@ -150,9 +169,11 @@ impl KnownApps {
 
     /// The applications whose tables have changed here, and whose change the site has not taken.
     pub fn waiting(&self) -> Vec<String> {
-        let mut tried = self.registry.clone();
-        tried.take(&self.base(), &self.read, self.is_new_here());
-        changed(&self.registry.apps, &tried.apps)
+        let (mut tried, base) = (self.registry.clone(), self.base());
+        tried.take(&base, &self.read, self.is_new_here());
+        let mut refused = changed(&base, &self.read);
+        refused.retain(|id| self.registry.revives_a_secret(id, &base, &self.read));
+        [changed(&self.registry.apps, &tried.apps), refused].concat()
     }
 
     /// The applications for which this machine's tables say something else than what is in force.
@@ -166,11 +187,17 @@ impl KnownApps {
         self.taken.clone().unwrap_or_else(presumed)
     }
 
-    fn after(&self, stored: &Registry, change: AppChange<'_>, is_shared: bool) -> Result<Self> {
-        let mut next = self.clone();
+    /// This verifier's knowledge, with the newer of its own set and the `stored` one.
+    fn with(&self, stored: &Registry) -> Self {
+        let mut known = self.clone();
         if stored.revision > self.revision() {
-            next.registry = stored.clone();
+            known.registry = stored.clone();
         }
+        known
+    }
+
+    fn after(&self, stored: &Registry, change: AppChange<'_>, is_shared: bool) -> Result<Self> {
+        let mut next = self.with(stored);
         let before = next.registry.clone();
         if before.revision == 0 {
             next.registry.apps.clone_from(&self.read);
@@ -193,7 +220,7 @@ impl KnownApps {
     fn make(&mut self, change: AppChange<'_>, is_shared: bool) -> Result<()> {
         match change {
             AppChange::None => {}
-            AppChange::Command(command) => {
+            AppChange::Command(command) | AppChange::OperatorCommand(command) => {
                 // The only verifier's file has every command that was given on its machine.
                 self.registry.obey(command, is_shared || !command.in_file)?;
                 if command.in_file {
@@ -204,8 +231,7 @@ impl KnownApps {
                 }
             }
             AppChange::Reload { tables, is_alone } => {
-                let tables = Vec::from_iter(tables.iter().map(table_of));
-                let before = std::mem::replace(&mut self.read, tables);
+                let before = std::mem::replace(&mut self.read, tables_of(tables));
                 self.take_since(&before, !is_alone);
             }
             AppChange::Disputed => {
@@ -228,6 +254,11 @@ impl KnownApps {
             AppChange::Apply => {
                 self.registry.apps.clone_from(&self.read);
                 self.taken = Some(self.read.clone());
+            }
+            AppChange::ApplyAsSeen { tables, seen } => {
+                self.compare(tables).expect_as(seen)?;
+                self.read = tables_of(tables);
+                self.make(AppChange::Apply, is_shared)?;
             }
         }
         Ok(())
@@ -258,6 +289,14 @@ impl Registry {
             return Err(Error::Mistake(format!("application {id:?}: {mistake}")));
         }
         self.merge(id, old.as_ref(), new.as_ref());
+        if let Some(secret) = secret_of(old.as_ref())
+            && secret_of(new.as_ref()).is_some_and(|new| new != secret)
+        {
+            remember(
+                self.replaced_secrets.entry(id.clone()).or_default(),
+                digest(secret),
+            );
+        }
         if files_may_lag && old != new {
             remember(self.overruled.entry(id.clone()).or_default(), digest(&old));
         }
@@ -298,17 +337,14 @@ impl Registry {
     }
 
     /// Takes what has changed from `old` to `new`, and returns those ids. A copy of another machine's file undoes no
-    /// command.
+    /// command, and no file brings back a replaced secret.
     fn take(&mut self, old: &[Table], new: &[Table], may_be_copy: bool) -> Vec<String> {
         if old == new {
             return Vec::new();
         }
-        let undoes_a_command = |id: &String| {
-            let states = self.overruled.get(id);
-            states.is_some_and(|states| states.contains(&digest(&find(new, id))))
-        };
+        let undoes_a_command = |id: &String| may_be_copy && self.has_overruled(id, find(new, id));
         let mut ids = changed(old, new);
-        ids.retain(|id| !(may_be_copy && undoes_a_command(id)));
+        ids.retain(|id| !undoes_a_command(id) && !self.revives_a_secret(id, old, new));
         for id in &ids {
             self.merge(id, find(old, id), find(new, id));
         }
@@ -317,6 +353,24 @@ impl Registry {
         self.apps
             .sort_by_cached_key(|table| rank(table).unwrap_or(usize::MAX));
         ids
+    }
+
+    /// Whether a command has replaced exactly this table, or the absence of one.
+    fn has_overruled(&self, id: &str, table: Option<&Table>) -> bool {
+        let states = self.overruled.get(id);
+        states.is_some_and(|states| states.contains(&digest(&table)))
+    }
+
+    /// Whether the change from `old` to `new` would bring back a secret that a command has replaced.
+    fn revives_a_secret(&self, id: &str, old: &[Table], new: &[Table]) -> bool {
+        let [old, new, in_force] = [old, new, &self.apps].map(|tables| find(tables, id));
+        ![secret_of(old), secret_of(in_force)].contains(&secret_of(new))
+            && self.has_replaced_secret_of(new)
+    }
+
+    fn has_replaced_secret_of(&self, table: Option<&Table>) -> bool {
+        let replaced = table.and_then(|table| self.replaced_secrets.get(id_of(table)));
+        replaced.is_some_and(|replaced| replaced.contains(&digest(&secret_of(table))))
     }
 
     /// Changes only the keys that differ. So a stale table brings back neither an old secret nor a removed application.
@@ -342,6 +396,10 @@ fn remember(digests: &mut Vec<String>, overruled: String) {
     }
 }
 
+fn tables_of(apps: &[App]) -> Vec<Table> {
+    apps.iter().map(table_of).collect()
+}
+
 fn table_of(app: &App) -> Table {
     let usual = json!(App::default());
     let mut table = Table::deserialize(json!(app)).expect("an application is a table");
@@ -355,6 +413,10 @@ fn app_of(table: &Table) -> Option<App> {
 
 fn id_of(table: &Table) -> &str {
     table.get("id").and_then(Value::as_str).unwrap_or_default()
+}
+
+fn secret_of(table: Option<&Table>) -> Option<&Value> {
+    table?.get(SECRET)
 }
 
 fn find<'t>(tables: &'t [Table], id: &str) -> Option<&'t Table> {

@@ -17,9 +17,10 @@ use wire::api::{AuthorityIdHex, CommitmentHex, CustomerInfo, KeyVersion};
 
 use super::journal::{Files, Journal, read_toml};
 use super::rounds::named;
-use super::{SplitArgs, Wish, is_watched};
+use super::{SplitArgs, Wish};
 use crate::device::files::read_server_share;
 use crate::request::failure;
+use crate::term::is_watched;
 
 const LOWEST_THRESHOLD: u8 = 2;
 

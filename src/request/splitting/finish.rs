@@ -11,10 +11,11 @@ use serde::Serialize;
 use split::{Answer, OldKey, Order, Ready, Recall, Recalled, Signed};
 use wire::ProblemType;
 
+use super::SplitArgs;
 use super::journal::Journal;
 use super::rounds::{Carrier, Members, RENEW};
-use super::{SplitArgs, is_watched};
 use crate::request::failure;
+use crate::term::is_watched;
 
 /// A server that fetches only permits may ask just once a day.
 const IN_USE_SECONDS: u64 = 86_400;

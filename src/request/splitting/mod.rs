@@ -9,7 +9,6 @@ mod finish;
 mod journal;
 mod rounds;
 
-use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use base::Result;
@@ -206,11 +205,6 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
         ),
     );
     Ok(())
-}
-
-/// Whether a person would see a question and can answer it. A script that was started at a terminal often has only its input.
-fn is_watched() -> bool {
-    console::can_ask() && std::io::stderr().is_terminal()
 }
 
 impl SplitArgs {

@@ -2,6 +2,7 @@
 
 mod apis;
 mod applications;
+mod applying;
 mod around;
 mod containers;
 mod core;

@@ -94,9 +94,10 @@ impl Store<'_> {
         }
     }
 
-    /// The same for the events that are about this application and no user.
+    /// The last `most` events that are about this application and no user, except an operator's changes of it.
     pub(crate) fn complaints(&self, app: &str, most: u32) -> Result<Vec<Event>> {
-        self.last_events("WHERE user = '' AND client = ?2", &[&most, &app])
+        let filter = "WHERE user = '' AND client = ?2 AND what NOT IN ('app-added', 'app-changed', 'app-removed')";
+        self.last_events(filter, &[&most, &app])
     }
 
     /// The first of `values` is how many.

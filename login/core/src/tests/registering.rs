@@ -1,8 +1,10 @@
 //! Which changes of a file or a command reach the site's applications, and what a writer of the database cannot do to them.
 
+use serde_json::json;
+
 use super::world::{World, says};
 use crate::registry::{AppChange, AppCommand, KnownApps};
-use crate::settings::App;
+use crate::settings::{App, ClaimRule};
 
 const AGREED: AppChange<'_> = AppChange::Agreed {
     takes: true,
@@ -202,4 +204,236 @@ fn a_writer_of_the_database_adds_no_redirect_and_brings_no_older_set_back() {
         world.login().sync_apps(&mut known, AppChange::None),
         "of the table `site`",
     );
+}
+
+fn with_a_secret(id: &str) -> App {
+    App {
+        public: false,
+        secret_sha256: Some(crate::random()),
+        ..app(id, &[])
+    }
+}
+
+fn told(known: &KnownApps, tables: &[App]) -> String {
+    let differences = known.compare(tables).differences;
+    Vec::from_iter(differences.iter().map(ToString::to_string)).join("\n")
+}
+
+impl World {
+    fn at_the_console(&self, known: &mut KnownApps, old: Option<&App>, new: Option<&App>) {
+        let command = AppCommand {
+            id: old.or(new).unwrap().id.clone(),
+            old: old.cloned(),
+            new: new.cloned(),
+            in_file: false,
+        };
+        self.sync(known, AppChange::Command(&command));
+    }
+
+    /// The kind, the application and the detail of the last events.
+    fn last_changes(&self, most: u32) -> Vec<String> {
+        let events = self.login().events(None, most).unwrap().into_iter();
+        let line = |event: crate::Event| {
+            format!(
+                "{} {} {}",
+                event.what,
+                event.client.unwrap(),
+                event.detail.unwrap()
+            )
+        };
+        events.map(line).collect()
+    }
+}
+
+#[test]
+fn a_comparison_tells_an_edit_of_the_file_from_undoing_a_change_and_holds_no_secret() {
+    let mut tables = vec![
+        with_a_secret("shop"),
+        app("old", &[]),
+        app("own", &[]),
+        app("wiki", &[]),
+    ];
+    let world = World::new();
+    let [mut one, mut two] = [(); 2].map(|()| world.start_with(&tables));
+    let renewed = with_a_secret("shop");
+    world.at_the_console(&mut one, Some(&tables[0]), Some(&renewed));
+    world.at_the_console(&mut one, Some(&tables[1]), None);
+    world.at_the_console(&mut one, None, Some(&app("added", &["a", "b"])));
+    let narrowed = [&tables[..3], &[app("wiki", &["staff"])]].concat();
+    world.reload(&mut two, &narrowed, false);
+    world.sync(&mut one, AppChange::None);
+    tables[0].name = Some("Shop".to_owned());
+    tables[2] = with_a_secret("new");
+
+    assert_eq!(
+        told(&one, &tables),
+        r#"remove added (undoes a change from elsewhere)
+  groups: ["a","b"]
+  public: true
+add new
+  secret: set
+add old (undoes a change from elsewhere)
+  public: true
+remove own
+  public: true
+change shop
+  name: not set -> "Shop"
+  secret: replaced (undoes a change from elsewhere)
+change wiki
+  groups: ["staff"] -> [] (undoes a change from elsewhere)"#
+    );
+    let comparison = one.compare(&tables);
+    let (tables, seen) = (&tables[..], comparison.seen);
+    world.sync(&mut one, AppChange::ApplyAsSeen { tables, seen });
+    assert_eq!(told(&one, tables), "");
+    let events = world.last_changes(6);
+    assert_eq!(
+        events[4],
+        r#"app-changed shop apply: name: not set -> "Shop"; secret: replaced (undoes a change from elsewhere)"#
+    );
+    assert!(
+        events[0].starts_with("app-removed added apply (undoes a change from elsewhere): groups")
+    );
+    let all = json!([comparison, events]).to_string();
+    for app in [&tables[0], &tables[2], &renewed] {
+        assert!(!all.contains(&app.secret_sha256.unwrap().to_string()[..12]));
+    }
+}
+
+#[test]
+fn a_comparison_shows_every_key_that_an_application_can_have() {
+    let rules = |name: &str| {
+        let [name, group, value] = [name, "staff", "yes"].map(str::to_owned);
+        vec![ClaimRule { name, group, value }]
+    };
+    let (text, list) = (Some("text".to_owned()), vec!["entry".to_owned()]);
+    let all = App {
+        id: "shop".to_owned(),
+        name: text.clone(),
+        secret_sha256: Some(crate::random()),
+        public: false,
+        redirect: list.clone(),
+        logout_redirect: list.clone(),
+        backchannel_logout: text.clone(),
+        plain_backchannel: true,
+        groups: list.clone(),
+        refresh_tokens: true,
+        scopes: Some(Vec::new()),
+        visible_groups: Some(Vec::new()),
+        claims: rules("role"),
+        list_claims: rules("roles"),
+        resource: text.clone(),
+        introspect: true,
+        may_call: list,
+        client_credentials: true,
+        algorithm: crate::id_tokens::Algorithm::Es256,
+        may_enrol: true,
+        radius: true,
+        password_form: text,
+        stock: true,
+        phone: true,
+        device_grant: true,
+        may_sign: true,
+    };
+    let told = told(&World::new().start_with(&[app("shop", &[])]), &[all]);
+    for key in base::config::field_names::<App>()
+        .iter()
+        .filter(|key| **key != "id")
+    {
+        let line = format!("\n  {}: ", key.trim_end_matches("_sha256"));
+        assert!(told.contains(&line), "{told} lacks {key}");
+    }
+    assert!(told.contains("secret: not set -> set") && told.contains("may_enrol: false -> true"));
+}
+
+#[test]
+fn nothing_is_applied_if_an_application_or_the_file_has_changed_since_the_comparison() {
+    let (world, first) = (World::new(), [with_a_secret("shop")]);
+    let [mut one, mut two] = [(); 2].map(|()| world.start_with(&first));
+    let apply = |known: &mut KnownApps, tables: &[App], seen| {
+        world
+            .login()
+            .sync_apps(known, AppChange::ApplyAsSeen { tables, seen })
+    };
+    // A second replacement changes no line of what the operator has seen.
+    let [second, third] = [(); 2].map(|()| with_a_secret("shop"));
+    world.at_the_console(&mut one, Some(&first[0]), Some(&second));
+    let seen = one.compare(&first).seen;
+    says(
+        apply(&mut one, &[], seen),
+        "have changed since they were compared",
+    );
+    world.at_the_console(&mut two, Some(&second), Some(&third));
+    says(apply(&mut one, &first, seen), "nothing was applied");
+    world.sync(&mut one, AppChange::None);
+    assert_eq!(one.apps()[0].secret_sha256, third.secret_sha256);
+
+    // Two machines may apply the same tables at once.
+    let seen = one.compare(&first).seen;
+    let made = [&mut one, &mut two].map(|known| apply(known, &first, seen).unwrap().len());
+    assert_eq!((made, world.events("app-changed")), ([1, 0], 1));
+}
+
+#[test]
+fn neither_a_reload_nor_a_start_brings_back_a_secret_that_a_command_has_replaced() {
+    let (world, leaked) = (World::new(), [with_a_secret("shop")]);
+    let (mut known, renewed) = (world.start_with(&leaked), with_a_secret("shop"));
+    world.command(&mut known, Some(leaked[0].clone()), Some(renewed.clone()));
+    // Every file has had the new secret, and then an old file comes back.
+    world.sync(&mut known, AGREED);
+    world.login().remember_apps(&known).unwrap();
+    let mut restarted = world.start_with(&leaked);
+    world.sync(&mut restarted, AGREED);
+    world.reload(&mut known, &leaked, false);
+    for known in [&known, &restarted] {
+        assert_eq!(known.apps()[0].secret_sha256, renewed.secret_sha256);
+        assert_eq!(known.waiting(), ["shop"]);
+        assert!(
+            told(known, &leaked).ends_with("secret: replaced (undoes a change from elsewhere)")
+        );
+    }
+
+    // A file can still replace a secret, and take its own replacement back.
+    let [own, next] = [(); 2].map(|()| [with_a_secret("shop")]);
+    for tables in [&own, &next, &own] {
+        world.reload(&mut known, tables, false);
+        assert_eq!(known.apps()[0].secret_sha256, tables[0].secret_sha256);
+    }
+}
+
+#[test]
+fn each_way_of_an_operator_leaves_one_event_with_the_old_and_the_new_values() {
+    let (world, open) = (World::new(), app("shop", &[]));
+    let [mut one, mut two] = [(); 2].map(|()| world.start_with(std::slice::from_ref(&open)));
+    let listening = App {
+        backchannel_logout: Some("https://shop.example/out?key=opens-it".to_owned()),
+        ..app("shop", &["staff"])
+    };
+    let command = AppCommand {
+        id: open.id.clone(),
+        old: Some(open),
+        new: Some(listening),
+        in_file: true,
+    };
+    world.sync(&mut one, AppChange::OperatorCommand(&command));
+    world.reload(&mut two, &[app("shop", &["all"])], false);
+    world.login().remember_apps(&two).unwrap();
+    world.sync(
+        &mut world.start_with(&[app("shop", &["all"]), app("wiki", &[])]),
+        AGREED,
+    );
+    world.sync(&mut one, AppChange::None);
+    assert_eq!(
+        world.last_changes(9),
+        [
+            "app-added shop start: public: true",
+            r#"app-changed shop command: backchannel_logout: not set -> "https://shop.example/out?..."; groups: [] -> ["staff"]"#,
+            r#"app-changed shop reload: groups: ["staff"] -> ["all"] (undoes a change from elsewhere)"#,
+            "app-added wiki start: public: true",
+        ]
+    );
+    let login = world.login();
+    let sentence = login.events(None, 1).unwrap()[0].sentence();
+    assert_eq!(sentence, Some("An operator added the application {app}"));
+    assert!(login.failed_calls(&one.apps()[0], 9).unwrap().is_empty());
 }

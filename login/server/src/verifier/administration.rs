@@ -129,7 +129,7 @@ fn order_app(context: &Context, badge: Badge<'_>, id: &str, order: &AppOrder) ->
         Ok(())
     };
     let stepped = context.noting(block_in_place(|| {
-        context.verifier.step(Occasion::Order(&make))
+        context.verifier.step(Occasion::Order(&make), None)
     }));
     match (made.take(), stepped) {
         (Some(ordered), Ok(())) => Ok(ordered),

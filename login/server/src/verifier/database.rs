@@ -8,14 +8,15 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::files::{self, Privacy};
 use base::{Exit, Result};
-use login::registry::AppChange;
+use login::registry::{AppChange, Comparison, KnownApps};
 use login::settings::Settings;
 use login::{Database, Durability, Error, Found, Login, Past, Place, Restored, Trust};
 use service::owner::GiveBack;
 
 use super::config::Loaded;
 use super::operator::Apps;
-use super::state::now;
+use super::standing::origin;
+use super::state::{now, own_name};
 
 /// The client's folder in `state_dir`. Every release makes it, so it shows that a verifier has run there.
 pub(super) const SEEN: &str = "seen";
@@ -84,15 +85,7 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
 /// For `dta app` while this machine's verifier is stopped: makes the change in the database itself, where others find
 /// it. Returns the applications in force.
 pub fn change_apps(loaded: &Loaded, change: AppChange<'_>, warn: fn(&str)) -> Result<Apps> {
-    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
-    let run = || {
-        let (database, found) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
-        if found == Found::OlderCopy {
-            warn(OLDER_COPY);
-        }
-        let login = Login::new(&database, &loaded.settings, "")?;
-        let mut known = login.known_apps(&loaded.config.app);
-        login.sync_apps(&mut known, AppChange::None)?;
+    with_apps(loaded, warn, |database, login, mut known| {
         let before = known.apps();
         login.sync_apps(&mut known, change)?;
         login.remember_apps(&known)?;
@@ -100,8 +93,36 @@ pub fn change_apps(loaded: &Loaded, change: AppChange<'_>, warn: fn(&str)) -> Re
             apps: known.apps(),
             ..loaded.settings.clone()
         };
-        Login::new(&database, &settings, "")?.follow_apps(&before)?;
+        Login::new(database, &settings, "")?.follow_apps(&before)?;
         Ok(Apps::of(&known, &login.crew()?))
+    })
+}
+
+/// For `dta app apply` while this machine's verifier is stopped: how its tables differ from the applications in force.
+pub fn compare_tables(loaded: &Loaded, warn: fn(&str)) -> Result<Comparison> {
+    with_apps(loaded, warn, |_, _, known| {
+        Ok(known.compare(&loaded.config.app))
+    })
+}
+
+/// Opens the database in the place of the stopped verifier, and gives `work` the applications in force.
+fn with_apps<T>(
+    loaded: &Loaded,
+    warn: fn(&str),
+    work: impl FnOnce(&Database, &Login<'_>, KnownApps) -> login::Result<T>,
+) -> Result<T> {
+    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    let operator = format!("uid {}", rustix::process::geteuid().as_raw());
+    let origin = origin(Some(&operator), &own_name(loaded));
+    let run = || {
+        let (database, found) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
+        if found == Found::OlderCopy {
+            warn(OLDER_COPY);
+        }
+        let login = Login::new(&database, &loaded.settings, &origin)?;
+        let mut known = login.known_apps(&loaded.config.app);
+        login.sync_apps(&mut known, AppChange::None)?;
+        work(&database, &login, known)
     };
     run().map_err(|error| match error {
         Error::Mistake(text) => base::error::refused(text),

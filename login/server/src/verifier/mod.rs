@@ -107,7 +107,7 @@ async fn serve(
     let reloading = Arc::clone(&verifier);
     tokio::spawn(async move {
         while hangups.changed().await.is_ok() {
-            let _logged = reloading.reload().await;
+            let _logged = reloading.reload(None, None).await;
         }
     });
     tokio::join!(

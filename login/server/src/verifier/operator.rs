@@ -2,6 +2,7 @@
 
 use std::fs::File;
 
+use base::Hash;
 use base::sync::lock;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
@@ -12,7 +13,7 @@ pub use login::imports::Delivery;
 use login::imports::{Changes, List, shared_address};
 use login::invitations::Invitation;
 use login::mail::{Mail, PhoneNumber};
-use login::registry::{AppChange, AppCommand, KnownApps};
+use login::registry::{AppChange, AppCommand, Comparison, KnownApps};
 use login::settings::App;
 use login::users::Person;
 use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, Tally, User};
@@ -113,8 +114,14 @@ pub enum Order {
     /// These return [`Apps`].
     Apps,
     ChangeApp(Box<AppCommand>),
-    /// Puts this machine's `[[app]]` tables in force, as they are.
+    /// Puts the `[[app]]` tables of the last reload in force, as they are.
     ApplyTables,
+    /// Puts the file's tables in force and reloads the rest, unless [`Comparison::seen`] would now be another.
+    ApplyAsSeen(Hash),
+    /// Returns a [`Comparison`] of the file's tables with the applications in force.
+    CompareTables,
+    /// Returns a [`Comparison`] with what a reload would change.
+    CompareEdits,
 }
 
 impl Order {
@@ -219,6 +226,7 @@ pub(super) enum Answer {
     Events(Vec<Event>),
     Days(Vec<Tally>),
     Apps(Apps),
+    Comparison(Comparison),
     Membership(Membership),
     Warnings(Vec<String>),
     Administration(super::administration::Answer),
@@ -250,7 +258,7 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
         }
         Order::Resume => Answer::Status(resume(context).await?),
         Order::Reload => {
-            context.verifier.reload().await.map_err(Error::Mistake)?;
+            reload(context, None).await?;
             Answer::Nothing
         }
         Order::Backup => {
@@ -258,8 +266,14 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             Answer::Backup(file, length)
         }
         Order::Apps => change_apps(context, AppChange::None)?,
-        Order::ChangeApp(command) => change_apps(context, AppChange::Command(&command))?,
+        Order::ChangeApp(command) => change_apps(context, AppChange::OperatorCommand(&command))?,
         Order::ApplyTables => change_apps(context, AppChange::Apply)?,
+        Order::ApplyAsSeen(seen) => {
+            reload(context, Some(seen)).await?;
+            change_apps(context, AppChange::None)?
+        }
+        Order::CompareTables => compare(context, |known, tables, _| known.compare(tables))?,
+        Order::CompareEdits => compare(context, KnownApps::compare_edits)?,
         Order::List => list(context.clone())?,
         Order::Show(name) => change(context, &name, |_, _| Ok(()))?,
         Order::Change(person) => change(context, &person.name, |login, _| {
@@ -411,10 +425,35 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
 
 fn change_apps(context: &Context, change: AppChange<'_>) -> Result<Answer> {
     block_in_place(|| {
-        context.noting(context.verifier.step(Occasion::Change(change)))?;
+        context.noting(
+            context
+                .verifier
+                .step(Occasion::Change(change), Some(&context.address)),
+        )?;
         let standing = lock(&context.verifier.standing);
         Ok(Answer::Apps(Apps::of(&standing.apps, &standing.crew)))
     })
+}
+
+/// `how` gets the tables that the file has now, and whether this verifier is alone. Nothing of the file is put in force.
+fn compare(context: &Context, how: fn(&KnownApps, &[App], bool) -> Comparison) -> Result<Answer> {
+    let verifier = &context.verifier;
+    change_apps(context, AppChange::None)?;
+    block_in_place(|| {
+        let loaded = verifier.read_again().map_err(Error::Mistake)?;
+        let standing = lock(&verifier.standing);
+        let is_alone = standing.recent.iter().all(|one| one.name == verifier.name);
+        Ok(Answer::Comparison(how(
+            &standing.apps,
+            &loaded.config.app,
+            is_alone,
+        )))
+    })
+}
+
+async fn reload(context: &Context, seen: Option<Hash>) -> Result<()> {
+    let reloaded = context.verifier.reload(Some(&context.address), seen).await;
+    reloaded.map_err(Error::Mistake)
 }
 
 async fn resume(context: &Context) -> Result<Status> {

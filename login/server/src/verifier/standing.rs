@@ -18,7 +18,7 @@ use client::Source;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use login::crew::{Details, Member};
-use login::registry::{AppChange, KnownApps};
+use login::registry::{AppChange, Difference, KnownApps};
 use login::settings::Settings;
 use login::{Error, Login, Result};
 use tokio::task::block_in_place;
@@ -53,7 +53,7 @@ pub(super) struct Standing {
     /// As of the last look.
     pub(super) crew: Vec<Member>,
     /// The same with those that have stopped in the last minutes. They all must agree.
-    recent: Vec<Member>,
+    pub(super) recent: Vec<Member>,
 }
 
 #[derive(Clone, Copy)]
@@ -86,8 +86,8 @@ impl Standing {
 
 impl Verifier {
     /// Takes up what has changed, here or at another verifier. Until the new settings are in force, an error changes
-    /// nothing. It blocks.
-    pub(super) fn step(&self, occasion: Occasion<'_>) -> Result<()> {
+    /// nothing. It blocks. `by` is the operator who has ordered the step, if one has.
+    pub(super) fn step(&self, occasion: Occasion<'_>, by: Option<&str>) -> Result<()> {
         let mut standing = lock(&self.standing);
         let (looked, (mut loaded, before)) = (Instant::now(), self.current());
         if let Occasion::Reload(new) = occasion {
@@ -96,8 +96,9 @@ impl Verifier {
         if let Occasion::Order(order) = occasion {
             order(&standing.apps)?;
         }
+        let origin = origin(by, &self.name);
         let (login, known) = (
-            Login::new(&self.database, &loaded.settings, "")?,
+            Login::new(&self.database, &loaded.settings, &origin)?,
             standing.apps.clone(),
         );
         let change = match occasion {
@@ -109,7 +110,7 @@ impl Verifier {
                 AppChange::Reload { tables, is_alone }
             }
         };
-        login.sync_apps(&mut standing.apps, change)?;
+        warn_of_undoing(&login.sync_apps(&mut standing.apps, change)?);
         let synced = standing.apps.revision();
         let is_own = matches!(occasion, Occasion::Order(_)) || !matches!(change, AppChange::None);
         // At a start, what ended while this verifier was away has been ended by the one that changed it.
@@ -206,7 +207,7 @@ impl Verifier {
             match login.sync_apps(&mut standing.apps, AppChange::Agreed { takes, is_alone }) {
                 Err(Error::Mistake(_)) if matches!(occasion, Occasion::Look) => {}
                 Err(Error::Mistake(why)) => tracing::error!(why, "cannot take the [[app]] tables"),
-                done => done?,
+                done => warn_of_undoing(&done?),
             }
         } else if matches!(occasion, Occasion::Start) {
             login.sync_apps(&mut standing.apps, AppChange::Disputed)?;
@@ -287,7 +288,7 @@ impl Verifier {
 
 impl Context {
     pub(super) fn look(&self) -> Result<()> {
-        self.noting(block_in_place(|| self.verifier.step(Occasion::Look)))
+        self.noting(block_in_place(|| self.verifier.step(Occasion::Look, None)))
     }
 
     /// If this verifier keeps out, asks the D-TAs whether they take its signing key. A key that gets no list of
@@ -334,9 +335,23 @@ pub(super) async fn follow(verifier: Arc<Verifier>) {
     tokio::join!(looking, asking);
 }
 
+/// What an event about an application records as its address: who has changed it, and on which machine.
+pub(super) fn origin(by: Option<&str>, verifier: &str) -> String {
+    by.map_or_else(|| verifier.to_owned(), |by| format!("{by} at {verifier}"))
+}
+
+fn warn_of_undoing(differences: &[Difference]) {
+    for Difference { id, .. } in differences.iter().filter(|one| one.undoes) {
+        tracing::warn!(
+            id,
+            "this machine's [[app]] table has undone a change from elsewhere; see `dta user events`"
+        );
+    }
+}
+
 pub fn not_in_force(ids: &[String]) -> String {
     format!(
-        "the [[app]] tables of {} have changed here, and the change is not in force: the other verifiers have other tables, or it would undo a `dta app` command. Correct verifier.toml, or run `dta app apply`",
+        "the [[app]] tables of {} have changed here, and the change is not in force: the other verifiers have other tables, or it would undo a `dta app` command or the replacement of a secret. Correct verifier.toml, or run `dta app apply`",
         ids.join(", ")
     )
 }

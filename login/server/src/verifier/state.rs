@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use base::Result;
 use base::error::causes;
 use base::sync::lock;
 use base::time::unix_seconds;
+use base::{Hash, Result};
 use login::crew::Member;
 use login::devices::Counts;
 use login::ids::{Epoch, Era, UserId};
+use login::registry::AppChange;
 use login::settings::Settings;
 use login::{Database, Durability, Login, Refusal, Seconds};
 use prometheus::IntCounterVec;
@@ -176,7 +177,7 @@ impl Verifier {
             ),
         };
         verifier
-            .step(Occasion::Start)
+            .step(Occasion::Start, None)
             .map_err(database::explained)?;
         Ok(verifier)
     }
@@ -198,16 +199,25 @@ impl Verifier {
     }
 
     /// Reloads everything except the sockets, `state_dir` and the keys of `[database]`. On error, keeps the old configuration.
-    pub(super) async fn reload(self: &Arc<Self>) -> Result<(), String> {
+    ///
+    /// With `seen`, the file's tables become the site's applications, if both are still as in that comparison.
+    pub(super) async fn reload(
+        self: &Arc<Self>,
+        by: Option<&str>,
+        seen: Option<Hash>,
+    ) -> Result<(), String> {
         let _one_at_a_time = self.reloading.lock().await;
+        let read = block_in_place(|| self.read_again());
+        if let (Ok(loaded), Some(seen)) = (&read, seen) {
+            let tables = &loaded.config.app;
+            let apply = Occasion::Change(AppChange::ApplyAsSeen { tables, seen });
+            block_in_place(|| self.step(apply, by)).map_err(|error| error.to_string())?;
+        }
         let read = block_in_place(|| {
-            let loaded = Loaded::read(&self.path).map_err(|error| causes(&error))?;
-            if loaded.config.database != self.current().0.config.database {
-                return Err("`[database]` has changed, which needs a restart".to_owned());
-            }
+            let loaded = read?;
             (loaded.server.iter())
                 .try_for_each(|server| self.database.follow(server))
-                .and_then(|()| self.step(Occasion::Reload(&Arc::new(loaded))))
+                .and_then(|()| self.step(Occasion::Reload(&Arc::new(loaded)), by))
                 .map_err(|error| error.to_string())
         });
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
@@ -216,6 +226,14 @@ impl Verifier {
         self.wake_up();
         tracing::info!("reloaded the configuration");
         Ok(())
+    }
+
+    pub(super) fn read_again(&self) -> Result<Loaded, String> {
+        let loaded = Loaded::read(&self.path).map_err(|error| causes(&error))?;
+        match loaded.config.database == self.current().0.config.database {
+            true => Ok(loaded),
+            false => Err("`[database]` has changed, which needs a restart".to_owned()),
+        }
     }
 
     /// Starts the chores and the mailers now.
@@ -396,7 +414,7 @@ impl Context {
 }
 
 /// The host's name, and a hash that tells apart hosts of the same name, and several verifiers on one host.
-fn own_name(loaded: &Loaded) -> String {
+pub(super) fn own_name(loaded: &Loaded) -> String {
     let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let directory = std::path::absolute(&loaded.config.state_dir).unwrap_or_default();
     let hash = base::sha256(format!("dta verifier {machine} {}", directory.display()).as_bytes());

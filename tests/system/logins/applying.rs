@@ -1,0 +1,200 @@
+//! `dta app apply` shows what it changes, and changes only what the operator has seen.
+
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+
+use login_server::verifier::Config;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::common::login_site::{ETC, LoginSite};
+use crate::common::process::wait_for;
+use crate::common::pty::{Place, Pty};
+
+const BACK: &str = "--redirect https://app.example/cb";
+const QUESTION: &str = "Apply these tables? [y/N]";
+const REVIVES: &str = "secret: replaced (undoes a change from elsewhere)";
+
+fn file() -> String {
+    format!("{ETC}/verifier.toml")
+}
+
+fn at_a_terminal(site: &LoginSite, line: &str) -> Pty {
+    let place = Place {
+        directory: &site.path("."),
+        environment: &[],
+        term: "vt100",
+    };
+    let line = format!("{line} --config {}", file());
+    Pty::start(place, &Vec::from_iter(line.split(' ')))
+}
+
+fn last_event(site: &LoginSite) -> Value {
+    site.json("user events --last 1")[0].take()
+}
+
+/// Replaces the secret of `wiki`, and then puts the earlier file back. Returns the applications in force.
+fn go_back_to_a_replaced_secret(site: &LoginSite) -> Value {
+    let stale = site.read(&file());
+    site.run("app new-secret wiki").ok();
+    site.write(&file(), &stale);
+    site.json("app list")
+}
+
+#[test]
+fn apply_shows_each_difference_and_undoes_only_what_the_operator_has_agreed_to() {
+    let mut site = LoginSite::start();
+    site.app(&format!("wiki {BACK} --name First"));
+
+    for is_running in [true, false] {
+        if !is_running {
+            site.verifier.take().unwrap().terminate();
+        }
+        let first = site.json("app list");
+        let renewed = go_back_to_a_replaced_secret(&site);
+        let said = site.run("app apply --dry-run").ok();
+        assert_eq!(
+            said.trim(),
+            format!("change wiki\n  {REVIVES}\nwould change wiki")
+        );
+        let mut declined = at_a_terminal(&site, "app apply");
+        declined
+            .expect(REVIVES)
+            .answer(QUESTION, "n")
+            .expect("nothing was applied");
+        assert_ne!(declined.end().code, 0);
+
+        // Somebody edits the file while the question is open.
+        let (mut overtaken, agreed_to) = (at_a_terminal(&site, "app apply"), site.read(&file()));
+        overtaken.expect(QUESTION);
+        site.write(&file(), &agreed_to.replace("First", "Unseen"));
+        overtaken.type_line("y").expect("have changed since");
+        assert_ne!(overtaken.end().code, 0);
+        assert_eq!(site.json("app list"), renewed);
+
+        site.write(&file(), &agreed_to);
+        let mut agreed = at_a_terminal(&site, "app apply");
+        agreed.answer(QUESTION, "y").expect("changed wiki");
+        assert_eq!(agreed.end().code, 0);
+        assert_eq!(site.json("app list"), first);
+    }
+
+    site.start_verifier();
+    let event = last_event(&site);
+    assert_eq!([&event["what"], &event["client"]], ["app-changed", "wiki"]);
+    assert_eq!(event["detail"], format!("apply: {REVIVES}"));
+    assert!(
+        event["address"].as_str().unwrap().starts_with("uid "),
+        "{event}"
+    );
+
+    // An edit of the file undoes nothing, so nobody is asked. A dry run does not even reload it.
+    site.write(&file(), &site.read(&file()).replace("First", "Second"));
+    assert_eq!(
+        site.json("app apply --dry-run")["differences"],
+        json!([{
+            "id": "wiki",
+            "action": "change",
+            "keys": [{ "key": "name", "old": "First", "new": "Second", "undoes": false }],
+            "undoes": false,
+        }])
+    );
+    let mut unasked = at_a_terminal(&site, "app apply");
+    unasked
+        .expect(r#"name: "First" -> "Second""#)
+        .expect("changed wiki");
+    assert_eq!(unasked.end().code, 0);
+
+    // A script is warned, and its standard output has only the result.
+    let renewed = go_back_to_a_replaced_secret(&site);
+    let ran = site.run("app apply");
+    assert_eq!((ran.code, &*ran.stdout), (0, "changed wiki\n"));
+    assert!(
+        ran.stderr.contains(REVIVES) && ran.stderr.contains("warning: this undoes"),
+        "{ran:?}"
+    );
+    assert_ne!(site.json("app list"), renewed);
+}
+
+#[test]
+fn a_command_says_which_edits_of_the_file_it_puts_in_force_and_revives_no_secret() {
+    let site = LoginSite::start();
+    site.app(&format!("wiki {BACK}"));
+    site.app(&format!("shop {BACK} --name First"));
+    let renewed = go_back_to_a_replaced_secret(&site);
+    site.write(&file(), &site.read(&file()).replace("First", "Second"));
+
+    let said = site.run(&format!("app add blog {BACK}")).stderr;
+    let note = "edits of verifier.toml in force:\nchange shop\n  name: \"First\" -> \"Second\"\n";
+    assert!(said.contains(note), "{said}");
+    assert_eq!(site.json("app list")[0], renewed[0]);
+    assert_eq!(site.json("user status")["unapplied"], json!(["wiki"]));
+    assert_eq!(
+        last_event(&site)["detail"],
+        r#"command: redirect: ["https://app.example/cb"]; secret: set"#
+    );
+
+    // A command without a change copies what is in force into the file.
+    site.run("app set wiki").ok();
+    assert_eq!(site.json("app apply --dry-run")["changed"], json!([]));
+}
+
+#[test]
+fn a_command_asks_before_an_edit_of_the_file_undoes_a_change_from_elsewhere() {
+    let site = LoginSite::start();
+    site.app(&format!("wiki {BACK} --name First"));
+    // The verifier takes this order as that of a machine whose file is read-only.
+    let rename = |name: &str| {
+        let old = site.json("app list")[0].take();
+        let mut new = old.clone();
+        new["name"] = json!(name);
+        let order =
+            json!({ "change-app": { "id": "wiki", "old": old, "new": new, "in_file": false } })
+                .to_string();
+        let config = Config::read(&site.path(&file())).unwrap();
+        let (mut socket, mut reply) = (
+            UnixStream::connect(config.operator_socket).unwrap(),
+            [0; 12],
+        );
+        write!(
+            socket,
+            "POST / HTTP/1.1\r\ncontent-length: {}\r\n\r\n{order}",
+            order.len()
+        )
+        .unwrap();
+        socket.read_exact(&mut reply).unwrap();
+        assert_eq!(&reply, b"HTTP/1.1 200");
+    };
+    rename("Second");
+    site.write(&file(), &site.read(&file()).replace("First", "Edited"));
+
+    let mut adding = at_a_terminal(&site, &format!("app add blog {BACK}"));
+    let question = "Put these edits in force? [y/N]";
+    adding
+        .expect(r#"name: "Second" -> "Edited" (undoes"#)
+        .expect(question);
+    rename("Third");
+    adding
+        .type_line("y")
+        .expect(r#"name: "Third" -> "Edited" (undoes"#);
+    adding.answer(question, "n").expect("nothing was applied");
+    assert_ne!(adding.end().code, 0);
+    let in_force = site.json("app list");
+    assert_eq!(
+        (&in_force[0]["name"], &in_force[1]),
+        (&json!("Third"), &Value::Null)
+    );
+
+    // Nobody can be asked at a SIGHUP, so the log and the event say it.
+    let verifier = site.verifier.as_ref().unwrap();
+    verifier.signal(Signal::HUP);
+    wait_for("the warning", || {
+        verifier
+            .log()
+            .contains("has undone a change from elsewhere")
+    });
+    assert_eq!(
+        last_event(&site)["detail"],
+        r#"reload: name: "Third" -> "Edited" (undoes a change from elsewhere)"#
+    );
+}
