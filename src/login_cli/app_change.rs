@@ -108,7 +108,7 @@ pub(super) fn change(
     };
     let sent = match way {
         Way::Verifier => ask(&config, &Order::ChangeApp(Box::new(command))),
-        Way::Database(loaded) => in_database(&loaded, AppChange::OperatorCommand(&command)),
+        Way::Database(loaded) => in_database(&loaded, AppChange::Command(&command)),
         Way::Reload => reload(&config).map(|()| Apps::default()),
         Way::File(None) => {
             eprintln!("note: the verifier is not running; it reads this when it starts");

@@ -22,6 +22,7 @@ use time::format_description::well_known::Rfc3339;
 use super::link::{Common, Paced, ask, ask_into};
 use super::report;
 use crate::request::wait;
+use crate::term::is_watched;
 use login_server::web::Agent;
 
 /// A directory's export has many columns that are not read.
@@ -473,7 +474,7 @@ fn agree_to_promotion(owner: &Owner, group: &str, yes: bool) -> Result<Option<St
         );
         doubts.iter().for_each(|doubt| eprintln!("  {doubt}"));
         let question = format!("Does all of that belong to {name}, who shall join {group}?");
-        if !yes && console::can_ask() && !console::ask_yes(&question)? {
+        if !yes && is_watched() && !console::ask_yes(&question)? {
             return Err(refused("nothing was changed").remedy_is(
                 "revoke the doubtful devices with `dta user revoke`, give the right address with --email, and invite the user yourself",
             ));

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 
 pub use self::differences::{Action, Comparison, Difference, KeyDifference};
 use crate::crew::digest;
+use crate::ids::UserId;
 use crate::settings::App;
 use crate::{Error, Login, Result};
 
@@ -82,10 +83,10 @@ pub struct AppCommand {
 pub enum AppChange<'a> {
     /// Only what other verifiers have changed.
     None,
-    /// From the console.
-    Command(&'a AppCommand),
     /// From `dta app`.
-    OperatorCommand(&'a AppCommand),
+    Command(&'a AppCommand),
+    /// From this administrator at the console.
+    Order(&'a AppCommand, UserId),
     /// Unless this verifier `is_alone`, its new tables may be a copy of another's stale ones.
     Reload { tables: &'a [App], is_alone: bool },
     /// At a start: other verifiers have other tables.
@@ -220,7 +221,7 @@ impl KnownApps {
     fn make(&mut self, change: AppChange<'_>, is_shared: bool) -> Result<()> {
         match change {
             AppChange::None => {}
-            AppChange::Command(command) | AppChange::OperatorCommand(command) => {
+            AppChange::Command(command) | AppChange::Order(command, _) => {
                 // The only verifier's file has every command that was given on its machine.
                 self.registry.obey(command, is_shared || !command.in_file)?;
                 if command.in_file {

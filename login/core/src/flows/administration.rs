@@ -4,19 +4,15 @@
 //! application. An order holds the locks of the one who gives it and of the one whom it concerns, so two administrators
 //! cannot remove each other at once either. One of them always remains.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::help_desk::{Badge, Newcomer};
 use crate::crew::digest;
-use crate::events::What;
 use crate::ids::UserId;
 use crate::records::{Person, User};
 use crate::registry::{AppChange, AppCommand, KnownApps};
 use crate::settings::App;
-use crate::store::Note;
 use crate::{Error, Event, Login, Result, Secret};
 
 /// Only the verifier sets these keys of an application.
@@ -173,8 +169,10 @@ impl Login<'_> {
                 let old = latest.apps().into_iter().find(|app| app.id == id);
                 let ordered = self.decide_app_order(badge, id, old, order)?;
                 member.expect_to_grant()?;
-                self.sync_apps(&mut latest, AppChange::Command(&ordered.command))?;
-                self.note_app_order(member.user().id, &ordered.command)?;
+                self.sync_apps(
+                    &mut latest,
+                    AppChange::Order(&ordered.command, member.user().id),
+                )?;
                 Ok(ordered)
             })
         })
@@ -238,33 +236,8 @@ impl Login<'_> {
         })
     }
 
-    fn note_app_order(&self, by: UserId, command: &AppCommand) -> Result<()> {
-        let (what, changed) = match (&command.old, &command.new) {
-            (_, None) => (What::AppRemoved, None),
-            (None, _) => (What::AppAdded, None),
-            (Some(old), Some(new)) => (What::AppChanged, Some(changed_keys(old, new))),
-        };
-        if changed.as_ref().is_some_and(String::is_empty) {
-            return Ok(());
-        }
-        self.record(&Note {
-            user: Some(by),
-            client: Some(&command.id),
-            detail: changed.as_deref(),
-            ..Note::of(what)
-        })
-    }
-
     /// The last `most` events that say why this application's calls have failed, oldest first.
     pub fn failed_calls(&self, app: &App, most: u32) -> Result<Vec<Event>> {
         self.store.complaints(&app.id, most)
     }
-}
-
-fn changed_keys(old: &App, new: &App) -> String {
-    let [old, new] = [old, new].map(|app| json!(app));
-    let tables = [&old, &new].into_iter().filter_map(Value::as_object);
-    let keys = BTreeSet::from_iter(tables.flat_map(Map::keys).map(String::as_str));
-    let changed = Vec::from_iter(keys.into_iter().filter(|key| old[key] != new[key]));
-    changed.join(", ").replace("secret_sha256", "secret")
 }

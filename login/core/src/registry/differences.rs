@@ -110,14 +110,15 @@ impl Login<'_> {
         change: AppChange<'_>,
     ) -> Result<Vec<Difference>> {
         let (registry, new) = (&before.registry, &after.registry.apps);
+        // A command names what it changes, so it undoes nothing unseen.
+        let named = || Registry::of(registry.apps.clone()).differences(new, &registry.apps);
+        let mut user = None;
         let (way, differences) = match change {
-            // The event of an administrator's order names that user, and the console's path records it.
-            AppChange::Command(_) => return Ok(Vec::new()),
-            // A command names what it changes, so it undoes nothing unseen.
-            AppChange::OperatorCommand(_) => (
-                "command",
-                Registry::of(registry.apps.clone()).differences(new, &registry.apps),
-            ),
+            AppChange::Command(_) => ("command", named()),
+            AppChange::Order(_, administrator) => {
+                user = Some(administrator);
+                ("console", named())
+            }
             AppChange::Apply | AppChange::ApplyAsSeen { .. } => {
                 ("apply", before.compare(&after.apps()).differences)
             }
@@ -133,6 +134,7 @@ impl Login<'_> {
                 Action::Remove => What::AppRemoved,
             };
             self.record(&Note {
+                user,
                 client: Some(&difference.id),
                 detail: Some(&difference.detail(way)),
                 ..Note::of(what)

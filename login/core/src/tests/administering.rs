@@ -223,6 +223,12 @@ fn an_order_changes_only_the_keys_that_it_names_in_the_version_that_was_seen() {
     expected["name"] = json!("Store");
     assert_eq!(json!(known_apps(&world).apps()[0]), expected);
     assert!(ordered.secret.is_none());
+    let event = world.login().events(None, 1).unwrap().remove(0);
+    let detail = r#"console: name: not set -> "Store""#;
+    assert_eq!(
+        (&*event.user, event.detail.as_deref()),
+        ("ada", Some(detail))
+    );
     says(
         change(&shop.version(), json!({})),
         "somebody has changed it",

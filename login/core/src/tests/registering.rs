@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::world::{World, says};
+use crate::ids::UserId;
+use crate::random;
 use crate::registry::{AppChange, AppCommand, KnownApps};
 use crate::settings::{App, ClaimRule};
 
@@ -227,7 +229,7 @@ impl World {
             new: new.cloned(),
             in_file: false,
         };
-        self.sync(known, AppChange::Command(&command));
+        self.sync(known, AppChange::Order(&command, UserId(random())));
     }
 
     /// The kind, the application and the detail of the last events.
@@ -415,7 +417,7 @@ fn each_way_of_an_operator_leaves_one_event_with_the_old_and_the_new_values() {
         new: Some(listening),
         in_file: true,
     };
-    world.sync(&mut one, AppChange::OperatorCommand(&command));
+    world.sync(&mut one, AppChange::Command(&command));
     world.reload(&mut two, &[app("shop", &["all"])], false);
     world.login().remember_apps(&two).unwrap();
     world.sync(

@@ -266,7 +266,7 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             Answer::Backup(file, length)
         }
         Order::Apps => change_apps(context, AppChange::None)?,
-        Order::ChangeApp(command) => change_apps(context, AppChange::OperatorCommand(&command))?,
+        Order::ChangeApp(command) => change_apps(context, AppChange::Command(&command))?,
         Order::ApplyTables => change_apps(context, AppChange::Apply)?,
         Order::ApplyAsSeen(seen) => {
             reload(context, Some(seen)).await?;
