@@ -241,6 +241,188 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     );
 }
 
+/// A run of `dta` at a terminal.
+fn attended(root: &Path, line: &str) -> Pty {
+    let place = Place {
+        directory: root,
+        environment: &[("DTA_SOCKET", "run/dta/east/operator.sock")],
+        term: "dumb",
+    };
+    Pty::start(place, &Vec::from_iter(line.split(' ')))
+}
+
+/// Gives the login's request up, and writes another with the same key to the file `request`.
+fn ask_anew(root: &Path, arguments: &str) {
+    let _ = fs::remove_file(root.join("etc/dta/login/request.txt"));
+    typed(
+        root,
+        &format!("login request {arguments} --root . >request"),
+    )
+    .ok();
+}
+
+fn set_policy(root: &Path, text: &str) {
+    fs::write(root.join("policy"), text).unwrap();
+    typed(root, "customer policy set shop --file policy").ok();
+}
+
+#[test]
+fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted() {
+    let directory = directory();
+    let root = directory.path();
+    let dta = |line: &str| typed(root, line);
+    let _east = trial(root, "east");
+    let policy = || json(dta("customer policy show shop --json"));
+    let accept = "customer accept request --name shop";
+    ask_anew(root, "https://a.example --customer shop --permit-days 31");
+    dta(&format!("{accept} --yes")).ok();
+    set_policy(root, "permit_window_days = 31\nmax_batch = 7");
+
+    for (arguments, asked, before) in [
+        (
+            "https://a.example --customer shop --permit-days 31",
+            "replies      always sealed to the caller",
+            "not always sealed",
+        ),
+        (
+            "https://a.example --customer shop --permit-days 1",
+            "permits      for today only",
+            "for up to 31 days, today included",
+        ),
+        (
+            "https://b.example --customer shop --permit-days 1",
+            "address      https://b.example",
+            "https://a.example",
+        ),
+        (
+            "https://b.example --customer mall --permit-days 1",
+            "name         shop, though it calls itself mall",
+            "shop",
+        ),
+    ] {
+        ask_anew(root, arguments);
+        let (difference, in_force) = (format!("{asked}\n    until now  {before}\n"), policy());
+        let unasked = dta(accept);
+        assert_eq!(unasked.stdout, "");
+        let shown = unasked.failed(2);
+        assert!(shown.contains(&difference), "{shown}");
+        assert_eq!(shown.matches("until now").count(), 1, "{shown}");
+
+        let mut declined = attended(root, accept);
+        declined.expect(asked).answer("[y/N] ", "n");
+        let declined = declined.end();
+        assert!(declined.code == 4 && !declined.stdout.contains("LOGIN ANSWER"));
+        assert_eq!(policy(), in_force);
+
+        let mut agreed = attended(root, accept);
+        agreed.answer("[y/N] ", "y").expect("LOGIN ANSWER");
+        assert_eq!(agreed.end().code, 0);
+        assert!(dta(accept).stderr.contains("nothing is changed"));
+    }
+    let granted = policy();
+    assert_eq!(granted["permit_window_days"], 1);
+    assert_eq!(granted["require_sealed"].as_array().unwrap().len(), 3);
+    assert_eq!(granted["max_batch"], 7);
+
+    // An earlier release kept no copy of the request. A script still gets its answer, and a person is asked.
+    fs::remove_file(root.join("etc/dta/east/shop.request")).unwrap();
+    let repeated = dta(accept);
+    assert!(repeated.stderr.contains("not on record"), "{repeated:?}");
+    assert!(repeated.ok().contains("LOGIN ANSWER"));
+    let mut asked = attended(root, accept);
+    asked.expect("not on record").answer("[y/N] ", "n");
+    assert_eq!(asked.end().code, 4);
+
+    fs::remove_file(root.join("etc/dta/login/customer.key")).unwrap();
+    ask_anew(root, "https://b.example --customer mall --permit-days 1");
+    let refusal = dta(&format!("{accept} --yes")).failed(6);
+    assert!(refusal.contains("with another signing key"), "{refusal}");
+}
+
+#[test]
+fn a_request_that_the_d_ta_would_not_serve_gets_no_answer() {
+    let directory = directory();
+    let root = directory.path();
+    let dta = |line: &str| typed(root, line);
+    let _east = trial(root, "east");
+    let is_refused = |name: &str, why: &str| {
+        let ran = dta(&format!("customer accept request --name {name} --yes"));
+        assert_eq!(ran.stdout, "");
+        let refusal = ran.failed(6);
+        assert!(refusal.contains(why), "{refusal}");
+    };
+    ask_anew(root, "https://a.example --customer shop");
+    dta("customer accept request --yes").ok();
+
+    dta("customer suspend shop").ok();
+    is_refused("shop", "the customer shop is suspended");
+    dta("customer resume shop").ok();
+    set_policy(root, "operations = ['client-share', 'server-share']");
+    is_refused("shop", "forbids time-permit");
+    let shop = json(dta("customer show shop --json"));
+    let keyid = shop["signing_keys"][0]["keyid"].as_str().unwrap();
+    dta(&format!("customer key revoke shop {keyid}")).ok();
+    is_refused("shop", "is revoked");
+
+    let key = "etc/dta/login/customer.key";
+    fs::remove_file(root.join(key)).unwrap();
+    ask_anew(root, "https://a.example --customer mall");
+    let key = client::config::read_signing_key(&root.join(key)).unwrap();
+    fs::write(root.join("mall.pub"), key.verifying_key().to_pem()).unwrap();
+    dta("customer add mall --key mall.pub --role enrol").ok();
+    is_refused("mall", "lacks the role permit");
+}
+
+#[test]
+fn a_start_that_was_interrupted_invites_the_first_administrator_and_a_finished_one_nobody() {
+    let directory = directory();
+    let root = directory.path();
+    let dta = |line: &str| typed(root, line);
+    let _dtas = ["east", "west"].map(|name| trial(root, name));
+    ask_anew(root, &format!("http://localhost:{}", free_port()));
+    for name in ["east", "west"] {
+        let socket = format!("run/dta/{name}/operator.sock");
+        dta(&format!(
+            "customer accept request --yes --socket {socket} >{name}"
+        ))
+        .ok();
+    }
+    let flags = format!("--root . --console http://localhost:{}", free_port());
+    let begin = format!("login start east west {flags}");
+    dta(&format!("{begin} --admin alice --yes")).failed(WAITING);
+
+    // As if it had been killed before its last file. West stays, so nobody may be asked whether east is all.
+    fs::remove_file(root.join("etc/dta/login/console.toml")).unwrap();
+    let mut resumed = attended(root, &format!("login start east --single-dta {flags}"));
+    resumed.expect("Answers no longer change").expect("west at");
+    assert_eq!(resumed.end().code, WAITING);
+
+    let _login = start(root, "login", ["verifier", "portal", "console"]);
+    let user = |line: &str| dta(&format!("user {line} --config etc/dta/login/verifier.toml"));
+    wait_for("the lists", || user("status").code == 0);
+    let mut last = attended(root, &begin);
+    last.answer("first administrator: ", "alice")
+        .expect("Give this invitation only to alice");
+    assert_eq!(last.end().code, 0);
+
+    let invites_nobody = || {
+        let mut again = attended(root, &begin);
+        again.expect("The login is set up, so this command has invited nobody");
+        again.expect("dta user add NAME --group admins");
+        assert_eq!(again.end().code, 0);
+        let other = json(dta(&format!("{begin} --admin mallory --json")));
+        assert_eq!(other["invitation"], Value::Null);
+        assert_eq!(json(user("list --json")).as_array().unwrap().len(), 1);
+    };
+    invites_nobody();
+    // A login that is in use stays set up, even without an administrator.
+    user("invite alice >invitation").ok();
+    write_private(&root.join("pin"), "904711");
+    dta("device enroll --invitation invitation --device alice.device --pin-file pin").ok();
+    user("set alice --remove-group admins").ok();
+    invites_nobody();
+}
+
 #[test]
 fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() {
     let directory = directory();
@@ -266,6 +448,8 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     let mut second = found();
     second.expect("It is set up in");
     second.answer("holder 1: ", "ann.pub").expect("error: ");
+    second.answer("holder 1: ", "ann");
+    second.answer("ann.holder.pub exists already. Use that key? [y/N] ", "n");
     second.answer("holder 1: ", "ann.holder.pub");
     second
         .answer("holder 2", "ben.holder.pub")
@@ -292,6 +476,17 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
         other.contains("east-plan.toml holds another plan"),
         "{other}"
     );
+
+    let mut overtaken = found();
+    overtaken.expect("by this plan? [y/N] ");
+    let plan = fs::read_to_string(root.join("east-plan.toml")).unwrap();
+    let weaker = plan.replace("\nm = 2", "\nm = 1");
+    assert_ne!(weaker, plan);
+    fs::write(root.join("east-plan.toml"), weaker).unwrap();
+    overtaken.type_line("y");
+    overtaken.expect("east-plan.toml has changed since it was shown");
+    assert_eq!(overtaken.end().code, 6);
+    fs::write(root.join("east-plan.toml"), plan).unwrap();
 
     let mut third = found();
     third.answer("by this plan? [y/N] ", "y");

@@ -4,13 +4,15 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::conflict;
+use base::files::{self, Privacy};
+use base::time::unix_seconds;
 use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::screens::{print_hash, print_wrapped};
 use ceremony::terminal::{console, print_json};
-use control::operator::{CustomerListReply, CustomerReport, Op, SigningKeyReport};
+use control::operator::{CustomerListReply, CustomerReport, Op};
 use quorum::Version1;
-use state::{CustomerId, Operation, Policy};
-use wire::api::{Role, Suite};
+use state::{CustomerId, Operation, PermitWindow, Policy};
+use wire::api::{CustomerStatus, Role, Suite};
 
 use super::steps;
 use crate::install::certificate::{certificates_in, has_unknown_issuer};
@@ -21,8 +23,8 @@ const ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Re
 
 /// Show what a login asks for, register it as a customer, and print the answer for it.
 ///
-/// The answer holds no secret. Run again, the command prints the same answer. It changes nothing then, unless the
-/// customer has the default policy: it takes that for a run that was stopped halfway, and asks again.
+/// The answer holds no secret. Run again, the command prints the same answer. If the request differs from what is in
+/// force, the command shows the difference and asks first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta customer accept login.request > east.answer")]
 pub(crate) struct AcceptArgs {
@@ -35,7 +37,7 @@ pub(crate) struct AcceptArgs {
     /// The certificate of the proxy's private CA, for the answer [default: the one that setup has made, if any].
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Register the customer without asking.
+    /// Accept the request without asking, even if it changes what is in force.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -83,52 +85,44 @@ pub(crate) fn accept(args: &AcceptArgs) -> Result {
     Ok(())
 }
 
+/// Returns the customer once all that the request asks for is in force.
 fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result<CustomerReport> {
     let (socket, key) = (&args.socket, request.signing_key()?);
     let name = args.name.as_ref().unwrap_or(&request.customer).to_string();
-    let has_key = |customer: &CustomerReport| {
-        let mut keys = customer.signing_keys.iter();
-        keys.any(|one| one.keyid == key.keyid() && !one.revoked)
+    let show = || socket.call::<CustomerReport>(Op::CustomerShow { name: name.clone() });
+    // The registry has no place for the login's address, so a copy of the accepted request remembers it.
+    let copy = site.map(|site| site.etc(&format!("{name}.request")));
+    let accepted = copy.as_deref();
+    let accepted = accepted.and_then(|file| steps::read(file, Request::from_armour).ok());
+
+    let is_new = !is_registered(socket, &name, &key.keyid())?;
+    let in_force = match is_new {
+        true => None,
+        false => Some(serving_policy(show()?, &key.keyid())?),
     };
-    let all = socket
-        .call::<CustomerListReply>(Op::CustomerList {})?
-        .customers;
-    let earlier = all.iter().find(|customer| has_key(customer));
-    if let Some(CustomerReport { name: owner, .. }) = earlier {
-        let report: CustomerReport = socket.call(Op::CustomerShow {
-            name: owner.clone(),
-        })?;
-        if *owner != name {
-            return Err(conflict(format!(
-                "this request's key belongs to the customer {owner}"
-            ))
-            .remedy_is(format!("if that is this login, pass --name {owner}")));
-        }
-        // With the default policy and these roles, an earlier run was stopped halfway. All else is the operator's.
-        let has_roles = |key: &SigningKeyReport| ROLES.iter().all(|role| key.roles.contains(role));
-        if report.policy != Some(Policy::default()) || !report.signing_keys.iter().all(has_roles) {
-            console::say(&format!(
-                "This login is the customer {name} already, and nothing is changed."
-            ));
-            return Ok(report);
-        }
-        print_wrapped(
-            "note: ",
-            &format!("The customer {name} exists with this key. Accepting changes its policy."),
-        );
-    } else if all.iter().any(|customer| customer.name == name) {
-        return Err(conflict(format!("another customer is called {name}"))
-            .remedy_is("choose a name for this one with --name"));
+    let changes_policy = in_force
+        .as_ref()
+        .is_none_or(|policy| *policy != granting(request, policy.clone()));
+    if !changes_policy && accepted.as_ref() == Some(request) {
+        console::say(&format!(
+            "This login is the customer {name} already, and nothing is changed."
+        ));
+        return show();
     }
 
-    describe(request, &name)?;
-    let question = "Has the login's operator read the same words to you, and do you accept?";
+    describe(request, &name, accepted.as_ref(), in_force.as_ref())?;
+    // Without a copy, the request may well be the one that was accepted. A script may repeat that without --yes.
+    let may_be_repeated = !changes_policy && accepted.is_none();
+    if may_be_repeated && !args.yes && !console::can_ask() {
+        return show();
+    }
     steps::confirm(
         args.yes,
-        question,
+        "Has the login's operator read the same words to you, and do you accept?",
         "the same command asks again; if the words differ, ask for the request again",
     )?;
-    if earlier.is_none() {
+
+    if is_new {
         socket.call::<CustomerReport>(Op::CustomerAdd {
             name: name.clone(),
             key_pem: key.to_pem(),
@@ -137,40 +131,142 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
             lift_key_pem: None,
         })?;
     }
-    let policy = Policy {
-        permit_window_days: request.permit_window_days,
-        require_sealed: Operation::ALL.into(),
-        ..Policy::default()
-    };
-    let name = || name.clone();
-    socket.call::<CustomerReport>(Op::PolicySet {
-        name: name(),
-        policy,
-    })?;
-    console::say(&format!("The customer {} is registered.", name()));
-    // No earlier backup has the new master key. The answer is due whether or not this one succeeds.
-    if site.is_none_or(|site| steps::back_up(site).is_err()) {
+    // Another operator may have changed the customer while the question was open.
+    let policy = serving_policy(show()?, &key.keyid())?;
+    let granted = granting(request, policy.clone());
+    if granted != policy {
+        socket.call::<CustomerReport>(Op::PolicySet {
+            name: name.clone(),
+            policy: granted,
+        })?;
+    }
+    console::say(&format!("The customer {name} is registered."));
+    // The answer is due whether or not the copy and the backup succeed.
+    if let Some(file) = &copy
+        && let Err(error) = files::replace(file, request.to_armour().as_bytes(), Privacy::Public)
+    {
+        let warning = format!("no copy of the request is kept to compare the next with: {error}");
+        print_wrapped("warning: ", &warning);
+    }
+    // No earlier backup has the new master key, or the new policy.
+    if changes_policy && site.is_none_or(|site| steps::back_up(site).is_err()) {
         steps::ask_for_backup();
     }
-    socket.call(Op::CustomerShow { name: name() })
+    show()
 }
 
-fn describe(request: &Request, name: &str) -> Result {
-    let (issuer, days) = (request.issuer.as_str(), request.permit_window_days.days());
-    print_wrapped(
-        "",
-        &format!("The login at {issuer} asks to become a customer."),
-    );
-    let roles = ROLES.map(|role| role.to_string()).join(", ");
-    for (label, text) in [
-        ("name", name.to_owned()),
-        ("signing key", request.signing_key()?.keyid()),
-        ("roles", roles),
-        ("permits", format!("for up to {days} days, today included")),
-        ("replies", "always sealed to the caller".to_owned()),
-    ] {
-        print_wrapped(&format!("  {label:<13}"), &text);
+/// Whether the customer `name` exists. Refuses a name or a key that belongs to another customer.
+fn is_registered(socket: &SocketArgs, name: &str, keyid: &str) -> Result<bool> {
+    let CustomerListReply { customers } = socket.call(Op::CustomerList {})?;
+    let has_key = |one: &&CustomerReport| one.signing_keys.iter().any(|key| key.keyid == keyid);
+    match customers.iter().find(has_key) {
+        Some(owner) if owner.name == name => Ok(true),
+        Some(CustomerReport { name: owner, .. }) => Err(conflict(format!(
+            "this request's key belongs to the customer {owner}"
+        ))
+        .remedy_is(format!("if that is this login, pass --name {owner}"))),
+        None if customers.iter().any(|one| one.name == name) => Err(conflict(format!(
+            "another customer is called {name}, with another signing key"
+        ))
+        .remedy_is("choose a name for this one with --name")),
+        None => Ok(false),
     }
+}
+
+/// The customer's policy, if the D-TA serves this key as a login needs it. A request lifts no block that an operator
+/// has set.
+fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
+    const NEW_KEY: &str = "ask the login's operator for a request with a new key, and accept that under another --name";
+    let (name, policy) = (customer.name, customer.policy.unwrap_or_default());
+    let now = unix_seconds();
+    let key = customer.signing_keys.iter().find(|key| {
+        key.keyid == keyid
+            && !key.revoked
+            && key.not_before.is_none_or(|from| from <= now)
+            && key.not_after.is_none_or(|until| now < until)
+    });
+    let refusal = |what: String, remedy: &str| {
+        Err(conflict(format!("{what}, so the request gets no answer")).remedy_is(remedy))
+    };
+    let Some(key) = key else {
+        let what = format!("this key of the customer {name} is revoked or not valid now");
+        return refusal(what, NEW_KEY);
+    };
+    if let Some(role) = ROLES.iter().find(|role| !key.roles.contains(role)) {
+        let what = format!("this key of the customer {name} lacks the role {role}");
+        return refusal(what, NEW_KEY);
+    }
+    if customer.status == CustomerStatus::Suspended {
+        let remedy = format!("to serve it again, run `dta customer resume {name}`");
+        return refusal(format!("the customer {name} is suspended"), &remedy);
+    }
+    if let Some(operation) = Operation::ALL.iter().find(|one| !policy.allows(**one)) {
+        let what = format!("the policy of the customer {name} forbids {operation}");
+        let remedy =
+            format!("to allow it, add it to `operations` with `dta customer policy set {name}`");
+        return refusal(what, &remedy);
+    }
+    Ok(policy)
+}
+
+/// `policy` with what a request decides. All other settings are the operator's.
+fn granting(request: &Request, policy: Policy) -> Policy {
+    Policy {
+        permit_window_days: request.permit_window_days,
+        require_sealed: Operation::ALL.into(),
+        ..policy
+    }
+}
+
+/// Shows all that the request asks for. Under each line that accepting would change, it shows what holds until then.
+fn describe(
+    request: &Request,
+    name: &str,
+    accepted: Option<&Request>,
+    in_force: Option<&Policy>,
+) -> Result {
+    // No `..`, so that a new member of a request cannot be forgotten here.
+    let Request {
+        v: Version1,
+        customer,
+        issuer,
+        key: _,
+        permit_window_days,
+    } = request;
+    let issuer = issuer.as_str();
+    let heading = match in_force {
+        None => format!("The login at {issuer} asks to become a customer."),
+        Some(_) => format!("The login at {issuer} asks with the key of the customer {name}."),
+    };
+    print_wrapped("", &heading);
+
+    let line = |label: &str, asked: &str, before: Option<&str>| {
+        print_wrapped(&format!("  {label:<13}"), asked);
+        if let Some(before) = before.filter(|before| *before != asked) {
+            print_wrapped("    until now  ", before);
+        }
+    };
+    let named = |proposed: &CustomerId| match proposed.as_str() == name {
+        true => name.to_owned(),
+        false => format!("{name}, though it calls itself {proposed}"),
+    };
+    let permits = |window: PermitWindow| match window.days() {
+        1 => "for today only".to_owned(),
+        days => format!("for up to {days} days, today included"),
+    };
+    if in_force.is_some() {
+        let before = accepted.map_or("not on record", |earlier| earlier.issuer.as_str());
+        line("address", issuer, Some(before));
+    }
+    let before = in_force.and(accepted).map(|one| named(&one.customer));
+    line("name", &named(customer), before.as_deref());
+    line("signing key", &request.signing_key()?.keyid(), None);
+    line("roles", &ROLES.map(|it| it.to_string()).join(", "), None);
+    let before = in_force.map(|policy| permits(policy.permit_window_days));
+    line("permits", &permits(*permit_window_days), before.as_deref());
+    let is_lax = in_force.is_some_and(|it| it.require_sealed != Operation::ALL.into());
+    let before = is_lax.then_some("not always sealed");
+    line("replies", "always sealed to the caller", before);
     print_hash("sha256", &request.hash().0);
     Ok(())
 }

@@ -235,6 +235,7 @@ impl<'a> Founding<'a> {
                 Err(_) => files::create(&self.plan, &text, Privacy::Public)?,
             }
         }
+        let plan = fs::read(&self.plan).ok();
         let check = Dta::new("ceremony check")?.arg(&self.plan);
         check.run(self.site)?;
         print_wrapped(
@@ -248,7 +249,17 @@ impl<'a> Founding<'a> {
             "`dta found {}` asks again; for another plan, edit or remove {shown} first",
             self.site.name
         );
-        steps::confirm(self.args.yes, "Found the D-TA by this plan?", &otherwise)
+        steps::confirm(self.args.yes, "Found the D-TA by this plan?", &otherwise)?;
+        // The ceremony reads the file again, and the question may have been open for long.
+        if fs::read(&self.plan).ok() != plan {
+            return Err(
+                conflict(format!("{shown} has changed since it was shown")).remedy_is(format!(
+                    "run `dta found {}`, which shows it as it is now",
+                    self.site.name
+                )),
+            );
+        }
+        Ok(())
     }
 
     fn draft(&self, has_flags: bool) -> Result<Vec<u8>> {
@@ -300,7 +311,12 @@ impl<'a> Founding<'a> {
                 _ if typed.is_empty() && !holders.is_empty() => return Ok(holders),
                 _ if typed.is_empty() => {}
                 Ok(name) if !typed.contains('.') && !Path::new(&typed).is_file() => {
-                    if console::ask_yes(&format!("Make a key for {name} on this machine?"))? {
+                    let public = public_path(Path::new(""), &name);
+                    let question = match public.exists() {
+                        true => format!("{} exists already. Use that key?", public.display()),
+                        false => format!("Make a key for {name} on this machine?"),
+                    };
+                    if console::ask_yes(&question)? {
                         holders.push(self.new_holder(&name, None)?);
                     }
                 }
@@ -315,7 +331,10 @@ impl<'a> Founding<'a> {
     /// Returns the public file. An earlier run may have made it.
     fn new_holder(&self, name: &HolderName, passphrase: Option<&PathBuf>) -> Result<PathBuf> {
         let public = public_path(Path::new(""), name);
-        if !public.exists() {
+        if public.exists() {
+            let note = format!("{name} keeps the key in {}.", public.display());
+            print_wrapped("note: ", &note);
+        } else {
             let new = Dta::new("holder new")?.arg(name.as_str());
             new.with("--passphrase-file", passphrase).run(self.site)?;
         }

@@ -81,7 +81,10 @@ pub(super) fn request(args: &RequestArgs) -> Result {
     let earlier = steps::read(&file, Request::from_armour)?;
     if earlier != request {
         let (issuer, customer) = (earlier.issuer.as_str(), &earlier.customer);
-        let what = format!("this login has made another request, for {issuer} as {customer}");
+        let days = earlier.permit_window_days.days();
+        let what = format!(
+            "this login has made another request, for {issuer} as {customer}, with --permit-days {days}"
+        );
         return Err(conflict(what).remedy_is(match is_set_up {
             true => "for a second login on this machine, pass another --name".to_owned(),
             false => format!("to give that one up, remove {}", file.display()),

@@ -33,7 +33,8 @@ const ADMINISTRATOR: Needed = Needed {
 
 /// Take the D-TAs' answers, set up and start the login with its console, and invite the first administrator.
 ///
-/// It asks for whatever the flags do not say. If it stops, run it again: it goes on where it was.
+/// It asks for whatever the flags do not say. If it stops, run it again: it goes on where it was. Once the
+/// first administrator is invited, it invites nobody else.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta login start east.answer west.answer\n  \
@@ -77,20 +78,16 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     }
     let request = steps::read(&site.etc(REQUEST_FILE), Request::from_armour)?;
     let answers = read_answers(args, &request)?;
-    let admin = ask(
-        args.admin.clone(),
-        "user name of the first administrator: ",
-        ADMINISTRATOR,
-        |text| {
-            Some(text.to_owned())
-                .filter(|it| !it.is_empty())
-                .ok_or("type a name".to_owned())
-        },
-    )?;
-
-    // Setup writes the console's file last.
-    if site.etc("console.toml").exists() {
-        expect_the_same(&site, &answers)?;
+    // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
+    let is_pinned = site.etc("verifier.toml").exists();
+    let admin = match is_pinned {
+        true => args.admin.clone(),
+        false => Some(ask_for_admin(args.admin.clone())?),
+    };
+    if is_pinned {
+        describe_pinned(&site, &answers)?;
+    }
+    if is_pinned && site.etc("console.toml").exists() {
         print_wrapped(
             "",
             &format!(
@@ -100,18 +97,20 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
         );
     } else {
         let console = Console::of(&args.console, &request.issuer)?;
-        heading(1, 4, "the D-TAs");
-        describe(&answers);
-        let question = "Has each D-TA's operator read the same words to you, and are these all?";
-        steps::confirm(
-            args.yes,
-            question,
-            "the same command asks again; if the words differ, ask for that answer again",
-        )?;
+        if !is_pinned {
+            heading(1, 4, "the D-TAs");
+            describe(&answers);
+            steps::confirm(
+                args.yes,
+                "Has each D-TA's operator read the same words to you, and are these all?",
+                "the same command asks again; if the words differ, ask for that answer again",
+            )?;
+            write_customer(&site, &answers)?;
+        }
         heading(2, 4, "this machine");
         let login = Login {
             issuer: &request.issuer,
-            customer: &write_customer(&site, &answers)?,
+            customer: &site.etc("customer.toml"),
             console: Some(&console),
         };
         setup::set_up(&site, &args.login, &args.listener, &login).map_err(about_the_answers)?;
@@ -135,8 +134,17 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     )?;
     steps::check(&site, &["warn", "fail"])?;
     heading(4, 4, "the first administrator");
-    let invitation = invite(&Config::read(&config)?, &admin)?;
-    announce(&site, &request.issuer, &admin, invitation)
+    let first = first_administrator(&Config::read(&config)?, admin)?;
+    announce(&site, &request.issuer, &first)
+}
+
+fn ask_for_admin(given: Option<String>) -> Result<String> {
+    let prompt = "user name of the first administrator: ";
+    ask(given, prompt, ADMINISTRATOR, |text| {
+        Some(text.to_owned())
+            .filter(|it| !it.is_empty())
+            .ok_or("type a name".to_owned())
+    })
 }
 
 /// The usual remedy is to edit `customer.toml`, which the next run would write anew.
@@ -185,8 +193,7 @@ fn read_answers(args: &StartArgs, request: &Request) -> Result<Vec<(Answer, DtaP
 
 fn describe(answers: &[(Answer, DtaPins)]) {
     for (answer, dta) in answers {
-        let address = &dta.endpoint.public_authority;
-        print_wrapped("", &format!("{} at https://{address}", dta.name));
+        print_wrapped("", &name_and_address(dta));
         if answer.trial {
             print_wrapped("TRIAL: ", TRIAL);
         }
@@ -196,11 +203,7 @@ fn describe(answers: &[(Answer, DtaPins)]) {
 
 /// Writes `customer.toml` and its certificates as setup would copy them. Until setup has begun, other answers may replace
 /// them.
-fn write_customer(site: &Site, answers: &[(Answer, DtaPins)]) -> Result<PathBuf> {
-    let path = site.etc("customer.toml");
-    if site.etc("verifier.toml").exists() {
-        return expect_the_same(site, answers).map(|()| path);
-    }
+fn write_customer(site: &Site, answers: &[(Answer, DtaPins)]) -> Result {
     let mut tables = Vec::new();
     for (at, (answer, dta)) in answers.iter().enumerate() {
         let mut table = answer.table()?;
@@ -219,66 +222,113 @@ fn write_customer(site: &Site, answers: &[(Answer, DtaPins)]) -> Result<PathBuf>
         ("key_file".to_owned(), "customer.key".into()),
         ("dta".to_owned(), tables.into()),
     ]);
-    files::replace(&path, file.to_string().as_bytes(), Privacy::Public)?;
-    Ok(path)
+    let path = site.etc("customer.toml");
+    Ok(files::replace(
+        &path,
+        file.to_string().as_bytes(),
+        Privacy::Public,
+    )?)
 }
 
-fn expect_the_same(site: &Site, answers: &[(Answer, DtaPins)]) -> Result {
-    let pinned = client::Config::load(&site.etc("customer.toml")).map_err(failure::config)?;
+/// Shows the D-TAs that an earlier run has pinned. Answers no longer change them, so nobody is asked about the answers.
+fn describe_pinned(site: &Site, answers: &[(Answer, DtaPins)]) -> Result {
+    let path = site.etc("customer.toml");
+    let pinned = client::Config::load(&path).map_err(failure::config)?;
     let is_pinned = |dta: &DtaPins| pinned.dtas.iter().any(|one| one.authority == dta.authority);
-    match answers.iter().find(|(_, dta)| !is_pinned(dta)) {
-        None => Ok(()),
-        Some((_, dta)) => Err(conflict(format!(
+    if let Some((_, dta)) = answers.iter().find(|(_, dta)| !is_pinned(dta)) {
+        return Err(conflict(format!(
             "this login was set up without that D-TA {}; nothing was changed",
             dta.name
         ))
-        .remedy_is("add a D-TA with `dta request split` (docs/availability.md)")),
+        .remedy_is("add a D-TA with `dta request split` (docs/availability.md)"));
     }
+    let heading = format!(
+        "Answers no longer change this login's D-TAs. They are in {}:",
+        path.display()
+    );
+    print_wrapped("", &heading);
+    for dta in &pinned.dtas {
+        print_wrapped("  ", &name_and_address(dta));
+    }
+    Ok(())
 }
 
-/// Returns the invitation, or `None` for an administrator who has logged in already.
-fn invite(config: &Config, name: &str) -> Result<Option<String>> {
+fn name_and_address(dta: &DtaPins) -> String {
+    format!("{} at https://{}", dta.name, dta.endpoint.public_authority)
+}
+
+/// What a run has done about the first administrator.
+enum First {
+    Invited {
+        name: String,
+        url: String,
+    },
+    /// This administrator has logged in already.
+    Enrolled(String),
+    /// The login is past its first invitation, and the run has invited nobody.
+    Past,
+}
+
+/// Invites the first administrator, or replaces that invitation while nobody has used it. `name` is the one that the
+/// operator has given so far.
+fn first_administrator(config: &Config, name: Option<String>) -> Result<First> {
+    let users: Vec<Owner> = login_cli::ask(config, &Order::List)?;
+    let is_admin = |one: &Owner| one.user.is_in(ADMINISTRATORS);
+    let has_logged_in = |one: &Owner| one.devices.iter().any(|it| it.last_login.is_some());
+    let is_in_use = users.iter().any(has_logged_in);
+    let is_first_run = !is_in_use && !users.iter().any(is_admin);
+    if name.is_none() && !is_first_run {
+        return Ok(First::Past);
+    }
+    let name = ask_for_admin(name)?;
+    let known = match login_cli::ask::<Owner>(config, &Order::Show(name.clone())) {
+        Err(error) if error.exit() == Exit::Refused => None,
+        shown => Some(shown?),
+    };
     let delivery = Delivery {
         life: INVITATION_LIFE,
         by_mail: false,
     };
-    let order = match login_cli::ask(config, &Order::Show(name.to_owned())) {
-        Err(error) if error.exit() == Exit::Refused => {
+    let order = match known {
+        None if is_first_run => {
             let person = Person {
-                name: name.to_owned(),
+                name: name.clone(),
                 groups: Some(vec![ADMINISTRATORS.to_owned()]),
                 ..Person::default()
             };
             Order::Add(person, delivery)
         }
-        Err(error) => return Err(error),
-        Ok(Owner { user, .. }) if !user.is_in(ADMINISTRATORS) => {
+        Some(user) if !is_admin(&user) => {
             return Err(
                 conflict(format!("{name} is a user already, and no administrator")).remedy_is(
                     format!("run `dta user set NAME --add-group {ADMINISTRATORS}`"),
                 ),
             );
         }
-        Ok(Owner { devices, .. }) if devices.iter().any(|one| one.last_login.is_some()) => {
-            return Ok(None);
-        }
-        Ok(_) => {
+        Some(admin) if has_logged_in(&admin) => return Ok(First::Enrolled(name)),
+        Some(_) if !users.iter().any(|one| is_admin(one) && has_logged_in(one)) => {
             console::say(&format!(
                 "Any earlier invitation of {name} no longer works."
             ));
-            Order::Invite(name.to_owned(), delivery)
+            Order::Invite(name.clone(), delivery)
         }
+        _ => return Ok(First::Past),
     };
     let outcome: Outcome = login_cli::ask(config, &order)?;
     let url = outcome.invitations.into_iter().find_map(|one| one.url);
     let url = url.ok_or_else(|| failed("the verifier has made no invitation"))?;
-    Ok(Some(url.0.to_string()))
+    let url = url.0.to_string();
+    Ok(First::Invited { name, url })
 }
 
-fn announce(site: &Site, issuer: &Origin, admin: &str, invitation: Option<String>) -> Result {
+fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
     let address = login_console::Config::read(&site.etc("console.toml"))?.url;
     let (issuer, url) = (issuer.as_str(), address.as_str());
     if site.is_quiet {
+        let invitation = match first {
+            First::Invited { url, .. } => Some(url),
+            First::Enrolled(_) | First::Past => None,
+        };
         return print_json(
             &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation }),
         );
@@ -299,11 +349,21 @@ fn announce(site: &Site, issuer: &Origin, admin: &str, invitation: Option<String
             &format!("Browsers and applications must trust {}.", ca.display()),
         );
     }
-    match invitation {
-        Some(invitation) => console::say(&format!(
-            "\nGive this invitation only to {admin}, who opens it within three days and chooses a PIN:\n\n  {invitation}"
-        )),
-        None => console::say(&format!("{admin} has enrolled already.")),
+    match first {
+        First::Invited { name, url } => {
+            console::say(&format!(
+                "\nGive this invitation only to {name}, who opens it within three days and chooses a PIN:\n\n  {url}"
+            ));
+            return Ok(());
+        }
+        First::Enrolled(name) => console::say(&format!("{name} has enrolled already.")),
+        First::Past => {}
     }
+    console::say(&format!(
+        "\nThe login is set up, so this command has invited nobody. To invite somebody:\n\n  \
+         dta user add NAME                 a new user\n  \
+         dta user add NAME --group {ADMINISTRATORS}  a new administrator\n  \
+         dta user invite NAME              a user who exists"
+    ));
     Ok(())
 }
