@@ -3,7 +3,7 @@
 # a URL of PostgreSQL, or `sqlite`. So every check of that script holds after the moves.
 set -efuo pipefail
 if [ "$1" = verifier ]; then
-  # The script's last check puts a login.db in place by hand.
+  # The script's checks of backups put a login.db in place by hand.
   sed -i '/^database\./d' login/verifier.toml
   if [ ! -e moved ]; then
     touch moved

@@ -1,11 +1,25 @@
 //! Data stored by earlier releases still works: the fixtures in `tests/compat`.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 use sql::harness::Cluster;
 
 use crate::common::process::dta;
+
+/// Each fixture's commit, its kind, and how many checks its script has for it.
+const FIXTURES: [(&str, &str, usize); 9] = [
+    ("89ee70b", "", 11),
+    ("d93f273", "", 11),
+    ("d93f273", "-login", 13),
+    ("1edc691", "", 11),
+    ("1edc691", "-login", 13),
+    ("1edc691", "-group", 25),
+    ("429f07e", "", 11),
+    ("429f07e", "-login", 26),
+    ("429f07e", "-group", 34),
+];
 
 /// Runs a script of `tests/compat` on the program and on files beside it, and returns what it printed. With `moves`,
 /// the login first moves through these databases.
@@ -25,19 +39,10 @@ fn run(script: &str, files: &[&str], moves: Option<&str>) -> String {
     said
 }
 
-/// The fixtures of one kind: those named `COMMIT` and then `kind`.
-fn fixtures(kind: &str) -> Vec<String> {
-    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat")).unwrap();
-    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let is_wanted = |name: &String| {
-        let Some(stem) = name.strip_suffix(".tar.gz") else {
-            return false;
-        };
-        let found = stem.trim_start_matches(|c: char| c.is_ascii_hexdigit());
-        assert!(["", "-login", "-group"].contains(&found), "{name}");
-        found == kind
-    };
-    names.filter(is_wanted).collect()
+/// The fixtures whose names are `COMMIT` and then `kind`, each with its number of checks.
+fn fixtures(kind: &str) -> impl Iterator<Item = (String, usize)> {
+    let of_the_kind = FIXTURES.into_iter().filter(move |(_, one, _)| *one == kind);
+    of_the_kind.map(|(commit, kind, checks)| (format!("{commit}{kind}.tar.gz"), checks))
 }
 
 /// A check that the script skips counts as missing.
@@ -47,37 +52,40 @@ fn holds(script: &str, fixture: &str, moves: Option<&str>, checks: usize) {
     assert_eq!(good, checks, "{fixture} {moves:?}:\n{said}");
 }
 
+#[test]
+fn every_fixture_is_opened_by_a_test() {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat")).unwrap();
+    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    let stored = BTreeSet::from_iter(names.filter(|name| name.ends_with(".tar.gz")));
+    let opened = ["", "-login", "-group"].into_iter().flat_map(fixtures);
+    assert_eq!(stored, opened.map(|(name, _)| name).collect());
+}
+
 // Each kind of fixture has ports of its own, so these three tests can run side by side.
 
 #[test]
 fn everything_that_a_release_stored_opens() {
-    let fixtures = fixtures("");
-    assert!(fixtures.len() >= 3);
-    for fixture in fixtures {
-        holds("open.sh", &fixture, None, 11);
+    for (fixture, checks) in fixtures("") {
+        holds("open.sh", &fixture, None, checks);
     }
 }
 
 #[test]
 fn the_login_of_a_release_opens_and_moves_to_postgres_and_back() {
-    let fixtures = fixtures("-login");
-    assert!(fixtures.len() >= 2);
-    for fixture in fixtures {
+    for (fixture, checks) in fixtures("-login") {
         let [there, and_back] =
             [(); 2].map(|()| Cluster::shared().url(&Cluster::shared().database()));
         let and_back = format!("{and_back} sqlite");
         for moves in [None, Some(&*there), Some(&*and_back)] {
-            holds("open-login.sh", &fixture, moves, 13);
+            holds("open-login.sh", &fixture, moves, checks);
         }
     }
 }
 
 #[test]
 fn the_group_of_a_release_opens_with_its_login_and_its_machines() {
-    let fixtures = fixtures("-group");
-    assert!(!fixtures.is_empty());
-    for fixture in fixtures {
-        holds("open-group.sh", &fixture, None, 25);
+    for (fixture, checks) in fixtures("-group") {
+        holds("open-group.sh", &fixture, None, checks);
     }
 }
 
