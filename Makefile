@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 # The first would put the program for tests in the place of the one for users. The second changes the instruction counts.
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
-.PHONY: help release program package dist book clients demo demo-clean test-tools test-programs test test-login test-login-core test-long fuzz bench lint docs links workflows licences advisories
+.PHONY: help release program package dist book clients demo demo-clean test-tools test-programs test-docs check test test-login test-login-core test-long fuzz bench lint formatting lint-clients clippy docs links workflows licences advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --locked
@@ -51,6 +51,12 @@ test-tools:
 test-programs:
 	cargo test $(CHECKED) --no-run
 
+test-docs:
+	cargo test $(CHECKED) --doc --quiet
+
+check: ## formatting, clippy and the tests that your change can reach (SINCE=COMMIT: the change since that commit)
+	@packaging/scripts/check.py $(SINCE)
+
 test: test-tools program ## every test, and target/release/dta
 	@packaging/scripts/test.sh
 
@@ -79,9 +85,15 @@ bench: ## what the issuing path costs, as ratios within one run
 	@packaging/scripts/prerequisites.sh
 	cargo bench --workspace --locked
 
-lint: ## formatting, clippy, and the linters and type checkers of the packages
+lint: formatting lint-clients clippy ## formatting, clippy, and the linters and type checkers of the packages
+
+formatting:
 	cargo fmt --all --check
+
+lint-clients:
 	@packaging/scripts/clients.sh lint
+
+clippy:
 	cargo clippy $(CHECKED) --all-targets -- -D warnings
 
 docs: ## the API documentation, warnings denied

@@ -26,6 +26,7 @@ mod brought;
 mod bulk;
 mod ceremony_flow;
 mod cheap_keys;
+mod check;
 mod clocks;
 mod compat;
 mod docs;

@@ -1,0 +1,277 @@
+#!/usr/bin/env python3
+"""Runs the checks that a change can reach, and says which it leaves out. `make check` calls it.
+
+Nearly every system test founds and unlocks a D-TA on the way to its subject. So a change reaches a test if the test is
+about the changed code, or about code that calls it. The tables below say that. What they do not know, they do not leave
+out: an unknown path selects everything, and an unknown test module always runs.
+"""
+
+import argparse
+import os
+import re
+import shlex
+import subprocess
+import sys
+import textwrap
+from dataclasses import dataclass, field
+from fnmatch import fnmatch
+from pathlib import Path
+
+# The test programs that are too slow to run whole: each one's folder, and its name in cargo-nextest. A test module is
+# written `NAME` for the first, and `ceremony/NAME` for the second.
+SUITES = {"": ("tests/system/", "dta::system"), "ceremony/": ("ceremony/tests/all/", "ceremony::all")}
+
+LOGIN = "logins guided compat odd_member memory brought::operators install"
+EVERY_CEREMONY = """terminal never_asks scripts hardware_keys any_hsm::whole_path brought::holders ceremony/exits
+    ceremony/verify"""
+FOUNDING = "ceremony_flow dry_pass three_sets share_objects guided ceremony/found ceremony/sets"
+UNLOCKING = "unlock remote_unlock answer seen_log share_objects secrets moments brought::night"
+CHANGES = """reshare reshare_screens reshare_two_hsms remote_reshare paper_names hsm_screens hsm_gone several_hsms
+    answer"""
+JOINING = "splits availability answer"
+ADMIN = "admin admin_terminal three_sets ceremony/admin ceremony/sets"
+RECOVERY = "recover recover_terminal ceremony/recover ceremony/recover_log"
+DRILLS = "drill backup_hsms answer ceremony/drill"
+REHEARSALS = "rehearsals rehearsed_changes"
+# These run for every change. They take the manual at its word, and hold it to the code.
+ALWAYS = "docs formats boundaries"
+# These are about a D-TA's servers and libraries, or have only helpers. No area below reaches them.
+ELSEWHERE = """bounds bulk cheap_keys clocks documents evil_proxy hsm_faults http2 independent key_orders lane
+    limits milagro monitoring negative openapi pages remote_proxy requests rotate rotate_faults sdk sharing state_faults
+    stays_up tickets two_servers whole_path reshare_room ceremony/admin_room ceremony/lost ceremony/machine"""
+
+
+@dataclass(frozen=True)
+class Area:
+    """Paths, and the tests that a change to them reaches."""
+
+    paths: str
+    modules: str = ""
+    # The unit tests of this crate run, and those of all crates that use it.
+    crate: str = ""
+
+
+def ceremony(folder: str, *modules: str) -> Area:
+    return Area(f"ceremony/src/{folder}/*", " ".join([EVERY_CEREMONY, *modules]), "ceremony")
+
+
+AREAS = [
+    Area("*.md docs/images/* packaging/book.toml packaging/scripts/book.py"),
+    Area("docs/ceremony*", "hardware_keys"),
+    Area("docs/signing.md", "logins::outside"),
+    Area("docs/samples/*", "brought::operators tunnel", "dta"),
+    Area("login/core/*", LOGIN, "login"),
+    Area("login/server/*", LOGIN, "login-server"),
+    Area("login/console/*", "logins guided compat", "login-console"),
+    Area("login/page/*", LOGIN, "page"),
+    Area("crates/sql/*", LOGIN, "sql"),
+    Area("src/login_cli/* src/install/* src/registration.rs", LOGIN + " tunnel", "dta"),
+    # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
+    ceremony("found", FOUNDING, "ceremony/found_faults ceremony/found_moments any_hsm tokens", RECOVERY, REHEARSALS),
+    ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS),
+    ceremony("change", CHANGES, "reshare_faults hsm_change_faults tokens any_hsm::largest", JOINING, REHEARSALS),
+    ceremony("join", JOINING, "odd_member logins::group compat"),
+    ceremony("admin", ADMIN, "admin_faults ceremony/admin_kills", FOUNDING, REHEARSALS),
+    ceremony("recover", RECOVERY, "ceremony/recover_kills", REHEARSALS),
+    ceremony("restore", "backup backup_hsms restore_faults forged revocations splits compat", RECOVERY),
+    ceremony("drill", DRILLS),
+    ceremony("rehearse", REHEARSALS, "admin"),
+    ceremony("holder", "share_objects seen_log", FOUNDING),
+    Area("src/audit_cli/*", "audit_files audit_log audit_older audit_reading audit_report audit_witness compat", "dta"),
+    Area("crates/tunnel/*", "tunnel odd_member logins::group brought::customers compat", "tunnel"),
+    Area("clients/python/* clients/javascript/*", "packages"),
+    Area("tests/compat/*", "compat"),
+    Area("packaging/scripts/check.py", "check"),
+    # These only list the test modules.
+    Area("tests/system/main.rs ceremony/tests/all/main.rs"),
+]
+
+TEST = re.compile(r"^( *)#\[(?:tokio::)?test\b.*?\bfn (?P<name>\w+).*?^\1}", re.MULTILINE | re.DOTALL)
+COMMENT = re.compile(r"^ *//.*", re.MULTILINE)
+
+
+@dataclass
+class Reach:
+    """The tests that a change can reach."""
+
+    modules: set[str] = field(default_factory=set)
+    crates: set[str] = field(default_factory=set)
+    # Single tests, by the names of their functions.
+    tests: set[str] = field(default_factory=set)
+    # The paths for which everything has to run.
+    unknown: list[str] = field(default_factory=list)
+
+    def add(self, path: str) -> None:
+        areas = [area for area in AREAS if any(fnmatch(path, pattern) for pattern in area.paths.split())]
+        for area in areas:
+            self.modules.update(area.modules.split())
+            self.crates.update(area.crate.split())
+        if module := module_of(path):
+            self.modules |= with_its_users(module)
+        elif not areas or path.endswith("Cargo.toml"):
+            self.unknown.append(path)
+        if path.startswith("docs/") and path.endswith(".md"):
+            self.add_readers(path)
+
+    def add_readers(self, page: str) -> None:
+        """Adds each test that names the page. If a helper names it, adds all tests of the helper's file."""
+        # A path, and not a sentence that refers to the page.
+        name = re.compile(r'(["/]docs/|")' + re.escape(page.removeprefix("docs/")))
+        for file in git("ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.rs"):
+            code = COMMENT.sub("", Path(file).read_text(encoding="utf-8")) if Path(file).exists() else ""
+            if not name.search(code):
+                continue
+            tests, by_helper = list(TEST.finditer(code)), name.search(TEST.sub("", code))
+            self.tests.update(test["name"] for test in tests if by_helper or name.search(test[0]))
+            if not tests and file.startswith("tests/"):
+                self.add(file)
+
+    def filterset(self) -> str:
+        """The selection in the language of `cargo nextest run -E`."""
+        suites = " | ".join(f"binary_id({binary})" for _, binary in SUITES.values())
+        sets = [f"(rdeps({crate}) - ({suites}))" for crate in sorted(self.crates)]
+        for prefix, (_, binary) in SUITES.items():
+            if names := sorted(name for its, name in map(split, self.modules) if its == prefix):
+                sets.append(f"(binary_id({binary}) & test(/^({'|'.join(names)})::/))")
+        if self.tests:
+            sets.append(f"test(/(^|::)({'|'.join(sorted(self.tests))})$/)")
+        return " | ".join(sets)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("since", nargs="?", help="a commit; by default where this branch left its upstream, or main")
+    parser.add_argument("--dry-run", action="store_true", help="print the commands, and run none")
+    arguments = parser.parse_args()
+    os.chdir(Path(__file__).resolve().parents[2])
+
+    unlisted = unlisted_modules()
+    since = arguments.since or fork_point()
+    changed = git("diff", "-z", "--name-only", "--no-renames", since, "--")
+    changed += git("ls-files", "-z", "--others", "--exclude-standard")
+    if not changed:
+        print(f"Nothing has changed since {since}, so nothing is checked. Name an earlier commit with SINCE=COMMIT.")
+        return 0
+    say(f"changed since {since}", changed)
+    reach = Reach(modules=unlisted | set(ALWAYS.split()))
+    for path in changed:
+        reach.add(path)
+    say("everything runs, because check.py does not know what these reach", reach.unknown)
+    say("these test modules always run, because check.py does not list them", sorted(unlisted))
+
+    commands, left_out = plan(changed, reach)
+    for command in commands:
+        print(f"\n$ {shlex.join(command)}", flush=True)
+        if not arguments.dry_run and subprocess.run(command, check=False).returncode != 0:
+            return 1
+    print("\n== left out; .ci/run has it all")
+    for what, names in left_out.items():
+        say(what, names)
+    return 0
+
+
+def plan(changed: list[str], reach: Reach) -> tuple[list[list[str]], dict[str, list[str]]]:
+    """The commands to run, and what they leave out."""
+    make = ["make", "--no-print-directory"]
+    of_the_gate = ["workflows", "docs", "licences", "advisories", "demo"]
+    if reach.unknown:
+        return [[*make, "lint", "links", "test"]], {"make": of_the_gate}
+    has_rust = any(path.endswith(".rs") for path in changed)
+    is_due = {
+        "test-tools": True,
+        "formatting": True,
+        "links": any(fnmatch(path, "*.md") or path.startswith(("docs/", "packaging/")) for path in changed),
+        # It also checks that page.wasm is built from the page's Rust.
+        "lint-clients": any(not path.endswith((".rs", ".md")) or path.startswith("login/page/") for path in changed),
+        "clippy": has_rust,
+        "test-docs": has_rust,
+        "program": "cheap_keys" in reach.modules,
+    }
+    commands = [
+        [*make, *(target for target in is_due if is_due[target])],
+        ["packaging/scripts/test.sh", "filter", reach.filterset()],
+    ]
+    in_part = {module.partition("::")[0] for module in reach.modules} - reach.modules
+    users = " and ".join(sorted(reach.crates))
+    return commands, {
+        "make": [target for target in is_due if not is_due[target]] + of_the_gate,
+        "tests of crates": [f"all but {users} and the crates that use them" if users else "all"],
+        "test modules": sorted(all_modules() - reach.modules - in_part),
+        "parts of test modules": sorted(in_part),
+    }
+
+
+def fork_point() -> str:
+    for other in ["@{upstream}", "main"]:
+        found = subprocess.run(["git", "merge-base", "HEAD", other], capture_output=True, text=True, check=False)
+        if found.returncode == 0:
+            return found.stdout[:12]
+    return "HEAD"
+
+
+def all_modules() -> set[str]:
+    """The modules that the suites declare, apart from the helpers that they share."""
+    return {
+        prefix + name
+        for prefix, (folder, _) in SUITES.items()
+        for name in re.findall(r"\bmod (\w+)[;{ ]", COMMENT.sub("", Path(folder, "main.rs").read_text()))
+        if name not in ("common", "kills", "shims")
+    }
+
+
+def unlisted_modules() -> set[str]:
+    listed = " ".join([ALWAYS, ELSEWHERE, *(area.modules for area in AREAS)]).split()
+    if gone := sorted({module for module in listed if not sources(module)}):
+        sys.exit(f"error: check.py lists test modules that do not exist: {', '.join(gone)}\ntry: remove them there")
+    return all_modules() - {module.partition("::")[0] for module in listed}
+
+
+def module_of(path: str) -> str | None:
+    """The test module that a file belongs to."""
+    for prefix, (folder, _) in SUITES.items():
+        module = prefix + re.split("[./]", path.removeprefix(folder))[0]
+        if path.startswith(folder) and module in all_modules():
+            return module
+    return None
+
+
+def with_its_users(module: str) -> set[str]:
+    """A test module, and all modules that call its helpers, directly or not."""
+    prefix, name = split(module)
+    others = {other for other in all_modules() if split(other)[0] == prefix}
+    code = {other: "".join(file.read_text(encoding="utf-8") for file in sources(other)) for other in others}
+    found, names = {module}, [name]
+    while names:
+        use = re.compile(rf"\b(crate|super)::(\{{[^;]*\b)?{names.pop()}\b")
+        users = {other for other in others - found if use.search(code[other])}
+        found |= users
+        names += [split(user)[1] for user in users]
+    return found
+
+
+def sources(module: str) -> list[Path]:
+    prefix, name = split(module)
+    place = Path(SUITES[prefix][0], *name.split("::"))
+    return [*place.parent.glob(f"{place.name}.rs"), *place.rglob("*.rs")]
+
+
+def split(module: str) -> tuple[str, str]:
+    """A module's key in SUITES, and its name in that suite."""
+    suite, slash, name = module.rpartition("/")
+    return suite + slash, name
+
+
+def git(*arguments: str) -> list[str]:
+    ran = subprocess.run(["git", *arguments], stdout=subprocess.PIPE, text=True, check=False)
+    if ran.returncode != 0:
+        sys.exit("error: git cannot tell what has changed\ntry: name a commit of this repository with SINCE=COMMIT")
+    return ran.stdout.split("\0")[:-1]
+
+
+def say(what: str, names: list[str]) -> None:
+    if names:
+        print(textwrap.fill(f"{what}: {', '.join(names)}", 120, subsequent_indent="  ", break_on_hyphens=False))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
