@@ -245,7 +245,10 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
 fn attended(root: &Path, line: &str) -> Pty {
     let place = Place {
         directory: root,
-        environment: &[("DTA_SOCKET", "run/dta/east/operator.sock")],
+        environment: &[
+            ("HOME", root.to_str().unwrap()),
+            ("DTA_SOCKET", "run/dta/east/operator.sock"),
+        ],
         term: "dumb",
     };
     Pty::start(place, &Vec::from_iter(line.split(' ')))
@@ -430,13 +433,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
     for name in ["ann", "ben"] {
         typed(root, &format!("holder new {name} --passphrase-file pass")).ok();
     }
-    let home = root.to_str().unwrap();
-    let place = Place {
-        directory: root,
-        environment: &[("HOME", home)],
-        term: "dumb",
-    };
-    let found = || Pty::start(place, &["found", "east", "--root", "."]);
+    let found = || attended(root, "found east --root .");
     let mut first = found();
     first.answer("host name", &format!("localhost:{}", free_port()));
     first
