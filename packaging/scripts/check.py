@@ -21,7 +21,7 @@ from pathlib import Path
 # written `NAME` for the first, and `ceremony/NAME` for the second.
 SUITES = {"": ("tests/system/", "dta::system"), "ceremony/": ("ceremony/tests/all/", "ceremony::all")}
 
-LOGIN = "logins guided compat odd_member memory brought::operators install"
+LOGIN = "logins guided compat::logins odd_member memory brought::operators install"
 EVERY_CEREMONY = """terminal never_asks scripts hardware_keys any_hsm::whole_path brought::holders ceremony/exits
     ceremony/verify"""
 FOUNDING = "ceremony_flow dry_pass three_sets share_objects guided ceremony/found ceremony/sets"
@@ -47,38 +47,42 @@ class Area:
 
     paths: str
     modules: str = ""
-    # The unit tests of this crate run, and those of all crates that use it.
-    crate: str = ""
+    # The crates whose own tests run, as a filterset of cargo-nextest.
+    crates: str = ""
 
 
 def ceremony(folder: str, *modules: str) -> Area:
-    return Area(f"ceremony/src/{folder}/*", " ".join([EVERY_CEREMONY, *modules]), "ceremony")
+    return Area(f"ceremony/src/{folder}/*", " ".join([EVERY_CEREMONY, *modules]), "package(ceremony)|package(dta)")
 
 
 AREAS = [
     Area("*.md docs/images/* packaging/book.toml packaging/scripts/book.py"),
     Area("docs/ceremony*", "hardware_keys"),
     Area("docs/signing.md", "logins::outside"),
-    Area("docs/samples/*", "brought::operators tunnel", "dta"),
-    Area("login/core/*", LOGIN, "login"),
-    Area("login/server/*", LOGIN, "login-server"),
-    Area("login/console/*", "logins guided compat", "login-console"),
-    Area("login/page/*", LOGIN, "page"),
-    Area("crates/sql/*", LOGIN, "sql"),
-    Area("src/login_cli/* src/install/* src/registration.rs", LOGIN + " tunnel", "dta"),
+    Area("docs/samples/*", "brought::operators tunnel", "rdeps(dta)"),
+    Area("login/core/*", LOGIN, "rdeps(login)"),
+    Area("login/server/*", LOGIN, "rdeps(login-server)"),
+    Area("login/console/*", "logins guided compat::logins", "rdeps(login-console)"),
+    Area("login/page/*", LOGIN, "rdeps(page)"),
+    Area("crates/sql/*", LOGIN, "rdeps(sql)"),
+    Area("src/login_cli/* src/install/* src/registration.rs", LOGIN + " compat tunnel", "rdeps(dta)"),
     # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
     ceremony("found", FOUNDING, "ceremony/found_faults ceremony/found_moments any_hsm tokens", RECOVERY, REHEARSALS),
     ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS),
     ceremony("change", CHANGES, "reshare_faults hsm_change_faults tokens any_hsm::largest", JOINING, REHEARSALS),
-    ceremony("join", JOINING, "odd_member logins::group compat"),
+    ceremony("join", JOINING, "odd_member logins::group compat::logins"),
     ceremony("admin", ADMIN, "admin_faults ceremony/admin_kills", FOUNDING, REHEARSALS),
     ceremony("recover", RECOVERY, "ceremony/recover_kills", REHEARSALS),
     ceremony("restore", "backup backup_hsms restore_faults forged revocations splits compat", RECOVERY),
     ceremony("drill", DRILLS),
     ceremony("rehearse", REHEARSALS, "admin"),
     ceremony("holder", "share_objects seen_log", FOUNDING),
-    Area("src/audit_cli/*", "audit_files audit_log audit_older audit_reading audit_report audit_witness compat", "dta"),
-    Area("crates/tunnel/*", "tunnel odd_member logins::group brought::customers compat", "tunnel"),
+    Area(
+        "src/audit_cli/*",
+        "audit_files audit_log audit_older audit_reading audit_report audit_witness compat",
+        "rdeps(dta)",
+    ),
+    Area("crates/tunnel/*", "tunnel odd_member logins::group brought::customers compat::logins", "rdeps(tunnel)"),
     Area("clients/python/* clients/javascript/*", "packages"),
     Area("tests/compat/*", "compat"),
     Area("packaging/scripts/check.py", "check"),
@@ -105,7 +109,7 @@ class Reach:
         areas = [area for area in AREAS if any(fnmatch(path, pattern) for pattern in area.paths.split())]
         for area in areas:
             self.modules.update(area.modules.split())
-            self.crates.update(area.crate.split())
+            self.crates.update(area.crates.split())
         if module := module_of(path):
             self.modules |= with_its_users(module)
         elif not areas or path.endswith("Cargo.toml"):
@@ -129,7 +133,7 @@ class Reach:
     def filterset(self) -> str:
         """The selection in the language of `cargo nextest run -E`."""
         suites = " | ".join(f"binary_id({binary})" for _, binary in SUITES.values())
-        sets = [f"(rdeps({crate}) - ({suites}))" for crate in sorted(self.crates)]
+        sets = [f"(({crates}) - ({suites}))" for crates in sorted(self.crates)]
         for prefix, (_, binary) in SUITES.items():
             if names := sorted(name for its, name in map(split, self.modules) if its == prefix):
                 sets.append(f"(binary_id({binary}) & test(/^({'|'.join(names)})::/))")
@@ -192,10 +196,9 @@ def plan(changed: list[str], reach: Reach) -> tuple[list[list[str]], dict[str, l
         ["packaging/scripts/test.sh", "filter", reach.filterset()],
     ]
     in_part = {module.partition("::")[0] for module in reach.modules} - reach.modules
-    users = " and ".join(sorted(reach.crates))
     return commands, {
         "make": [target for target in is_due if not is_due[target]] + of_the_gate,
-        "tests of crates": [f"all but {users} and the crates that use them" if users else "all"],
+        "the crates' own tests": ["all", *(f"except {crates}" for crates in sorted(reach.crates))],
         "test modules": sorted(all_modules() - reach.modules - in_part),
         "parts of test modules": sorted(in_part),
     }

@@ -1,10 +1,10 @@
 //! Data stored by earlier releases still works: the fixtures in `tests/compat`.
 
+mod logins;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
-
-use sql::harness::Cluster;
 
 use crate::common::process::dta;
 
@@ -61,31 +61,12 @@ fn every_fixture_is_opened_by_a_test() {
     assert_eq!(stored, opened.map(|(name, _)| name).collect());
 }
 
-// Each kind of fixture has ports of its own, so these three tests can run side by side.
+// Each kind of fixture has ports of its own, so the three kinds can be opened side by side.
 
 #[test]
 fn everything_that_a_release_stored_opens() {
     for (fixture, checks) in fixtures("") {
         holds("open.sh", &fixture, None, checks);
-    }
-}
-
-#[test]
-fn the_login_of_a_release_opens_and_moves_to_postgres_and_back() {
-    for (fixture, checks) in fixtures("-login") {
-        let [there, and_back] =
-            [(); 2].map(|()| Cluster::shared().url(&Cluster::shared().database()));
-        let and_back = format!("{and_back} sqlite");
-        for moves in [None, Some(&*there), Some(&*and_back)] {
-            holds("open-login.sh", &fixture, moves, checks);
-        }
-    }
-}
-
-#[test]
-fn the_group_of_a_release_opens_with_its_login_and_its_machines() {
-    for (fixture, checks) in fixtures("-group") {
-        holds("open-group.sh", &fixture, None, checks);
     }
 }
 

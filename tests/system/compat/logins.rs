@@ -1,0 +1,24 @@
+//! The fixtures that hold a login. `make check` opens only these after a change to the login.
+
+use sql::harness::Cluster;
+
+use super::{fixtures, holds};
+
+#[test]
+fn the_login_of_a_release_opens_and_moves_to_postgres_and_back() {
+    for (fixture, checks) in fixtures("-login") {
+        let [there, and_back] =
+            [(); 2].map(|()| Cluster::shared().url(&Cluster::shared().database()));
+        let and_back = format!("{and_back} sqlite");
+        for moves in [None, Some(&*there), Some(&*and_back)] {
+            holds("open-login.sh", &fixture, moves, checks);
+        }
+    }
+}
+
+#[test]
+fn the_group_of_a_release_opens_with_its_login_and_its_machines() {
+    for (fixture, checks) in fixtures("-group") {
+        holds("open-group.sh", &fixture, None, checks);
+    }
+}
