@@ -15,10 +15,13 @@ release: ## build target/release/dta as the package has it
 	@packaging/scripts/prerequisites.sh
 	cargo build --release --locked
 
-# The same without link-time optimisation, so that the tests can use its compiled dependencies.
+# The same without link-time optimisation, so that the tests can use its compiled dependencies. The command line and
+# the console compile in a third of the time at level 1. `make release` must not do that, because its link-time
+# optimisation takes the command line's level for the servers too.
 program:
 	@packaging/scripts/prerequisites.sh
-	CARGO_PROFILE_RELEASE_LTO=off cargo build --release --locked
+	CARGO_PROFILE_RELEASE_LTO=off cargo build --release --locked \
+		--config profile.release.package.dta.opt-level=1 --config profile.release.package.login-console.opt-level=1
 
 package: ## the Debian package, in target/deb
 	@packaging/scripts/prerequisites.sh package
