@@ -59,6 +59,14 @@ pub(super) fn enrol(
         agent: Agent::new(ca_file)?,
     };
     let invited: Invited = portal.call("invitation", &Code { code: code.clone() })?;
+    if pin_file.is_none() {
+        // The file may be a mail with somebody else's link in it.
+        eprintln!(
+            "This device enrols as {} at {}.",
+            invited.name.escape_debug(),
+            portal.origin
+        );
+    }
     let pin = pin::choose(pin_file, Some(invited.pin_digits as usize))?;
     let label = invited
         .label
@@ -98,6 +106,12 @@ pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Pa
         agent: Agent::new(stored.ca_file.as_deref())?,
     };
     let request = application.map(|url| portal.request_of(url)).transpose()?;
+    if pin_file.is_none() {
+        eprintln!(
+            "Your PIN signs you in {}.",
+            portal.describe(request.as_deref())?
+        );
+    }
     let accepted = portal.sign_in((stored, file), &pin::read(pin_file)?, request)?;
     println!("accepted");
     if accepted.wrong > 0 {
@@ -294,6 +308,22 @@ impl Portal {
                 ),
             )
         })
+    }
+
+    /// Where a login leads, for the person who types the PIN. A URL can redirect to the request of any application.
+    fn describe(&mut self, request: Option<&str>) -> Result<String> {
+        let Some(request) = request else {
+            return Ok(format!("at {}", self.origin));
+        };
+        let context: Value = self.call("context", &json!({ "request": request }))?;
+        let application = context["asked"]["application"].as_str();
+        let application =
+            application.ok_or_else(|| failed("the portal does not say which application asks"))?;
+        Ok(format!(
+            "to {} at {}",
+            application.escape_debug(),
+            self.origin
+        ))
     }
 
     fn call<T: DeserializeOwned>(&mut self, name: &str, body: &impl Serialize) -> Result<T> {

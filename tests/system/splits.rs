@@ -653,6 +653,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         .expect("east: the old key k1 was last asked for at 2")
         .expect("north: the old key k1 was not asked for");
     terminal
+        .expect("among them k1 at east")
         .answer("Wipe the old keys?", "n")
         .expect("nothing was wiped");
     assert_eq!((terminal.end().code, served(&dtas[0]).len()), (6, 2));

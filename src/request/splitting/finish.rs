@@ -90,7 +90,7 @@ impl Finish {
             args.say(&one.describe());
         }
         if wiped.iter().any(Wiped::is_in_use) {
-            agree_to_wipe()?;
+            agree_to_wipe(&wiped)?;
         }
         carrier.finish(&self.readies).await?;
         Ok(wiped)
@@ -113,10 +113,21 @@ impl Wiped {
     }
 }
 
-fn agree_to_wipe() -> Result {
+fn agree_to_wipe(wiped: &[Wiped]) -> Result {
     let warning = "an old key is still in use, unless all your servers have got the new file since then; one with the old \
         file stops working at the finish";
     console::print_complaint("warning: ", warning);
+    if is_watched() {
+        // The lines above are on standard output, which may be a file.
+        let keys = wiped
+            .iter()
+            .map(|one| format!("{} at {}", one.old.key, one.dta));
+        let keys = Vec::from_iter(keys).join(", ");
+        console::print_complaint(
+            "",
+            &format!("Every member wipes its old keys for good, among them {keys}."),
+        );
+    }
     match !is_watched() || console::ask_yes("Wipe the old keys?")? {
         true => Ok(()),
         false => Err(conflict("the split is not finished, and nothing was wiped")

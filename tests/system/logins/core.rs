@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::common::login_site::{DATABASE, ETC, LoginSite, PIN};
 use crate::common::process::wait_for;
+use crate::common::pty::{Place, Pty};
 use crate::common::visitor::Visitor;
 use crate::requests::twice_with_a_long_body;
 
@@ -218,6 +219,40 @@ fn a_device_gets_version_2_of_the_proof_only_if_it_says_that_it_can_check_it() {
     });
     // One more byte, in hex inside the reply and in hex again outside.
     assert_eq!(newer, earlier + 4);
+}
+
+#[test]
+fn a_device_says_whose_account_and_which_application_a_pin_is_for_before_it_asks() {
+    let site = LoginSite::start();
+    let invitation = site.run("user add alice").ok();
+    site.write("invitation", &invitation);
+    let origin = url::Url::parse(invitation.trim())
+        .unwrap()
+        .origin()
+        .ascii_serialization();
+    site.app("wiki --redirect http://localhost:1/back");
+    let at_a_terminal = |line: &str| {
+        let place = Place {
+            directory: &site.path("."),
+            environment: &[],
+            term: "vt100",
+        };
+        Pty::start(place, &Vec::from_iter(line.split(' ')))
+    };
+    let mut terminal = at_a_terminal(&format!(
+        "device enroll --invitation invitation --device alice.device --ca-file {ETC}/ca.pem"
+    ));
+    terminal.expect(&format!("This device enrols as alice at {origin}"));
+    terminal.expect("New PIN").kill();
+
+    site.enrol("alice", &invitation).ok();
+    let mut terminal = at_a_terminal(&format!(
+        "device login --device alice.device --at {origin}/authorize?client_id=wiki&response_type=code&scope=openid\
+         &redirect_uri=http://localhost:1/back&code_challenge_method=S256&code_challenge={}",
+        "A".repeat(43)
+    ));
+    terminal.expect(&format!("Your PIN signs you in to wiki at {origin}"));
+    terminal.expect("PIN: ").kill();
 }
 
 #[test]
