@@ -20,7 +20,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`keys`] | key files, share files, pages and PINs |
-//! | [`terminal`] | screens and prompts |
+//! | [`terminal`] | screens, prompts, and the one routine in which a holder agrees and signs |
 //! | [`cli`] | flags, and the client of the operator socket |
 //! | [`script`], [`verify`] | the parts of every script, and the checks of every verifier |
 //! | [`words`] | hashes as words, to be read out |

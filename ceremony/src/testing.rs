@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::found::{Dealing, DraftFacts, ManifestDraft};
 use crate::keys::{HolderSecrets, sharefile};
+use crate::terminal::Agreed;
 
 /// A founded D-TA with everything that its holders have.
 pub(crate) struct Dealt {
@@ -126,11 +127,16 @@ pub(crate) fn confirm(
     let holder = &holders[usize::from(number) - 1];
     let path = write(genesis, number, dir);
     let opened = sharefile::open(&path, holder).unwrap();
-    genesis
-        .confirm(
-            (SetKind::Unlock, ShareIndex::new(number).unwrap()),
-            opened,
-            holder,
-        )
-        .unwrap();
+    let slot = (SetKind::Unlock, ShareIndex::new(number).unwrap());
+    confirm_with(genesis, slot, opened, holder).unwrap();
+}
+
+pub(crate) fn confirm_with(
+    genesis: &mut ManifestDraft,
+    slot: (SetKind, ShareIndex),
+    read_back: sharefile::OpenedShare,
+    holder: &HolderSecrets,
+) -> base::Result {
+    let offer = genesis.offer();
+    genesis.confirm(slot, read_back, &Agreed::assumed(holder, &offer))
 }

@@ -13,12 +13,14 @@ fn a_reset_of_the_user_pin_at_the_terminal_shows_the_golden_screens() {
     let dta = founded("golden");
     let words = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &words);
+    call_the_roll(&mut terminal, &["y", "y", "n"]);
     // A share presented twice counts once, and does not abort the ceremony.
-    come_with_shares(&mut terminal, &dta, &["ann", "ann", "bea"], "admin-1");
-    for prompt in ["PIN: ", "PIN: ", "Key file:"] {
-        terminal.answer("Press Enter, then leave", "");
-        terminal.answer(prompt, "");
-    }
+    come_with_shares(
+        &mut terminal,
+        &dta,
+        &["ann", "ann", "bea"],
+        ("admin-1", true),
+    );
     let said = shown(&words, terminal);
     let pin = std::fs::read_to_string(dta.path("new-pin")).unwrap();
     assert_eq!(mode(&dta.path("new-pin")), 0o600);
@@ -34,14 +36,11 @@ fn a_renewal_for_another_holder_and_its_end_on_an_older_disk_show_the_golden_scr
     let before = disk.map(|name| std::fs::read(dta.path("state").join(name)).ok());
     let words = ["renew", "--plan", "next.toml", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &words);
-    come_with_shares(&mut terminal, &dta, &["ann", "bea"], "admin-1");
-    for _ in 0..2 {
-        terminal.answer("Press Enter, then leave", "");
-        terminal.answer("PIN: ", "");
-    }
+    call_the_roll(&mut terminal, &["y"; 3]);
+    come_with_shares(&mut terminal, &dta, &["ann", "bea"], ("admin-1", true));
     terminal.answer("Press Enter, then leave", "");
-    terminal.answer("Key file:", "zoe.holder");
-    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("Key file [zoe.holder]:", "");
+    terminal.answer("Passphrase for", PASSPHRASE).agree();
     terminal.answer("PIN: ", "");
     golden("renew.txt", &shown(&words, terminal));
 
@@ -58,7 +57,7 @@ fn a_renewal_for_another_holder_and_its_end_on_an_older_disk_show_the_golden_scr
     let status = || shown(&["status"], at_the_terminal(&dta, &["status"]));
     let mut said = status();
     let mut terminal = at_the_terminal(&dta, &["finish"]);
-    come_with_shares(&mut terminal, &dta, &["ann", "bea"], "admin-2");
+    come_with_shares(&mut terminal, &dta, &["ann", "bea"], ("admin-2", false));
     said += &shown(&["finish"], terminal);
     said += &status();
     golden("admin-finish.txt", &said);
@@ -87,23 +86,24 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
         assert_eq!(settled(&dta), (serial.clone(), 1));
     };
 
-    // For absent holders, the shares are written but nobody opens them.
+    // If too few of the new holders are here, the SO PIN is not put together.
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
     let (plan, out) = (dta.arg("strangers.toml"), dta.arg("admin-2"));
     let flags = ["--plan", &plan, "--out", &out];
     let said = admin(&dta, "renew", &[&flags[..], &words(&people)].concat()).failed(4);
-    assert_said(
-        &said,
-        "only 0 holders of the new admin set opened their shares; 2 are needed",
+    assert!(
+        said.starts_with("error: only 0 holders of the new admin set are here; 2 are needed"),
+        "{said}"
     );
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
 
-    // A use for another purpose, aborted at the first question of the deal.
+    // A use for another purpose, aborted when the last new holder is called.
     let reset = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &reset);
-    come_with_shares(&mut terminal, &dta, &["ann", "bea"], "admin-1");
+    call_the_roll(&mut terminal, &["y"; 3]);
+    come_with_shares(&mut terminal, &dta, &["ann", "bea"], ("admin-1", true));
     terminal.answer("Press Enter, then leave", "");
-    terminal.expect("PIN: ").break_off();
+    terminal.expect("Key file [cleo.holder]: ").break_off();
     let screen = terminal.end();
     assert_eq!(screen.code, 1, "{}", screen.stdout);
     assert_said(&screen.stdout, "interrupted at the keyboard");
@@ -164,8 +164,20 @@ fn shown(words: &[&str], terminal: Pty) -> String {
     format!("{}\n{screen}\n", command.trim_end())
 }
 
-/// Holders come to the keyboard in turn, with their shares in `directory`.
-fn come_with_shares(terminal: &mut Pty, dta: &Dta, holders: &[&str], directory: &str) {
+/// The operator answers which holders of the new set are here.
+pub fn call_the_roll(terminal: &mut Pty, answers: &[&str]) {
+    for answer in answers {
+        terminal.answer("[y/N]", answer);
+    }
+}
+
+/// Holders come to the keyboard in turn, with their shares in `directory`. In a renewal each also takes a new share.
+fn come_with_shares(
+    terminal: &mut Pty,
+    dta: &Dta,
+    holders: &[&str],
+    (directory, renews): (&str, bool),
+) {
     for (at, holder) in holders.iter().enumerate() {
         let share = share_of(dta, holder, directory);
         let share = share.strip_prefix(dta.path("")).unwrap();
@@ -175,8 +187,14 @@ fn come_with_shares(terminal: &mut Pty, dta: &Dta, holders: &[&str], directory: 
         );
         terminal.answer("Key file:", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
-        // After a new share is accepted, the screen is cleared for the next holder.
-        if at + 1 < holders.len() && !holders[..at].contains(holder) {
+        if holders[..at].contains(holder) {
+            continue;
+        }
+        terminal.agree();
+        if renews {
+            terminal.answer("PIN: ", "");
+        }
+        if at + 1 < holders.len() {
             terminal.answer("Press Enter, then leave", "");
         }
     }

@@ -8,6 +8,7 @@ use ceremony::keys::paper::{Page, Protection};
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::pin::SharePin;
 use ceremony::keys::{HolderSecrets, key_path, public_path, sharefile};
+use ceremony::terminal::{Echo, Matter, Turn};
 use quorum::{ManifestChain, SignedManifest};
 use serde_json::Value;
 
@@ -446,6 +447,15 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     assert_eq!(world.dta.status()["drills"], status["drills"]);
 }
 
+/// The bytes of a report that no drill has made.
+struct Longer(Vec<u8>);
+
+impl Matter for Longer {
+    fn lines(&self, _: &control::holder::HolderPublic) -> Vec<String> {
+        vec![format!("a report of {} bytes", self.0.len())]
+    }
+}
+
 /// The report with `keys` extra keys for made-up customers, signed again by the same signers.
 fn with_synthetic_keys(world: &WithDomain, report: &str, keys: usize, signers: &[u8]) -> Vec<u8> {
     let text = std::fs::read(world.dta.path(report)).unwrap();
@@ -456,12 +466,13 @@ fn with_synthetic_keys(world: &WithDomain, report: &str, keys: usize, signers: &
         commitment: Hex([0x5a; 48]),
     }));
     let passphrase = Passphrase::from_file(&world.dta.path("passphrase")).unwrap();
-    let message = quorum::canonical_json(&signed.report).unwrap();
+    let longer = Longer(quorum::canonical_json(&signed.report).unwrap());
     for (signature, number) in signed.signatures.iter_mut().zip(signers) {
         let name = format!("{}-domain-{number}", world.dta.name);
         let path = key_path(&world.dta.path("domain"), &name.parse().unwrap());
         let key = HolderSecrets::open(&path, &passphrase).unwrap();
-        signature.signature = key.sign(DRILL, &message);
+        let agreed = Turn::Scripted(Echo::Nowhere).take(&key, &longer).unwrap();
+        signature.signature = agreed.signing_key().sign(DRILL, &agreed.matter().0);
     }
     signed.to_bytes()
 }

@@ -493,7 +493,8 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
         }
         third
             .answer("Key file [", "")
-            .answer("Passphrase for", PASSPHRASE);
+            .answer("Passphrase for", PASSPHRASE)
+            .agree();
         third
             .answer("a file, or on paper? [file]:", "")
             .answer("PIN:", "");

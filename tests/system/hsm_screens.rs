@@ -59,7 +59,8 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
         "--socket",
         &socket,
     ];
-    let answers = [asked(1), asked(3)];
+    let yes = ("Continue? [y/N]", "y");
+    let answers = [asked(1), yes, ("Press Enter", ""), asked(3), yes];
     said += &at_a_terminal(&dta, &[&add[..], &who].concat(), &answers);
     said += &desk(&["list"]);
     let verify = [
@@ -108,7 +109,7 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
     for (key, number, answer) in [(&two, 2, "two.txt"), (&three, 3, "three.txt")] {
         let remote = ["hsm", "remove", "less.toml", "--remote", "request.txt"];
         let with = ["--holder-key", key, "--answer", answer];
-        let answers = [asked(number), ("Continue? [y/N]", "y")];
+        let answers = [asked(number), yes];
         said += &at_a_terminal(&dta, &[&remote[..], &with].concat(), &answers);
     }
     said += &desk(&["remove", "--submit", "two.txt"]);
@@ -132,12 +133,14 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
     let answers = [
         ("Key file: ", one.as_str()),
         ("Passphrase for", PASSPHRASE),
+        ("Continue? [y/N]", "y"),
         ("Press Enter", ""),
         // A holder who comes twice counts once.
         ("Key file: ", one.as_str()),
         ("Passphrase for", PASSPHRASE),
         ("Key file: ", two.as_str()),
         ("Passphrase for", PASSPHRASE),
+        ("Continue? [y/N]", "y"),
     ];
     let said = at_a_terminal(&dta, &[&add[..], &["--socket", &socket]].concat(), &answers);
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -71,7 +71,7 @@ impl Red {
             let share = self.share("domain", index);
             terminal.answer("Share file, or paper (Enter: no more holders): ", &share);
             terminal.answer("Key file: ", &format!("{holder}.holder"));
-            terminal.answer("Passphrase for", PASSPHRASE);
+            terminal.answer("Passphrase for", PASSPHRASE).agree();
             terminal.answer("Press Enter, then leave the keyboard.", "");
         }
         sit_down(terminal, &self.dta, 1);

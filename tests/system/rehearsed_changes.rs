@@ -147,6 +147,7 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
             "Share file, or paper:",
             &format!("practising-holder-{number}.share"),
         );
+        terminal.agree();
         if number == 1 {
             terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
         }
@@ -154,12 +155,12 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
     }
     terminal.answer("Key file:", "practising-new-2.holder");
     terminal.answer("Passphrase for", "rehearsal");
-    terminal.answer("PIN:", "");
+    terminal.agree().answer("PIN:", "");
     terminal.expect("drill, as after a restart");
-    terminal.answer("Passphrase for", "rehearsal");
+    terminal.answer("Passphrase for", "rehearsal").agree();
     terminal.expect("sealed, 1 of 2");
     terminal.answer("Passphrase for", "rehearsal");
-    terminal.answer("PIN of this copy:", PIN);
+    terminal.answer("PIN of this copy:", PIN).agree();
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("REHEARSAL passed"), "{stdout}");

@@ -65,15 +65,13 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
             PASSPHRASE,
         )
     };
+    let (yes, pin, leave) = (("Continue? [y/N]", "y"), ("PIN: ", ""), ("Press Enter", ""));
     let answers = [
-        passphrase(0),
-        passphrase(1),
-        passphrase(2),
-        ("Press Enter", ""),
-        ("PIN: ", ""),
-        ("Press Enter", ""),
-        ("PIN: ", ""),
-    ];
+        &[passphrase(0), yes, pin, leave][..],
+        &[passphrase(1), yes, leave],
+        &[passphrase(2), yes, pin],
+    ]
+    .concat();
     said += &at_a_terminal(&dta, &[&reshare[..], &table].concat(), &answers);
     let verify = [
         "ceremony",

@@ -7,14 +7,11 @@ use control::logbook::participant;
 use control::steps::{Step, Steps};
 use quorum::{AdminChain, QuorumSecret};
 
-use crate::keys::HolderSecrets;
-use crate::terminal::{self, Prompter};
+use crate::terminal::{self, Agreed, Matter, Prompter};
 
 /// M holders and the secret that their shares reconstruct.
 pub(super) struct Quorum {
     pub(super) secret: QuorumSecret,
-    /// The keys of the holders whose shares were accepted.
-    pub(super) keys: Vec<HolderSecrets>,
     pub(super) holders: Vec<Participant>,
 }
 
@@ -40,15 +37,16 @@ impl<'a> Stage<'a> {
         self.prompter.report(record, total.max(record.number));
     }
 
-    /// Collects M shares of the set with this number. A wrong share is reported and discarded; the others are kept.
-    pub(super) fn collect(
+    /// Gives M holders of the set with this number their turns, as [`terminal::collect`] does.
+    pub(super) fn collect<M: Matter>(
         &mut self,
-        chain: &AdminChain,
-        number: u32,
+        (chain, number): (&AdminChain, u32),
         wanted: Wanted,
+        matter: &M,
+        sign: impl FnMut(&mut dyn Prompter, &Agreed<'_, M>) -> Result,
     ) -> Result<Quorum> {
         let mut collector = chain.collector(number).ok_or_else(|| no_such_set(number))?;
-        let keys = terminal::collect(self.prompter, &mut collector)?;
+        terminal::collect(self.prompter, &mut collector, matter, sign)?;
         if !collector.is_complete() {
             let need = collector.set().threshold().m();
             return Err(wanted.too_few(number, collector.have(), need));
@@ -56,7 +54,6 @@ impl<'a> Stage<'a> {
         let holders = collector.accepted().map(participant).collect();
         Ok(Quorum {
             secret: collector.combine().map_err(failed)?,
-            keys,
             holders,
         })
     }

@@ -1,5 +1,9 @@
-//! Deals a new admin set: writes the shares, reads them back, has the holders confirm them, and signs the set's record.
+//! Deals a new admin set: writes the shares, reads them back, and collects the signatures for the set's record.
+//!
+//! The record is complete before the first holder is called, with the holders who are absent. So a current holder sees
+//! it, signs it, and takes a new share in one turn.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use base::error::{Context, conflict, failed, refused, usage};
@@ -14,11 +18,12 @@ use getrandom::rand_core::UnwrapErr;
 use quorum::{
     AdminChain, AdminRecord, AdminSignature, Collector, Name, NotAHolder, QuorumSecret,
     SetDescription, SetId, SetKind, Share, ShareIndex, ShareValue, SignedAdminRecord, Version1,
-    confirm_admin_share, split,
+    split,
 };
 use state::StateDir;
 
-use super::collect::{Quorum, Stage};
+use super::asked::{Authorising, Renewal};
+use super::collect::Stage;
 use super::steps;
 use crate::keys::hand_over::{
     CANNOT_WRITE_SHARE, CHECK_MEDIUM, HandOverError, NewCopy, differs, not_read_back,
@@ -26,7 +31,7 @@ use crate::keys::hand_over::{
 use crate::keys::paper::PaperError;
 use crate::keys::sharefile::{self, OpenedShare, ShareCopy, ShareLabel};
 use crate::keys::{HolderSecrets, try_plugins};
-use crate::terminal::{CopyName, Prompter, PrompterError, Seat};
+use crate::terminal::{Agreed, CopyName, Prompter, PrompterError, Seat, forgive_no};
 
 /// A plan whose `[admin]` names the holders of the next set, with its approvals. Like any plan, it is valid for only
 /// one state of one D-TA.
@@ -68,16 +73,17 @@ impl<'a> PlannedSet<'a> {
     }
 }
 
-/// The set to deal, and the holders who authorise it.
+/// A new set whose shares are being handed out.
 pub(super) struct Deal<'a> {
-    pub(super) authority: &'a Name,
-    pub(super) chain: &'a AdminChain,
-    pub(super) plan: &'a SetPlan,
-    /// The serial numbers of the HSMs that the set is for.
-    pub(super) hsms: Vec<Name>,
-    pub(super) out_dir: &'a Path,
-    /// The M holders of the previous set.
-    pub(super) old: &'a Quorum,
+    authority: &'a Name,
+    plan: &'a SetPlan,
+    out_dir: &'a Path,
+    /// Each seat with its share, in the order of the roster.
+    seats: Vec<(Seat<'a>, Share)>,
+    /// The shares that were read back.
+    collector: Collector,
+    signatures: Vec<AdminSignature>,
+    confirmations: BTreeMap<ShareIndex, AdminSignature>,
 }
 
 /// A new set that its holders can open.
@@ -87,105 +93,163 @@ pub(super) struct Fresh {
     pub(super) secret: QuorumSecret,
 }
 
-impl Deal<'_> {
-    /// Deals the set. Adds the path of every share file to `written`, even on failure.
-    pub(super) fn perform(
-        &self,
-        stage: &mut Stage<'_>,
-        written: &mut Vec<PathBuf>,
-    ) -> Result<Fresh> {
-        let (set, values) = self.split()?;
-        stage.done(steps::deal(set.threshold(), set.set_id(), set.epoch()));
-        let authority = self.chain.authority();
-        let mut collector = Collector::for_set(authority, (SetKind::Admin, &set), []);
-        let mut confirmations = Vec::new();
-        let mut waived = Vec::new();
-        for ((holder, planned), value) in set.roster().iter().zip(&self.plan.holders).zip(values) {
+impl<'a> Deal<'a> {
+    /// Asks which holders attend, and splits a new secret. Also returns the set's record, for the HSMs with these serial
+    /// numbers.
+    pub(super) fn begin(
+        (authority, chain): (&'a Name, &AdminChain),
+        (plan, hsms): (&'a SetPlan, Vec<Name>),
+        out_dir: &'a Path,
+        prompter: &mut dyn Prompter,
+    ) -> Result<(Self, AdminRecord)> {
+        let (set, values) = split_anew(chain, plan)?;
+        let (mut seats, mut waived) = (Vec::new(), Vec::new());
+        for ((holder, planned), value) in set.roster().iter().zip(&plan.holders).zip(values) {
+            let seat = Seat {
+                set: SetKind::Admin,
+                index: holder.index,
+                threshold: set.threshold(),
+                holder: planned,
+            };
+            if !prompter.is_here(seat)? {
+                // A page counts only once its holder has read it back.
+                if prompter
+                    .papers_ordered()
+                    .iter()
+                    .any(|copy| copy.holder == planned.name)
+                {
+                    return Err(PrompterError::Absent(planned.name.clone()).into());
+                }
+                waived.push(holder.index);
+            }
             let share = Share {
-                genesis: authority,
+                genesis: chain.authority(),
                 set_id: set.set_id(),
                 epoch: set.epoch(),
                 threshold: set.threshold(),
                 holder: holder.name.clone(),
                 value,
             };
-            let (index, n, name) = (holder.index, set.threshold().n(), &holder.name);
-            let seat = Seat {
-                set: SetKind::Admin,
-                index,
-                threshold: set.threshold(),
-                holder: planned,
-            };
-            match self.key_of(stage, seat)? {
-                Some(key) => {
-                    let copies = self.make_copies(&share, seat, &key, stage.prompter, written)?;
-                    let mut offer = |copy: &OpenedShare| collector.offer(index, copy.encoded());
-                    if !copies.first().is_some_and(|copy| offer(copy).is_accepted()) {
-                        return Err(differs(index).remedy_is(CHECK_MEDIUM));
-                    }
-                    let confirmed = confirm_admin_share(&authority, &set, key.signing_key());
-                    confirmations.push(confirmed.map_err(cannot_sign)?);
-                    stage.done(steps::share(index, n, name));
-                }
-                None => {
-                    // A page counts only once its holder has read it back.
-                    let mut papers = stage.prompter.papers_ordered().iter();
-                    if papers.any(|copy| copy.holder == planned.name) {
-                        return Err(PrompterError::Absent(planned.name.clone()).into());
-                    }
-                    self.leave(&share, seat, written)?;
-                    waived.push(holder.index);
-                    stage.done(steps::waived(index, n, name));
-                }
-            }
+            seats.push((seat, share));
         }
-        if !collector.is_complete() {
-            let (have, need) = (collector.have(), set.threshold().m());
-            let message = format!(
-                "only {have} holders of the new admin set opened their shares; {need} are needed"
-            );
+        let (have, need) = (seats.len() - waived.len(), set.threshold().m());
+        if have < need.into() {
+            let message =
+                format!("only {have} holders of the new admin set are here; {need} are needed");
             return Err(
                 refused(message).remedy_is("have M holders of the new set bring their keys")
             );
         }
-        let secret = collector.combine().map_err(failed)?;
+        let deal = Self {
+            authority,
+            plan,
+            out_dir,
+            seats,
+            collector: Collector::for_set(chain.authority(), (SetKind::Admin, &set), []),
+            signatures: Vec::new(),
+            confirmations: BTreeMap::new(),
+        };
         let record = AdminRecord {
             v: Version1,
-            authority,
-            predecessor: self.chain.head(),
+            authority: chain.authority(),
+            predecessor: chain.head(),
             set,
-            hsms: self.hsms.clone(),
+            hsms,
             waived,
-            created: stage.prompter.now(),
+            created: prompter.now(),
         };
-        let signed = self.sign(record, confirmations)?;
+        Ok((deal, record))
+    }
+
+    /// The turn of a current holder, who signs the record and takes a new share if there is one. Adds the path of every
+    /// share file to `written`, even on failure.
+    pub(super) fn authorise(
+        &mut self,
+        prompter: &mut dyn Prompter,
+        agreed: &Agreed<'_, Authorising<'_>>,
+        written: &mut Vec<PathBuf>,
+    ) -> Result {
+        self.signatures
+            .push(agreed.sign_record().map_err(cannot_sign)?);
+        match agreed.matter().0.is_for(agreed.key().public()) {
+            true => self.hand_over(prompter, agreed, written),
+            false => Ok(()),
+        }
+    }
+
+    /// Calls the new holders who have had no turn yet, and writes the shares of those who are absent. Holders who are not
+    /// ready, or say no, go last.
+    pub(super) fn complete(
+        mut self,
+        stage: &mut Stage<'_>,
+        renewal: &Renewal<'_>,
+        written: &mut Vec<PathBuf>,
+    ) -> Result<Fresh> {
+        let AdminRecord { set, waived, .. } = &renewal.record;
+        stage.done(steps::deal(set.threshold(), set.set_id(), set.epoch()));
+        let mut waiting: VecDeque<_> = (0..self.seats.len()).collect();
+        while let Some(at) = waiting.pop_front() {
+            let (seat, share) = &self.seats[at];
+            let (seat, n) = (*seat, set.threshold().n());
+            if waived.contains(&seat.index) {
+                self.leave(share, seat, written)?;
+                stage.done(steps::waived(seat.index, n, &seat.holder.name));
+                continue;
+            }
+            if !self.confirmations.contains_key(&seat.index)
+                && !self.call(stage.prompter, (seat, renewal), written)?
+            {
+                waiting.push_back(at);
+                continue;
+            }
+            stage.done(steps::share(seat.index, n, &seat.holder.name));
+        }
         Ok(Fresh {
-            record: signed,
-            secret,
+            secret: self.collector.combine().map_err(failed)?,
+            record: SignedAdminRecord {
+                record: renewal.record.clone(),
+                signatures: self.signatures,
+                confirmations: self.confirmations.into_values().collect(),
+            },
         })
     }
 
-    fn split(&self) -> Result<(SetDescription, Vec<ShareValue>)> {
-        let rng = &mut UnwrapErr(SysRng);
-        let epoch = self
-            .chain
-            .next_epoch()
-            .ok_or_else(|| failed("the limit on the number of admin sets has been reached"))?;
-        let secret = QuorumSecret::random(rng);
-        let (values, commitments) = split(&secret, self.plan.threshold, rng);
-        let set_id = SetId::random(rng);
-        let set = self.plan.describe(set_id, epoch, commitments);
-        let set = set.map_err(|error| failed("the planned set is not valid").because(error))?;
-        Ok((set, values))
+    /// The turn of a new holder who has given no old share. Returns whether the holder has taken the new one.
+    fn call(
+        &mut self,
+        prompter: &mut dyn Prompter,
+        (seat, renewal): (Seat<'_>, &Renewal<'_>),
+        written: &mut Vec<PathBuf>,
+    ) -> Result<bool> {
+        let key = match prompter.call(seat) {
+            Err(PrompterError::Later) => return Ok(false),
+            called => called?,
+        };
+        match forgive_no(&key, prompter.turn().take(&key, renewal))? {
+            Some(agreed) => self.hand_over(prompter, &agreed, written).map(|()| true),
+            None => Ok(false),
+        }
     }
 
-    /// A holder's key. Asks for it unless the holder already opened it to enter an old share.
-    fn key_of(&self, stage: &mut Stage<'_>, seat: Seat<'_>) -> Result<Option<HolderSecrets>> {
-        let is_it = |key: &&HolderSecrets| key.public().sign_key == seat.holder.sign_key;
-        match self.old.keys.iter().find(is_it) {
-            Some(key) => Ok(Some(key.twin())),
-            None => Ok(stage.prompter.call_if_here(seat)?),
+    /// Makes the copies of a holder's new share, and has the holder confirm it.
+    fn hand_over<'r>(
+        &mut self,
+        prompter: &mut dyn Prompter,
+        agreed: &Agreed<'_, impl AsRef<Renewal<'r>>>,
+        written: &mut Vec<PathBuf>,
+    ) -> Result {
+        let key = agreed.key();
+        let mut seats = self.seats.iter();
+        let own = seats.find(|(seat, _)| seat.holder.sign_key == key.public().sign_key);
+        let (seat, share) = own.ok_or_else(|| cannot_sign(NotAHolder))?;
+        let copies = self.make_copies(share, *seat, key, prompter, written)?;
+        let mut offer = |copy: &OpenedShare| self.collector.offer(seat.index, copy.encoded());
+        if !copies.first().is_some_and(|copy| offer(copy).is_accepted()) {
+            return Err(differs(seat.index).remedy_is(CHECK_MEDIUM));
         }
+        let confirmation = agreed.confirm_admin_share().map_err(cannot_sign)?;
+        self.confirmations.insert(seat.index, confirmation);
+        Ok(())
     }
 
     /// Writes every copy for a holder who is present, and reads each back.
@@ -237,26 +301,18 @@ impl Deal<'_> {
     fn label(&self, share: &Share) -> ShareLabel {
         ShareLabel::new(self.authority, SetKind::Admin, &share.holder)
     }
+}
 
-    fn sign(
-        &self,
-        record: AdminRecord,
-        confirmations: Vec<AdminSignature>,
-    ) -> Result<SignedAdminRecord> {
-        let before = self.chain.current();
-        let signatures = self
-            .old
-            .keys
-            .iter()
-            .map(|key| record.sign(before, key.signing_key()))
-            .collect::<Result<_, _>>()
-            .map_err(cannot_sign)?;
-        Ok(SignedAdminRecord {
-            record,
-            signatures,
-            confirmations,
-        })
-    }
+fn split_anew(chain: &AdminChain, plan: &SetPlan) -> Result<(SetDescription, Vec<ShareValue>)> {
+    let rng = &mut UnwrapErr(SysRng);
+    let epoch = chain
+        .next_epoch()
+        .ok_or_else(|| failed("the limit on the number of admin sets has been reached"))?;
+    let secret = QuorumSecret::random(rng);
+    let (values, commitments) = split(&secret, plan.threshold, rng);
+    let set = plan.describe(SetId::random(rng), epoch, commitments);
+    let set = set.map_err(|error| failed("the planned set is not valid").because(error))?;
+    Ok((set, values))
 }
 
 fn cannot_sign(error: NotAHolder) -> Error {

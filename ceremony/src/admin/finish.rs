@@ -14,6 +14,7 @@ use hsm::{HsmError, LastTry, Pin};
 use quorum::AdminChain;
 use state::StateDir;
 
+use super::asked::Finishing;
 use super::collect::{Quorum, Stage, Wanted, names, no_such_set};
 use super::run::{append, renewed};
 use super::standing::{Standing, standing};
@@ -77,9 +78,7 @@ struct Running<'a> {
 impl Running<'_> {
     fn settle(&mut self, at: usize, standing: &Standing) -> Result<String> {
         if self.newest.is_none() {
-            let quorum = self
-                .stage
-                .collect(self.chain, self.chain.number(), Wanted::Newest)?;
+            let quorum = self.collect(self.chain.number(), Wanted::Newest)?;
             self.announce(self.chain.number(), &quorum)?;
             self.newest = Some(quorum);
         }
@@ -151,13 +150,29 @@ impl Running<'_> {
             Some(at) => at,
             None => {
                 self.stage.total += 1;
-                let quorum = self.stage.collect(self.chain, number, Wanted::Earlier)?;
+                let quorum = self.collect(number, Wanted::Earlier)?;
                 self.announce(number, &quorum)?;
                 self.before.push((number, quorum));
                 self.before.len() - 1
             }
         };
         Ok(so_pin(&self.before[at].1.secret, set, serial))
+    }
+
+    fn collect(&mut self, number: u32, wanted: Wanted) -> Result<Quorum> {
+        let finishing = Finishing {
+            authority: &self.order.state.chain().current().authority,
+            asked: self.chain.set(number).ok_or_else(|| no_such_set(number))?,
+            newest: self.chain.current(),
+            hsms: self.serials(),
+        };
+        self.stage
+            .collect((self.chain, number), wanted, &finishing, |_, _| Ok(()))
+    }
+
+    fn serials(&self) -> Vec<String> {
+        let hsms = self.order.hsms.iter();
+        hsms.map(|hsm| hsm.serial().to_owned()).collect()
     }
 
     fn announce(&mut self, number: u32, quorum: &Quorum) -> Result {
@@ -167,12 +182,7 @@ impl Running<'_> {
             Event::AdminPinUsed {
                 purpose: "finish".to_owned(),
                 set: audit_set(set),
-                hsms: self
-                    .order
-                    .hsms
-                    .iter()
-                    .map(|hsm| hsm.serial().to_owned())
-                    .collect(),
+                hsms: self.serials(),
                 plan: None,
                 approved_by: Vec::new(),
                 holders: quorum.holders.clone(),

@@ -13,6 +13,7 @@
 //! An HSM's SO PIN always belongs to the old set or the new one, and the shares of both exist. The record is on disk
 //! and on the token before the PIN changes. A note that the new set is in force follows the change.
 
+mod asked;
 mod collect;
 pub(crate) mod command;
 mod deal;

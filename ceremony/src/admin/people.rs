@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use base::Result;
 
 use crate::cli::copy_args::{self, Dealt, ForCopies};
-use crate::cli::share_args::{open_keys, share_pins};
-use crate::terminal::{AdminTerminal, KeysAtHand, Prompter, screens};
+use crate::cli::share_args::{at_hand, share_pins};
+use crate::terminal::{AdminTerminal, Named, Prompter, screens};
 
 /// The holders who are present.
 #[derive(Debug, clap::Args)]
@@ -32,31 +32,28 @@ pub(super) struct People {
     pub(super) json: bool,
 }
 
-/// Opens the keys before anything is created, so a wrong passphrase costs nothing.
+/// The prompter for the holders on the command line, or the terminal if it names nobody.
 pub(super) fn prompter(people: &People, copies: ForCopies<'_>) -> Result<Box<dyn Prompter>> {
     let asks = people.holder_keys.is_empty();
     let papers = copy_args::papers(copies.onto, copies.scans, Dealt::Admin, asks)?;
     if asks {
         return Ok(Box::new(AdminTerminal::begin(papers)?));
     }
-    let keys = open_keys(&people.holder_keys, &people.passphrase_files)?;
+    let named = Named {
+        keys: people.holder_keys.clone(),
+        shares: share_pins(&people.shares, &people.share_pins)?,
+    };
+    let passphrases = &people.passphrase_files;
     let prompter = match people.json {
-        true => {
-            KeysAtHand::new(keys, screens::wall_clock, |_, _| {}).telling(|judgement, holder| {
-                if !judgement.is_accepted() {
-                    screens::print_judgement_of(judgement, holder);
-                }
-            })
+        true => at_hand(named, passphrases, |_, _| {})?.telling(|judgement, holder| {
+            if !judgement.is_accepted() {
+                screens::print_judgement_of(judgement, holder);
+            }
+        }),
+        false => {
+            at_hand(named, passphrases, screens::print_step)?.telling(screens::print_judgement_of)
         }
-        false => KeysAtHand::new(keys, screens::wall_clock, screens::print_step)
-            .telling(screens::print_judgement_of),
     };
     let pins = copy_args::pins(copies.pin_files, Dealt::Admin)?;
-    let mut prompter = prompter.with_pins(pins).with_papers(papers);
-    let pins = share_pins(&people.shares, &people.share_pins)?;
-    for share in &people.shares {
-        let pin = pins.iter().find(|(of, _)| of == share);
-        prompter.add_share(share, pin.map(|(_, pin)| pin.as_path()))?;
-    }
-    Ok(Box::new(prompter))
+    Ok(Box::new(prompter.with_pins(pins).with_papers(papers)))
 }

@@ -16,11 +16,13 @@ use quorum::{
 };
 use state::{StateDir, StateError};
 
+use super::asked::{Authorising, Renewal};
 use super::collect::{Quorum, Stage, Wanted, names};
 use super::deal::{Deal, Fresh, PlannedSet, check_hardware_keys, refuse_stray_copies};
 use super::standing::standing;
 use super::steps::{self, UserPin};
 use super::token::{AdminHsm, Change, so_pin};
+use crate::keys::paper;
 use crate::terminal::Prompter;
 
 /// What the SO PIN is used for.
@@ -156,11 +158,32 @@ impl Run<'_> {
             self.stage.done(steps::approvals(&names, approval.m));
         }
 
-        let old = self.stage.collect(&chain, chain.number(), Wanted::Newest)?;
+        let authority = self.order.state.chain().current().authority.clone();
+        let before = chain.current().clone();
+        let next = (&plan, self.recorded_serials()?);
+        let (mut deal, record) = Deal::begin(
+            (&authority, &chain),
+            next,
+            self.order.out_dir,
+            self.stage.prompter,
+        )?;
+        let renewal = Renewal {
+            authority: &authority,
+            resets_user_pin: self.order.action.user_pin().is_some(),
+            current: &before,
+            record,
+            left_behind: self.order.left_behind,
+            plan: paper,
+        };
+        let old = self.stage.collect(
+            (&chain, chain.number()),
+            Wanted::Newest,
+            &Authorising(&renewal),
+            |prompter, agreed| deal.authorise(prompter, agreed, written),
+        )?;
         self.announce(&chain, &old)?;
         self.check_pin(&chain, &old)?;
-        let before = chain.current().clone();
-        let dealt = self.deal((&chain, &plan), &old, written);
+        let dealt = deal.complete(&mut self.stage, &renewal, written);
         let fresh = dealt
             .and_then(|fresh| {
                 chain.append(fresh.record.clone()).map_err(refused)?;
@@ -168,7 +191,9 @@ impl Run<'_> {
             })
             .map_err(|error| self.not_renewed(&before, error))?;
         // Once the record may be on disk, nobody could finish without the new shares.
-        let shares = std::mem::take(written);
+        let mut shares = std::mem::take(written);
+        // The holders came in any order, and the report follows the roster.
+        shares.sort_by_key(|path| paper::place_of(path).map(|name| name.index));
         self.order
             .state
             .keep_admin_records(&chain)
@@ -257,31 +282,14 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn deal(
-        &mut self,
-        (chain, plan): (&AdminChain, &SetPlan),
-        old: &Quorum,
-        written: &mut Vec<PathBuf>,
-    ) -> Result<Fresh> {
+    /// The serial numbers of the HSMs being changed, as a record has them.
+    fn recorded_serials(&self) -> Result<Vec<Name>> {
         let serial = |hsm: &AdminHsm| {
             hsm.serial().parse().map_err(|error: NameError| {
                 failed("the HSM's serial number is not valid in an admin record").because(error)
             })
         };
-        let deal = Deal {
-            authority: &self.order.state.chain().current().authority,
-            chain,
-            plan,
-            hsms: self
-                .order
-                .hsms
-                .iter()
-                .map(serial)
-                .collect::<Result<_, _>>()?,
-            out_dir: self.order.out_dir,
-            old,
-        };
-        deal.perform(&mut self.stage, written)
+        self.order.hsms.iter().map(serial).collect()
     }
 
     fn change(

@@ -6,7 +6,9 @@ use quorum::{Manifest, SetKind};
 
 use super::steps::{self, UserPin};
 use crate::script::page::{Entry, Section, to_do};
-use crate::script::parts::{self, approval_flags, approvers, numbered, people, taken};
+use crate::script::parts::{
+    self, AGREES, DOES_NOT_AGREE, approval_flags, approvers, numbered, people, taken,
+};
 use crate::script::{NoScript, Script};
 
 /// What the SO PIN is used for.
@@ -168,13 +170,14 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
     let sequence = steps::sequence((next, approval), in_force, user_pin);
     entries.extend(numbered(sequence.into_iter().map(|step| {
         let keyboard = match step.name {
-            steps::SHARES => Some(to_do(
-                "current holders come to the keyboard one at a time, and each enters their share file, key file and \
-                 passphrase, until the screen moves on; names ....................",
-            )),
+            steps::SHARES => Some(to_do(format!(
+                "the operator answers which holders of the new set are here; then current holders come to the keyboard \
+                 one at a time, until the screen moves on; each enters their share file, key file and passphrase; \
+                 {AGREES}; chooses a PIN for their own new share, or none; names ...................."
+            ))),
             steps::SHARE => holders.next().map(|name| to_do(format!(
-                "{name} chooses a PIN for the new share, or none; a holder who presented no old share enters their \
-                 key file and passphrase; if the holder is absent, press Enter"
+                "unless absent or done already, {name} enters their key file and passphrase; {AGREES}; chooses a PIN \
+                 for the new share, or none"
             ))),
             _ => None,
         };
@@ -224,6 +227,7 @@ fn exceptions(what: OfficerUse) -> Section {
              another copy, or call another holder."
                 .to_owned(),
         ),
+        ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
             "The HSM refuses the SO PIN",
             "Stop. One attempt is used up, and nothing else has changed. Somebody set a different PIN with the \

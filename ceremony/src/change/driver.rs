@@ -21,6 +21,9 @@ use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, verify_chain
 use crate::terminal::{print_json, screens};
 use crate::unlock::asking::{read_text, write_request_file};
 
+/// How many minutes a change stays open while its holders take turns at one terminal: the longest that an authority allows.
+pub(super) const A_DAY: u16 = 1440;
+
 /// One kind of change, with its command line.
 pub(super) trait Change {
     type Plan: ChangePlan;
@@ -180,7 +183,7 @@ pub(super) fn join<C: Change>(change: &C) -> Result<Open<C::Progress>> {
 pub(super) enum Start<Progress> {
     /// The change is open for remote holders.
     Joined(Box<Open<Progress>>),
-    /// This operation will open it, once everybody has come.
+    /// This operation will open it.
     Anew(Box<Op>),
 }
 

@@ -204,7 +204,7 @@ impl NewCopies {
     }
 
     /// Whether a PIN was given for every copy of a share.
-    pub(crate) fn has_pins(&self, slot: &NewSlot) -> bool {
+    fn has_pins(&self, slot: &NewSlot) -> bool {
         slot.copies().all(|copy| self.pin(&copy).is_some())
     }
 
@@ -232,13 +232,6 @@ impl NewCopies {
             }
         }
         Ok(())
-    }
-
-    /// Whether this holder must type a copy back in from its printout.
-    pub(crate) fn is_typed_back(&self, set: SetKind, holder: &str) -> bool {
-        self.papers
-            .unscanned()
-            .any(|copy| copy.set == set && copy.holder.as_str() == holder)
     }
 
     pub(crate) fn pin(&self, copy: &CopyName) -> Option<&SharePin> {

@@ -1,15 +1,14 @@
-//! Arguments for dealing shares without prompts: the keys, PINs and pages of the holders present.
+//! Arguments for dealing shares: the keys, PINs and pages of the holders present.
 
 use std::path::PathBuf;
 
 use base::Result;
 use control::plan::Plan;
 use control::transcript::StepRecord;
-use quorum::Timestamp;
 
 use super::copy_args::{self, Dealt, ForCopy, Medium};
-use super::share_args::open_keys;
-use crate::terminal::{KeysAtHand, screens};
+use super::share_args::{AtHand, at_hand};
+use crate::terminal::{Named, screens};
 
 /// The holders who are present, and the settings for their copies.
 #[derive(Debug, clap::Args)]
@@ -50,20 +49,21 @@ pub(crate) struct DealArgs {
     paper_readbacks: Vec<ForCopy<PathBuf>>,
 }
 
-/// The prompter for holders who passed everything on the command line.
-type AtHand = KeysAtHand<fn() -> Timestamp>;
-
 impl DealArgs {
-    /// The prompter for the holders on the command line, or `None` if everybody must be prompted. Opens all keys before
-    /// anything is created, so a wrong passphrase costs nothing.
-    pub(crate) fn prompter(&self, plan: &Plan, json: bool) -> Result<Option<AtHand>> {
+    /// The prompter for the holders on the command line, or `None` if it names nobody. `shares` are the old shares that
+    /// they bring, each with the file of its PIN.
+    pub(crate) fn prompter(
+        &self,
+        plan: &Plan,
+        shares: Vec<(PathBuf, Option<PathBuf>)>,
+        json: bool,
+    ) -> Result<Option<AtHand>> {
         if self.holder_keys.is_empty() {
             return Ok(None);
         }
-        let keys = open_keys(&self.holder_keys, &self.passphrase_files)?;
+        let keys = self.holder_keys.clone();
         let report: fn(&StepRecord, u32) = if json { |_, _| {} } else { screens::print_step };
-        let clock: fn() -> Timestamp = screens::wall_clock;
-        let prompter = KeysAtHand::new(keys, clock, report)
+        let prompter = at_hand(Named { keys, shares }, &self.passphrase_files, report)?
             .with_pins(copy_args::pins(&self.pin_files, Dealt::Planned(plan))?)
             .with_papers(copy_args::papers(
                 &self.onto,

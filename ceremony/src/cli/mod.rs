@@ -11,6 +11,7 @@ pub mod key_order;
 pub(crate) mod papers;
 pub mod plan_file;
 pub(crate) mod share_args;
+pub(crate) mod signers;
 pub mod socket;
 pub(crate) mod spawn;
 

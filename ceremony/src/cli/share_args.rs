@@ -1,15 +1,18 @@
 //! Reads a holder's share and its PIN. The share comes from a file, a page of words or the keyboard.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use quorum::SetId;
+use control::transcript::StepRecord;
+use quorum::{SetId, Timestamp};
 
 use crate::keys::HolderSecrets;
-use crate::keys::paper::{self, Page, PaperError};
+use crate::keys::paper::{self, Page};
 use crate::keys::pin::SharePin;
-use crate::keys::sharefile::{self, OpenedShare, ShareFileError, ShareLabel, Unsealed};
-use crate::terminal::{AskError, prompts, screens};
+use crate::keys::sharefile::{self, OpenedShare, ShareLabel, Unsealed};
+use crate::terminal::keyboard::Keyboard;
+use crate::terminal::{AskError, Echo, KeysAtHand, Named, PrompterError, Turn, prompts, screens};
 
 /// The share, as a file or on paper.
 #[derive(Debug, clap::Args)]
@@ -111,6 +114,22 @@ pub(crate) struct Given<'a> {
 }
 
 impl Given<'_> {
+    /// How these holders agree.
+    pub(crate) fn turn(&self, echo: Echo) -> Turn {
+        Turn::of(!self.passphrase_files.is_empty(), echo)
+    }
+
+    fn check_pairs(&self) -> Result {
+        let (shares, pins) = (self.shares.len(), self.pin_files.len());
+        if [0, shares, shares + self.pages.len()].contains(&pins) {
+            return Ok(());
+        }
+        let message = format!("{shares} --share and {pins} --pin-file do not pair up");
+        let remedy =
+            "pass one --pin-file for each --share, then one for each --paper, in the same order";
+        Err(Error::new(Exit::Usage, message).remedy_is(remedy))
+    }
+
     /// Checks the shares, pages and PIN files as far as that needs no key. A pipe can be read only once, so it is left
     /// alone.
     fn look_at(&self) -> Result<(), AskError> {
@@ -141,7 +160,7 @@ pub(crate) struct Offered<'a> {
     pub(crate) share: &'a OpenedShare,
 }
 
-/// The keys and shares of the holders present.
+/// The keys and shares of a script, or of a single holder.
 #[derive(Default)]
 pub(crate) struct Gathered {
     pub(crate) keys: Vec<(PathBuf, HolderSecrets)>,
@@ -160,15 +179,7 @@ impl Gathered {
         given: &Given<'_>,
         mut judge: impl FnMut(&Offered<'_>) -> Result,
     ) -> Result<Self> {
-        let (shares, pages) = (given.shares.len(), given.pages.len());
-        let pins = given.pin_files.len();
-        if ![0, shares, shares + pages].contains(&pins) {
-            let message = format!("{shares} --share and {pins} --pin-file do not pair up");
-            let remedy = Some(
-                "pass one --pin-file for each --share, then one for each --paper, in the same order",
-            );
-            return Err(Error::new(Exit::Usage, message).with_remedy(remedy));
-        }
+        given.check_pairs()?;
         if given.passphrase_files.is_empty() {
             given.look_at()?;
         }
@@ -212,21 +223,177 @@ impl Gathered {
     ) -> Result<(usize, OpenedShare)> {
         match prompts::try_keys(self.keys.iter().map(|(_, key)| key), unseal) {
             Ok((at, unsealed)) => return Ok((at, prompts::open_share(unsealed, pin_file)?)),
-            Err(
-                AskError::Share(ShareFileError::NotForThisHolder { .. })
-                | AskError::Page(PaperError::NotForThisHolder(_)),
-            ) => {}
-            Err(_) if self.keys.is_empty() => {}
+            Err(error) if error.is_for_another_key() || self.keys.is_empty() => {}
             Err(error) => return Err(error.into()),
         }
-        let message = format!("none of the keys you passed opens {}", path.display());
-        let remedy = Some("pass --holder-key with the key of the share's holder");
-        Err(Error::new(Exit::Refused, message).with_remedy(remedy))
+        Err(no_key_opens(path))
     }
 }
 
-/// `SHARE=FILE`, each for one of the `shares`.
-pub(crate) fn share_pins(shares: &[PathBuf], given: &[String]) -> Result<Vec<(PathBuf, PathBuf)>> {
+fn no_key_opens(share: &Path) -> Error {
+    let message = format!("none of the keys you passed opens {}", share.display());
+    Error::new(Exit::Refused, message)
+        .remedy_is("pass --holder-key with the key of the share's holder")
+}
+
+/// A holder whose turn it is.
+pub(crate) struct Arrival {
+    pub(crate) key_file: PathBuf,
+    pub(crate) key: HolderSecrets,
+    /// The share that the holder brings, and its file.
+    pub(crate) share: Option<(PathBuf, OpenedShare)>,
+}
+
+/// The holders on the command line, one after another.
+pub(crate) enum Arrivals<'a> {
+    /// A script's keys and shares, which are all open. The holders with a share come first.
+    Opened(VecDeque<Arrival>),
+    /// Holders at the terminal. A key stays closed until its holder's turn.
+    Waiting {
+        key_files: &'a [PathBuf],
+        are_several: bool,
+        shares: Vec<Closed<'a>>,
+    },
+}
+
+/// A share on the command line whose holder has not come yet.
+pub(crate) struct Closed<'a> {
+    path: &'a Path,
+    page: Option<Page>,
+    pin_file: Option<&'a Path>,
+}
+
+impl<'a> Arrivals<'a> {
+    /// Opens a script's keys and shares. Of the files of holders at the terminal, it checks what needs no key.
+    pub(crate) fn of(given: &Given<'a>) -> Result<Self> {
+        if given.turn(Echo::Nowhere) != Turn::AtTerminal {
+            return Ok(Self::opened(given, Gathered::gather(given)?));
+        }
+        given.check_pairs()?;
+        given.look_at()?;
+        look_at_keys(given.holder_keys)?;
+        let mut pin_files = given.pin_files.iter().map(PathBuf::as_path);
+        let files = given.shares.iter().map(|path| Ok((path, None)));
+        let pages = given
+            .pages
+            .iter()
+            .map(|path| Ok((path, Some(read_page(path)?))));
+        let closed = |read: Result<(&'a PathBuf, _)>| {
+            read.map(|(path, page)| Closed {
+                path,
+                page,
+                pin_file: pin_files.next(),
+            })
+        };
+        Ok(Self::Waiting {
+            key_files: given.holder_keys,
+            are_several: given.holder_keys.len() > 1,
+            shares: files.chain(pages).map(closed).collect::<Result<_>>()?,
+        })
+    }
+
+    /// The holders whose files in `given` are open already.
+    pub(crate) fn opened(given: &Given<'_>, Gathered { keys, shares }: Gathered) -> Self {
+        let without_share = (0..keys.len()).filter(|at| shares.iter().all(|(of, _)| of != at));
+        let without_share: Vec<_> = without_share.map(|at| (at, None)).collect();
+        let paths = given.shares.iter().chain(given.pages).cloned();
+        let with_share = shares.into_iter().zip(paths);
+        let with_share = with_share.map(|((at, share), path)| (at, Some((path, share))));
+        let arrival = |(at, share): (usize, _)| Arrival {
+            key_file: keys[at].0.clone(),
+            key: keys[at].1.twin(),
+            share,
+        };
+        Self::Opened(with_share.chain(without_share).map(arrival).collect())
+    }
+
+    /// The next holder, or `None` when all have come.
+    pub(crate) fn next(&mut self, keyboard: &mut Keyboard) -> Result<Option<Arrival>> {
+        let (key_files, are_several, shares) = match self {
+            Self::Opened(arrivals) => return Ok(arrivals.pop_front()),
+            Self::Waiting {
+                key_files,
+                are_several,
+                shares,
+            } => (key_files, *are_several, shares),
+        };
+        let Some(key_file) = key_files.split_off_first() else {
+            return shares
+                .first()
+                .map_or(Ok(None), |left| Err(no_key_opens(left.path)));
+        };
+        if are_several {
+            keyboard.call("The next holder, please.")?;
+        }
+        let key = screens::open_key(key_file, None)?;
+        keyboard.take();
+        Ok(Some(Arrival {
+            key_file: key_file.clone(),
+            share: open_own(shares, &key)?,
+            key,
+        }))
+    }
+}
+
+/// Takes the first of the shares that is sealed to this key, and opens it.
+fn open_own(
+    shares: &mut Vec<Closed<'_>>,
+    key: &HolderSecrets,
+) -> Result<Option<(PathBuf, OpenedShare)>> {
+    for (at, closed) in shares.iter().enumerate() {
+        let unsealed = match &closed.page {
+            Some(page) => page.unseal(key).map_err(AskError::from),
+            None => sharefile::unseal(closed.path, key).map_err(AskError::from),
+        };
+        if !unsealed.as_ref().is_err_and(AskError::is_for_another_key) {
+            let Closed { path, pin_file, .. } = shares.remove(at);
+            return Ok(Some((
+                path.to_owned(),
+                prompts::open_share(unsealed?, pin_file)?,
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// The prompter for a command line that names keys.
+pub(crate) type AtHand = KeysAtHand<fn() -> Timestamp>;
+
+/// Makes the prompter for these keys and old shares. Each share comes with the file of its PIN.
+///
+/// A script's files are opened before anything is created, so a wrong passphrase costs nothing.
+pub(crate) fn at_hand(
+    named: Named,
+    passphrases: &[PathBuf],
+    report: fn(&StepRecord, u32),
+) -> Result<AtHand> {
+    let prompter = |keys| AtHand::new(keys, screens::wall_clock, report);
+    if Turn::of(!passphrases.is_empty(), Echo::Nowhere) == Turn::AtTerminal {
+        look_at_keys(&named.keys)?;
+        return Ok(prompter(Vec::new()).calling(named));
+    }
+    let mut prompter = prompter(open_keys(&named.keys, passphrases)?);
+    for (share, pin_file) in &named.shares {
+        prompter.add_share(share, pin_file.as_deref())?;
+    }
+    Ok(prompter)
+}
+
+/// Refuses a key file that is missing or is none, before any holder has had a turn.
+pub(crate) fn look_at_keys(paths: &[PathBuf]) -> Result<(), PrompterError> {
+    paths.iter().try_for_each(|path| {
+        HolderSecrets::look_at(path).map_err(|source| PrompterError::Key {
+            holder: path.display().to_string(),
+            source,
+        })
+    })
+}
+
+/// Each of the `shares` with the file of its PIN. `given` has `SHARE=FILE` for those that have a PIN.
+pub(crate) fn share_pins(
+    shares: &[PathBuf],
+    given: &[String],
+) -> Result<Vec<(PathBuf, Option<PathBuf>)>> {
     let split = |text: &String| {
         let (share, pin) = text.split_once('=').unwrap_or((text, ""));
         let (share, pin) = (PathBuf::from(share), PathBuf::from(pin));
@@ -237,7 +404,12 @@ pub(crate) fn share_pins(shares: &[PathBuf], given: &[String]) -> Result<Vec<(Pa
         Err(Error::new(Exit::Usage, message)
             .remedy_is("write SHARE=FILE, with SHARE exactly as you passed it to --share"))
     };
-    given.iter().map(split).collect()
+    let pins = given.iter().map(split).collect::<Result<Vec<_>>>()?;
+    let with_pin = |share: &PathBuf| {
+        let pin = pins.iter().find(|(of, _)| of == share);
+        (share.clone(), pin.map(|(_, pin)| pin.clone()))
+    };
+    Ok(shares.iter().map(with_pin).collect())
 }
 
 /// Opens each key file with the matching passphrase file, or prompts for the passphrase. Never prompts if a key file is

@@ -6,18 +6,19 @@ use std::path::{Path, PathBuf};
 use base::files::{self, Privacy};
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use control::approval::{Paper, SignedApproval};
-use control::plan::{AnyPlan, Approvable};
+use control::approval::{CannotApprove, Paper, SignedApproval};
+use control::holder::HolderPublic;
+use control::plan::{AnyPlan, Approvable, HsmPlan, Plan, PlanHash};
 use serde_json::json;
 use wire::key_order::KeyOrder;
 
-use super::plan::{print_hsm_summary, print_summary};
+use super::plan::{hsm_summary, summary};
 use crate::cli::key_order::{read_order_text, with_dates};
 use crate::cli::plan_file::{PlanFile, print_notices};
-use crate::terminal::{print_json, screens};
+use crate::terminal::{Agreed, Echo, Matter, Turn, print_json, screens};
 use crate::words;
 
-/// Sign a plan as one of its approvers. Shows the plan and its hash, and writes PLANHASH-NAME.approval.
+/// Sign a plan as one of its approvers. Shows the plan and its hash, asks, and writes PLANHASH-NAME.approval.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta ceremony approve plan.toml --holder-key xena.holder\n\
@@ -64,6 +65,84 @@ pub struct WordsArgs {
     json: bool,
 }
 
+/// What an approver is asked to sign.
+pub(crate) enum Approving<'a> {
+    Plan(&'a Plan),
+    Hsms(&'a HsmPlan),
+    /// An order for a customer's key, with the paper that has its text.
+    Order(&'a KeyOrder, Paper<'a>),
+}
+
+impl Matter for Approving<'_> {
+    fn lines(&self, _: &HolderPublic) -> Vec<String> {
+        match self {
+            Self::Plan(plan) => [
+                screens::note_lines(&plan.notices()),
+                details(plan),
+                summary(plan),
+            ]
+            .concat(),
+            Self::Hsms(plan) => [screens::note_lines(&plan.notices()), hsm_summary(plan)].concat(),
+            Self::Order(order, paper) => {
+                let order = with_dates(order).lines().map(str::to_owned).collect();
+                [
+                    order,
+                    screens::hash_lines("sha256", paper.hash().as_bytes()),
+                ]
+                .concat()
+            }
+        }
+    }
+
+    fn question(&self) -> &'static str {
+        match self {
+            Self::Plan(_) | Self::Hsms(_) => "Approve this plan?",
+            Self::Order(..) => "Approve this order?",
+        }
+    }
+}
+
+impl Agreed<'_, Approving<'_>> {
+    pub(crate) fn approve(&self) -> Result<SignedApproval, CannotApprove> {
+        let (name, key, now) = (self.key().name(), self.signing_key(), screens::wall_clock());
+        match self.matter() {
+            Approving::Plan(plan) => SignedApproval::sign(*plan, name, key, now),
+            Approving::Hsms(plan) => SignedApproval::sign(*plan, name, key, now),
+            Approving::Order(_, paper) => SignedApproval::sign(paper, name, key, now),
+        }
+    }
+}
+
+/// The parts of a plan that its summary leaves out. A share belongs to whoever has the key that it is sealed to.
+fn details(plan: &Plan) -> Vec<String> {
+    let suites = plan.suite_names();
+    let suites: Vec<_> = suites.iter().map(quorum::Name::as_str).collect();
+    let mut lines = vec![format!("suites {}", suites.join(", "))];
+    for (kind, set) in plan.sets() {
+        lines.push(format!(
+            "the {kind} shares (copies of each: {}) are sealed to",
+            set.copies
+        ));
+        for (holder, number) in set.holders.iter().zip(1..) {
+            lines.extend([
+                format!("  {number:>2}  {}", holder.name),
+                format!("      {}", holder.recipient),
+            ]);
+        }
+    }
+    if plan
+        .approval
+        .as_ref()
+        .is_some_and(|approval| approval.holders_approve)
+    {
+        lines.push("holders may approve".to_owned());
+    }
+    if plan.some_hold_two {
+        lines.push("one person may hold shares of two sets".to_owned());
+    }
+    lines
+}
+
 pub(crate) fn run_approve(args: ApproveArgs) -> Result {
     if let Some(plan) = &args.of {
         return approve_order(&args, plan);
@@ -73,18 +152,12 @@ pub(crate) fn run_approve(args: ApproveArgs) -> Result {
     let plan = file.any_plan(args.json)?;
     if !args.json {
         print_notices(file.notice().as_slice());
-        match &plan {
-            AnyPlan::Ceremony(plan) => {
-                print_notices(&plan.notices());
-                print_summary(plan);
-            }
-            AnyPlan::Hsm(plan) => {
-                print_notices(&plan.notices());
-                print_hsm_summary(plan);
-            }
-        }
     }
-    sign(&args, &plan, "this plan")
+    let approving = match &plan {
+        AnyPlan::Ceremony(plan) => Approving::Plan(plan),
+        AnyPlan::Hsm(plan) => Approving::Hsms(plan),
+    };
+    sign(&args, &approving, ("this plan", plan.hash()))
 }
 
 /// Shows an order for a customer's key, and signs it as one of the plan's approvers.
@@ -101,24 +174,31 @@ fn approve_order(args: &ApproveArgs, plan: &Path) -> Result {
         let remedy = "name the plan of the last founding, recovery or reshare";
         return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
     };
-    if !args.json {
-        print!("{}", with_dates(&order));
-        screens::print_hash("sha256", Paper::new(&plan, &text).hash().as_bytes());
-    }
-    sign(args, &Paper::new(&plan, &text), "this order")
+    let paper = Paper::new(&plan, &text);
+    sign(
+        args,
+        &Approving::Order(&order, paper),
+        ("this order", paper.hash()),
+    )
 }
 
-fn sign(args: &ApproveArgs, paper: &impl Approvable, what: &str) -> Result {
+fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, PlanHash)) -> Result {
     // Report an unusable directory before anybody types a passphrase.
     files::try_out(&args.out.join("approval"), 0)?;
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
-    let signed = SignedApproval::sign(paper, key.name(), key.signing_key(), screens::wall_clock())?;
+    let echo = if args.json {
+        Echo::Nowhere
+    } else {
+        Echo::Stdout
+    };
+    let turn = Turn::of(args.passphrase_file.is_some(), echo);
+    let signed = turn.take(&key, approving)?.approve()?;
     let path = args.out.join(signed.file_name());
     files::create(&path, &signed.to_bytes(), Privacy::Public)?;
     if args.json {
         return print_json(&json!({
-            "plan": paper.hash().to_string(),
-            "words": words::of_hash(paper.hash().as_bytes()),
+            "plan": hash.to_string(),
+            "words": words::of_hash(hash.as_bytes()),
             "name": signed.approval.name,
             "approval": path,
         }));
@@ -127,7 +207,7 @@ fn sign(args: &ApproveArgs, paper: &impl Approvable, what: &str) -> Result {
     screens::print_wrapped("", &format!("{} approves {what}:", signed.approval.name));
     println!("  {}", path.display());
     println!("Read the words out; every approver must hear the same.");
-    screens::print_hash("sha256", paper.hash().as_bytes());
+    screens::print_hash("sha256", hash.as_bytes());
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! The commands of this crate, and those of them that belong to no single ceremony.
 
 mod answer;
-mod approve;
+pub(crate) mod approve;
 mod plan;
 mod script;
 #[cfg(test)]

@@ -187,7 +187,7 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
     }
     screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
     print_notices(&notices);
-    print_summary(&plan);
+    summary(&plan).iter().for_each(|line| console::say(line));
     Ok(())
 }
 
@@ -225,57 +225,77 @@ fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
     }
     screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
     print_notices(&plan.notices());
-    print_hsm_summary(plan);
+    hsm_summary(plan).iter().for_each(|line| console::say(line));
     Ok(())
 }
 
-/// Prints a summary of the plan, and its hash for reading aloud.
-pub(crate) fn print_summary(plan: &Plan) {
+/// A summary of the plan, and its hash for reading aloud.
+pub(crate) fn summary(plan: &Plan) -> Vec<String> {
+    let mut lines = Vec::new();
     for (kind, set) in plan.sets() {
         let who = match kind {
             SetKind::Unlock => format!("{}: {} holders unlock", plan.authority, set.threshold),
             SetKind::Admin => format!("{} hold the SO PIN of its HSM", set.threshold),
             SetKind::Domain => format!("{} recover it without its HSM", set.threshold),
         };
-        screens::print_wrapped("", &who);
-        for (holder, number) in set.holders.iter().zip(1..) {
-            print_person(number, &holder.name, &holder.sign_key);
-        }
+        lines.extend(console::wrapped("", &who));
+        lines.extend(people(
+            set.holders
+                .iter()
+                .map(|holder| (&holder.name, holder.sign_key)),
+        ));
     }
-    print_approvers(plan.approval());
-    println!("token {}, serial {}", plan.token.label, plan.token.serial);
+    lines.extend(approvers(plan.approval()));
+    lines.push(format!(
+        "token {}, serial {}",
+        plan.token.label, plan.token.serial
+    ));
     if let Some(before) = &plan.succeeds {
-        screens::print_hash("succeeds", before.as_bytes());
+        lines.extend(screens::hash_lines("succeeds", before.as_bytes()));
     }
-    if let Some(before) = &plan.follows {
-        println!("follows admin set {before}");
-    }
-    screens::print_hash("sha256", plan.hash.as_bytes());
+    lines.extend(
+        plan.follows
+            .map(|before| format!("follows admin set {before}")),
+    );
+    lines.extend(screens::hash_lines("sha256", plan.hash.as_bytes()));
+    lines
 }
 
-/// Prints a summary of a plan for a change of HSMs.
-pub(crate) fn print_hsm_summary(plan: &HsmPlan) {
+/// A summary of a plan for a change of HSMs.
+pub(crate) fn hsm_summary(plan: &HsmPlan) -> Vec<String> {
     let what = match plan.change {
         PlannedChange::Add => "add one HSM",
         PlannedChange::Remove => "remove one HSM",
     };
-    screens::print_wrapped("", &format!("{}: {what}", plan.authority));
-    println!("token {}, serial {}", plan.token.label, plan.token.serial);
-    print_approvers(plan.approval());
-    screens::print_hash("succeeds", plan.succeeds.as_bytes());
-    screens::print_hash("sha256", plan.hash.as_bytes());
+    let mut lines = console::wrapped("", &format!("{}: {what}", plan.authority));
+    lines.push(format!(
+        "token {}, serial {}",
+        plan.token.label, plan.token.serial
+    ));
+    lines.extend(approvers(plan.approval()));
+    lines.extend(screens::hash_lines("succeeds", plan.succeeds.as_bytes()));
+    lines.extend(screens::hash_lines("sha256", plan.hash.as_bytes()));
+    lines
 }
 
-fn print_approvers(approval: Option<&ApprovalPlan>) {
-    let Some(approval) = approval else { return };
-    println!("{} of {} approve", approval.m, approval.approvers.len());
-    for (approver, number) in approval.approvers.iter().zip(1..) {
-        print_person(number, &approver.name, &approver.sign_key);
-    }
+fn approvers(approval: Option<&ApprovalPlan>) -> Vec<String> {
+    let Some(ApprovalPlan { m, approvers, .. }) = approval else {
+        return Vec::new();
+    };
+    let mut lines = vec![format!("{m} of {} approve", approvers.len())];
+    lines.extend(people(
+        approvers
+            .iter()
+            .map(|approver| (&approver.name, approver.sign_key)),
+    ));
+    lines
 }
 
-fn print_person(number: usize, name: &HolderName, key: &quorum::HolderKey) {
-    println!("  {number:>2}  {name}\n      {key}");
+fn people<'a>(
+    people: impl Iterator<Item = (&'a HolderName, quorum::HolderKey)>,
+) -> impl Iterator<Item = String> {
+    let lines = |((name, key), number)| [format!("  {number:>2}  {name}"), format!("      {key}")];
+    people.zip(1..).flat_map(lines)
 }
 
 fn token_of(args: &PlanArgs) -> Result<TokenChoice> {

@@ -4,7 +4,6 @@
 //! domain set drills offline, and the authority records its signed report.
 #![allow(clippy::print_stdout)]
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use base::error::{failed, refused, usage};
@@ -18,15 +17,16 @@ use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use serde_json::json;
 
 use crate::cli::backup::read_backup;
-use crate::cli::share_args::{Gathered, Given};
+use crate::cli::share_args::{Arrival, Arrivals, Gathered, Given};
 use crate::cli::socket::{SocketArgs, share_refused};
 use crate::drill;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::{console, print_json, screens};
-use crate::unlock::answering::{self, ShareHolder};
+use crate::terminal::keyboard::Keyboard;
+use crate::terminal::{Echo, console, print_json, screens};
+use crate::unlock::answering::ShareHolder;
 use crate::unlock::command::refusal;
-use crate::unlock::{Answerable, SeenFile, asking};
+use crate::unlock::{SeenFile, asking};
 
 /// Prove that a set still opens a backup, without going live.
 ///
@@ -144,7 +144,7 @@ fn at_the_machine(args: &DrillArgs) -> Result {
         return Err(usage(message));
     }
     // Check the local inputs before contacting the authority, so that a mistake costs nothing.
-    let present = args.gather()?;
+    let arrivals = Arrivals::of(&args.given())?;
     let reply: DrillReply = match &args.backup {
         Some(path) => {
             let backup = read_backup(path)?;
@@ -156,7 +156,7 @@ fn at_the_machine(args: &DrillArgs) -> Result {
         None => join(&args.socket)?,
     };
     let (mut last, backup) = (None, reply.backup.clone());
-    let given = give_all(args, reply, &present, &mut last);
+    let given = give_all(args, reply, arrivals, &mut last);
     if given.is_err() && args.backup.is_some() {
         leave(args, last.as_ref());
     }
@@ -181,7 +181,7 @@ fn at_the_machine(args: &DrillArgs) -> Result {
 fn give_all(
     args: &DrillArgs,
     reply: DrillReply,
-    present: &Gathered,
+    mut arrivals: Arrivals<'_>,
     last: &mut Option<DrillProgress>,
 ) -> Result<SignedSession> {
     let backup = reply.backup.clone();
@@ -191,9 +191,15 @@ fn give_all(
         println!("backup    {backup}");
         println!("until     {}", request.session.session.expires);
     }
-    for (at, share) in &present.shares {
-        let (path, key) = &present.keys[*at];
-        let envelope = answer(args, &request, path, key, share)?;
+    let mut keyboard = Keyboard::default();
+    while let Some(Arrival {
+        key_file,
+        key,
+        share,
+    }) = arrivals.next(&mut keyboard)?
+    {
+        let Some((_, share)) = share else { continue };
+        let envelope = answer(args, &request, &key_file, &key, &share)?;
         let progress = give(args, &request, &envelope)?;
         if !args.json {
             report(&progress);
@@ -263,38 +269,12 @@ fn answer(
         seen: SeenFile::of(path, None),
         key,
         share,
+        turn: args.given().turn(Echo::Stderr),
     };
-    let (envelope, _) = holder.seal_for(
-        request,
-        SessionPurpose::Drill,
-        |verdict, why| share_refused(verdict, why),
-        |asked| show(asked).and_then(|()| confirm(args)),
-    )?;
+    let (envelope, _) = holder.seal_for(request, SessionPurpose::Drill, |verdict, why| {
+        share_refused(verdict, why)
+    })?;
     Ok(envelope)
-}
-
-fn show(answerable: &Answerable<'_>) -> Result {
-    let recognised = answerable.recognised();
-    let mut lines = answering::describe(recognised, Some(answerable.slot()));
-    for note in answering::notes(recognised) {
-        lines.extend(console::wrapped("note: ", &note));
-    }
-    let mut out = std::io::stderr();
-    lines
-        .iter()
-        .try_for_each(|line| writeln!(out, "{line}"))
-        .map_err(failed)
-}
-
-/// A person at a terminal must confirm every drill. Passing passphrase files counts as consent.
-fn confirm(args: &DrillArgs) -> Result {
-    if !args.passphrase_files.is_empty() || !console::can_ask() {
-        return Ok(());
-    }
-    if console::ask_yes("Give your share for a drill?")? {
-        return Ok(());
-    }
-    Err(refused("you did not give your share"))
 }
 
 fn give(args: &DrillArgs, request: &SessionRequest, envelope: &Envelope) -> Result<DrillProgress> {
@@ -357,7 +337,7 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
         .ok_or_else(|| usage("--out must name a new file for the answer"))?;
     files::refuse_existing(out)?;
     let request = asking::read_request(path)?;
-    let present = args.gather()?;
+    let present = Gathered::gather(&args.given())?;
     let [(at, share)] = present.shares.as_slice() else {
         let message = "an answer carries one holder's share; answer separately for each holder";
         return Err(usage(message));
@@ -399,15 +379,15 @@ pub(crate) fn say(args: &DrillArgs, status: &StatusReport, line: &str) -> Result
 }
 
 impl DrillArgs {
-    /// Opens the keys and shares of the holders who are present.
-    pub(crate) fn gather(&self) -> Result<Gathered> {
-        Gathered::gather(&Given {
+    /// The files of the holders who are present.
+    pub(crate) fn given(&self) -> Given<'_> {
+        Given {
             shares: &self.shares,
             pages: &self.pages,
             pin_files: &self.pin_files,
             holder_keys: &self.holder_keys,
             passphrase_files: &self.passphrase_files,
-        })
+        }
     }
 
     pub(crate) fn brings_no_share(&self) -> bool {

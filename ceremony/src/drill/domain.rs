@@ -13,9 +13,12 @@ use state::backup::Backup;
 use super::DomainDrill;
 use super::command::{DrillArgs, counted, give_text, say};
 use crate::cli::backup::read_backup;
+use crate::cli::share_args::{Arrival, Arrivals};
 use crate::drill;
 use crate::keys::HolderSecrets;
-use crate::terminal::{Judgement, Needed, Terminal, console, print_json, screens};
+use crate::terminal::console::Quiet;
+use crate::terminal::keyboard::Keyboard;
+use crate::terminal::{Echo, Judgement, Needed, Terminal, Turn, console, print_json, screens};
 
 /// The drill of the domain set, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {
@@ -63,20 +66,21 @@ fn hold(args: &DrillArgs, backup: &Backup) -> Result<SignedReport> {
     if args.brings_no_share() {
         Needed::SHARE.check()?;
     }
-    let table = args.gather()?;
-    let mut drill = DomainDrill::begin(backup)?;
-    let paths = args.shares.iter().chain(&args.pages);
-    for (path, (at, share)) in paths.zip(&table.shares) {
-        let key = &table.keys[*at].1;
-        let judgement = drill.offer(key, share);
-        say_judgement(args, &judgement, (path, key));
+    let turn = args.given().turn(Echo::Nowhere);
+    let _quiet = (turn == Turn::AtTerminal).then(Quiet::begin);
+    let mut arrivals = Arrivals::of(&args.given())?;
+    let mut drill = DomainDrill::begin(backup, screens::wall_clock())?;
+    let mut keyboard = Keyboard::default();
+    while let Some(Arrival { key, share, .. }) = arrivals.next(&mut keyboard)? {
+        if let Some((path, share)) = share {
+            say_judgement(args, &drill.offer(turn, &key, &share)?, (&path, &key));
+        }
     }
-    // Passphrase files imply an unattended run.
-    let somebody_is_here = args.passphrase_files.is_empty() && console::can_ask();
-    if somebody_is_here && !drill.is_complete() {
+    if turn == Turn::AtTerminal && !drill.is_complete() {
+        keyboard.free()?;
         drill.call_holders(&mut Terminal::begin()?)?;
     }
-    Ok(drill.finish(screens::wall_clock())?)
+    Ok(drill.finish()?)
 }
 
 /// Reports the verdict on a share, with its file and the key that opened it.

@@ -4,6 +4,9 @@
 //! live, and the domain key and all secrets are wiped when [`DomainDrill::finish`] returns. The only result is a
 //! report, signed by the holders who took part. The authority checks it against its own manifests and logs it.
 //!
+//! The report has only public facts, so each holder reads and signs it in the turn in which they give their share. The
+//! signatures leave the drill only if the backup then opens.
+//!
 //! A drill of the unlock set needs the HSM, so it is an authority session with the purpose `drill`.
 
 pub(crate) mod command;
@@ -12,13 +15,16 @@ mod script;
 
 use std::fmt::Display;
 
-use base::{Hex, json};
-use quorum::{Collector, SetKind, Timestamp, Version1};
+use base::{Hex, Result, json};
+use control::holder::HolderPublic;
+use quorum::{Collector, Name, SetDescription, SetKind, Timestamp, Version1};
 use state::backup::Backup;
 
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::{self, AskError, Judgement, Prompter};
+use crate::terminal::{
+    self, Agreed, Judgement, Matter, Prompter, PrompterError, Turn, console, screens,
+};
 
 pub use control::drill::{DRILL, DrillError, DrillReport, DrillSignature, ProvenKey, SignedReport};
 
@@ -47,18 +53,45 @@ pub fn judged(
 pub struct DomainDrill<'a> {
     backup: &'a Backup,
     collector: Collector,
-    /// The keys of the holders whose shares were accepted, in order.
-    signers: Vec<HolderSecrets>,
+    claim: Claim<'a>,
+    /// The signatures of the holders whose shares were accepted, in order.
+    signatures: Vec<DrillSignature>,
+}
+
+/// What the drill's report will say, if the backup opens.
+struct Claim<'a> {
+    authority: &'a Name,
+    set: SetDescription,
+    report: DrillReport,
 }
 
 impl<'a> DomainDrill<'a> {
     /// Starts a drill with no shares.
-    pub fn begin(backup: &'a Backup) -> Result<Self, DrillError> {
+    pub fn begin(backup: &'a Backup, time: Timestamp) -> Result<Self, DrillError> {
         let collector = Collector::of_kind(backup.chain(), SetKind::Domain);
+        let collector = collector.ok_or(DrillError::NoDomainSet)?;
+        let registry = backup.registry()?;
+        let served = registry.master_keys().filter(|key| key.is_served());
+        let report = DrillReport {
+            v: Version1,
+            authority: backup.chain().authority_id(),
+            domain_set: collector.set().set_id(),
+            backup: Hex(backup.sha256()),
+            made: backup.created(),
+            generation: backup.generation(),
+            keys: served.map(ProvenKey::from).collect(),
+            time,
+        };
+        let claim = Claim {
+            authority: &backup.chain().current().authority,
+            set: collector.set().clone(),
+            report,
+        };
         Ok(Self {
             backup,
-            collector: collector.ok_or(DrillError::NoDomainSet)?,
-            signers: Vec::new(),
+            collector,
+            claim,
+            signatures: Vec::new(),
         })
     }
 
@@ -66,10 +99,11 @@ impl<'a> DomainDrill<'a> {
     ///
     /// # Errors
     /// When the prompter can no longer prompt.
-    pub fn call_holders(&mut self, prompter: &mut dyn Prompter) -> Result<(), AskError> {
-        self.signers
-            .extend(terminal::collect(prompter, &mut self.collector)?);
-        Ok(())
+    pub fn call_holders(&mut self, prompter: &mut dyn Prompter) -> Result {
+        terminal::collect(prompter, &mut self.collector, &self.claim, |_, agreed| {
+            self.signatures.extend(agreed.sign_report());
+            Ok(())
+        })
     }
 
     /// How many shares were accepted.
@@ -84,46 +118,78 @@ impl<'a> DomainDrill<'a> {
         self.collector.is_complete()
     }
 
-    /// Checks a share that this key opened. A refused share changes nothing.
-    pub fn offer(&mut self, key: &HolderSecrets, share: &OpenedShare) -> Judgement {
-        let judgement = Judgement::of(&mut self.collector, key, share);
-        if judgement.is_accepted() {
-            self.signers.push(key.twin());
+    /// The turn of a holder who brings this share. A refused share changes nothing.
+    ///
+    /// # Errors
+    /// When the holder does not agree. The share then does not count.
+    pub fn offer(
+        &mut self,
+        turn: Turn,
+        key: &HolderSecrets,
+        share: &OpenedShare,
+    ) -> Result<Judgement, PrompterError> {
+        if let Some(refusal) = Judgement::against(&self.collector, key, share) {
+            return Ok(refusal);
         }
-        judgement
+        self.signatures
+            .extend(turn.take(key, &self.claim)?.sign_report());
+        Ok(Judgement::of(&mut self.collector, key, share))
     }
 
-    /// Opens everything in the backup with the accepted shares, and has their holders sign the result.
+    /// Opens everything in the backup with the accepted shares, and returns the report that their holders have signed.
     ///
     /// # Errors
     /// When there are too few shares, or something in the backup does not open.
-    pub fn finish(self, time: Timestamp) -> Result<SignedReport, DrillError> {
-        let (backup, set) = (self.backup, self.collector.set());
+    pub fn finish(self) -> Result<SignedReport, DrillError> {
+        let Claim { set, report, .. } = self.claim;
         let secret = self.collector.combine()?;
-        let opened = backup.open_with_domain(&secret.domain_key(&set.set_id()))?;
-        let report = DrillReport {
-            v: Version1,
-            authority: backup.chain().authority_id(),
-            domain_set: set.set_id(),
-            backup: Hex(backup.sha256()),
-            made: backup.created(),
-            generation: backup.generation(),
-            keys: opened.master_keys().map(ProvenKey::from).collect(),
-            time,
-        };
-        drop(opened);
-        let message = json::canonical(&report);
-        let sign = |key: &HolderSecrets| {
-            let holder = set.holder_by_key(&key.public().sign_key)?;
-            Some(DrillSignature {
-                index: holder.index,
-                name: holder.name.clone(),
-                signature: key.sign(DRILL, &message),
-            })
-        };
+        // This opens every served key of the registry, which are the keys in the report.
+        self.backup
+            .open_with_domain(&secret.domain_key(&set.set_id()))?;
         Ok(SignedReport {
-            signatures: self.signers.iter().filter_map(sign).collect(),
+            signatures: self.signatures,
             report,
+        })
+    }
+}
+
+impl Matter for Claim<'_> {
+    fn question(&self) -> &'static str {
+        "Give your share for a drill?"
+    }
+
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        let report = &self.report;
+        let mut lines = console::wrapped(
+            "",
+            &format!("A drill of the domain set of {}", self.authority),
+        );
+        lines.extend([
+            format!("  authority {}", report.authority),
+            format!("  backup    {}", report.backup),
+            format!("  made      {}", report.made),
+        ]);
+        lines.extend(screens::roster_lines(self.set.roster(), holder));
+        let text = format!(
+            "With {} shares, this machine opens the backup and its {}. You give your share, and sign a report that the \
+             backup opens. If it does not, the report is thrown away.",
+            self.set.threshold().m(),
+            command::counted(report.keys.len() as u64, "master key")
+        );
+        lines.extend(console::wrapped("", &text));
+        lines
+    }
+}
+
+impl Agreed<'_, Claim<'_>> {
+    /// Signs the report. `None` for a key that is not in the set.
+    fn sign_report(&self) -> Option<DrillSignature> {
+        let (Claim { set, report, .. }, key) = (self.matter(), self.signing_key());
+        let holder = set.holder_by_key(&key.public())?;
+        Some(DrillSignature {
+            index: holder.index,
+            name: holder.name.clone(),
+            signature: key.sign(DRILL, &json::canonical(report)),
         })
     }
 }

@@ -4,7 +4,7 @@ use quorum::{Manifest, SetDescription, SetKind};
 
 use super::{NOTHING_CHANGED, OPENED_ALONE, OPENED_WITH_THE_HSM, RECORDED, WIPED, judged};
 use crate::script::page::{Entry, Section, to_do};
-use crate::script::parts::{self, screen, whoever_comes};
+use crate::script::parts::{self, AGREES, screen, whoever_comes};
 use crate::script::{NoScript, Script};
 use crate::terminal::keyboard::next_holder;
 use crate::words::BLANK;
@@ -102,7 +102,7 @@ fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
     for number in 1..=m {
         entries.push(to_do(format!(
             "holder {number} of {m} comes to the keyboard alone and runs: dta ceremony drill --share FILE \
-             --holder-key FILE; compares the authority id and the roster with their own paper; name \
+             --holder-key FILE; compares the authority id and the roster with their own paper, and answers y only if they agree; name \
              ...................."
         )));
         entries.push(screen(format!("{} asks for: drill", in_force.authority)));
@@ -128,7 +128,7 @@ fn alone(set: &SetDescription) -> Section {
         )));
         entries.push(to_do(format!(
             "domain holder {number} of {m} comes to the keyboard alone and enters their share file, key file and \
-             passphrase; name ...................."
+             passphrase; {AGREES}; name ...................."
         )));
         entries.push(screen(format!("share {BLANK} of {BLANK} is accepted")));
     }

@@ -18,8 +18,11 @@ use crate::cli::deal_args::DealArgs;
 use crate::cli::plan_file::{PlanFile, print_notices, read_approvals};
 use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
 use crate::cli::{STATE_ENTRIES, again, last_try};
-use crate::terminal::{Prompter, Terminal, print_json, screens};
+use crate::terminal::{Prompter, Terminal, console, print_json, screens};
 use crate::{found, words};
+
+const REPLACES_SO_PIN: &str = "The ceremony's last step replaces the token's SO PIN with one that only the admin set \
+    can put together. The PIN that you type here then stops working.";
 
 /// Found a D-TA from a plan. Nothing that exists is changed, and a failed run removes what it created.
 #[derive(Debug, clap::Args)]
@@ -27,8 +30,8 @@ use crate::{found, words};
     after_help = "Example: dta ceremony run plan.toml --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml --out \
      ceremony/\n\
      \n\
-     Without --holder-key, the tool prompts each holder in turn. If you pass it for every holder in the plan, there \
-     are no prompts."
+     The tool calls each holder in turn. If you pass --holder-key and --passphrase-file for every holder in the \
+     plan, there are no prompts."
 )]
 pub struct RunArgs {
     /// The plan.
@@ -100,7 +103,12 @@ fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
     }
     let pin = match &args.so_pin_file {
         Some(file) => PinSource::File(file.clone()).read()?,
-        None => Pin::from(screens::ask_so_pin(&plan.token.label)?),
+        None => {
+            if console::can_ask() {
+                console::print_complaint("", REPLACES_SO_PIN);
+            }
+            Pin::from(screens::ask_so_pin(&plan.token.label)?)
+        }
     };
     Ok(Some(pin))
 }
@@ -113,7 +121,7 @@ fn first_officer(args: &RunArgs, hsm: &HsmClient) -> Result<RefCell<AdminHsm>> {
 }
 
 fn prompter(args: &RunArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
-    let Some(prompter) = args.deal.prompter(plan, args.json)? else {
+    let Some(prompter) = args.deal.prompter(plan, Vec::new(), args.json)? else {
         return Ok(Box::new(Terminal::begin()?));
     };
     for (_, set) in plan.sets() {

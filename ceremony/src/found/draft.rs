@@ -22,9 +22,10 @@ use quorum::{
 use rand_core::CryptoRng;
 use zeroize::Zeroizing;
 
-use crate::keys::HolderSecrets;
+use super::offer::{Authorisation, Offer};
 use crate::keys::hand_over::{CHECK_MEDIUM, differs};
 use crate::keys::sharefile::OpenedShare;
+use crate::terminal::Agreed;
 
 /// A fresh split for each set, before the manifest that describes them.
 #[derive(Debug)]
@@ -253,6 +254,13 @@ impl ManifestDraft {
         &self.manifest
     }
 
+    /// The manifest, for the holders to see and agree to.
+    #[must_use]
+    pub fn offer(&self) -> Offer {
+        let before = self.before.as_ref().map(ManifestChain::current);
+        Offer::new(self.manifest.clone(), before.cloned())
+    }
+
     /// A set's share at `index`, and its recipient. `None` beyond N.
     #[must_use]
     pub fn share(&self, kind: SetKind, index: ShareIndex) -> Option<(&Share, &ShareRecipient)> {
@@ -270,8 +278,9 @@ impl ManifestDraft {
         &mut self,
         (kind, index): (SetKind, ShareIndex),
         read_back: OpenedShare,
-        holder: &HolderSecrets,
+        agreed: &Agreed<'_, Offer>,
     ) -> Result {
+        let (manifest, key) = (&agreed.matter().manifest, agreed.signing_key());
         let other_share = || differs(index).remedy_is(CHECK_MEDIUM);
         let set = self.manifest.set(kind).ok_or_else(other_share)?;
         let mut slots = self.slots.iter_mut();
@@ -284,13 +293,9 @@ impl ManifestDraft {
             return Err(other_share());
         }
         let signed = match (kind, &self.before) {
-            (SetKind::Unlock, None) => self
-                .manifest
-                .sign(set, holder.signing_key())
-                .map(Signed::Manifest),
+            (SetKind::Unlock, None) => manifest.sign(set, key).map(Signed::Manifest),
             _ => {
-                let hash = self.manifest.hash();
-                let confirmed = SetConfirmation::sign(hash, (kind, set), holder.signing_key());
+                let confirmed = SetConfirmation::sign(manifest.hash(), (kind, set), key);
                 confirmed.map(Signed::Share).ok_or(NotAHolder)
             }
         };
@@ -298,7 +303,7 @@ impl ManifestDraft {
         if signed.index() != index {
             let message = format!(
                 "the signing key of {} is not the one that the plan lists for holder {index}",
-                holder.name()
+                agreed.key().name()
             );
             let remedy = "open the key file of the holder named in the plan";
             return Err(failed(message).remedy_is(remedy));
@@ -308,10 +313,16 @@ impl ManifestDraft {
     }
 
     /// Has a holder of the existing domain set authorise a recovery.
-    pub fn authorise(&mut self, holder: &HolderSecrets) -> Result {
+    pub fn authorise(&mut self, agreed: &Agreed<'_, Authorisation<'_>>) -> Result {
         let before = self.before.as_ref().map(ManifestChain::current);
         let domain = before.and_then(|manifest| manifest.set(SetKind::Domain));
-        let sign = |domain| self.manifest.sign(domain, holder.signing_key());
+        let sign = |domain| {
+            agreed
+                .matter()
+                .offer
+                .manifest
+                .sign(domain, agreed.signing_key())
+        };
         let signed = domain.ok_or(NotAHolder).and_then(sign);
         self.authorised.push(signed.map_err(cannot_sign)?);
         Ok(())
@@ -471,7 +482,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = testing::write(&genesis, 2, dir.path());
         let opened = crate::keys::sharefile::open(&path, &holders[1]).unwrap();
-        let error = genesis.confirm(mine, opened, &holders[0]).unwrap_err();
+        let error = testing::confirm_with(&mut genesis, mine, opened, &holders[0]).unwrap_err();
         assert_eq!(
             error.to_string(),
             "share 1 was read back and differs from the share that was written"
@@ -480,7 +491,7 @@ mod tests {
         let other = Dealt::new(2, 2);
         let path = other.write_share(dir.path(), 2);
         let opened = crate::keys::sharefile::open(&path, &other.holders[1]).unwrap();
-        let error = genesis.confirm(yours, opened, &holders[1]).unwrap_err();
+        let error = testing::confirm_with(&mut genesis, yours, opened, &holders[1]).unwrap_err();
         assert_eq!(
             error.to_string(),
             "share 2 was read back and differs from the share that was written"
@@ -494,7 +505,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = testing::write(&genesis, 1, dir.path());
         let opened = crate::keys::sharefile::open(&path, &holders[0]).unwrap();
-        let error = genesis.confirm(first(), opened, &holders[1]).unwrap_err();
+        let error = testing::confirm_with(&mut genesis, first(), opened, &holders[1]).unwrap_err();
         assert_eq!(
             error.to_string(),
             "the signing key of holder-2 is not the one that the plan lists for holder 1"

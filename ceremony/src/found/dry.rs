@@ -23,6 +23,7 @@ use super::run::{Ceremony, no_such_share, of_own_process, reopen};
 use super::steps;
 use crate::keys::hand_over::{CANNOT_WRITE_SHARE, not_read_back};
 use crate::keys::{HolderSecrets, sharefile};
+use crate::terminal::{Echo, Turn};
 
 /// An upper bound on the size of a share file, in bytes.
 const LONGEST_SHARE_FILE: u64 = 64 * 1024;
@@ -83,6 +84,7 @@ impl Ceremony<'_> {
             .prefix(".dta-dry-")
             .tempdir_in(self.init.out_dir)
             .map_err(cannot("make", self.init.out_dir))?;
+        let offer = draft.offer();
         for stand_in in stand_ins {
             let (kind, index) = (stand_in.kind, stand_in.index);
             let dealt = draft.share(kind, index);
@@ -95,7 +97,8 @@ impl Ceremony<'_> {
             files::forget_cached(&path);
             let opened = sharefile::open(&path, &stand_in.key)
                 .map_err(|error| not_read_back(index, error))?;
-            draft.confirm((kind, index), opened, &stand_in.key)?;
+            let agreed = Turn::Scripted(Echo::Nowhere).take(&stand_in.key, &offer)?;
+            draft.confirm((kind, index), opened, &agreed)?;
         }
         medium.close().map_err(cannot("remove", self.init.out_dir))
     }

@@ -24,13 +24,14 @@ use state::{KHsm, SealContext, SealingKey, StateDir, Wrap, open_k_hsm, wrap_k_hs
 
 use super::commit::{self, Commit, FirstOfficer};
 use super::draft::{Dealing, DraftFacts, Founded, ManifestDraft};
+use super::offer::Offer;
 use super::outputs::{CANNOT_WRITE, Dealt, Present};
 use super::prepare::Token;
 use super::steps;
 use crate::failure::{Failure, Leftovers};
 use crate::keys::hand_over::{CANNOT_WRITE_SHARE, HandOverError, NewCopy, differs, not_read_back};
 use crate::keys::sharefile::ShareLabel;
-use crate::terminal::{Prompter, PrompterError, Seat};
+use crate::terminal::{Agreed, Prompter, PrompterError, Seat, forgive_no};
 
 /// What the ceremony is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +116,8 @@ pub(crate) struct Ceremony<'a> {
     /// The steps to go through, as the script shows them.
     sequence: Vec<Step>,
     pub(super) steps: Steps,
+    /// The steps that [`Ceremony::ahead`] holds back.
+    early: Option<Vec<Step>>,
     pub(crate) leftovers: Leftovers,
 }
 
@@ -128,6 +131,7 @@ impl<'a> Ceremony<'a> {
                 Purpose::Recover => steps::recovery_sequence(init.plan),
             },
             steps: Steps::default(),
+            early: None,
             leftovers: Leftovers::default(),
         }
     }
@@ -249,8 +253,7 @@ impl<'a> Ceremony<'a> {
         Ok(())
     }
 
-    /// For each holder in turn: opens the key, writes the share, reads it back, verifies it and signs the manifest.
-    /// Holders who are not ready go last.
+    /// Gives each holder one turn, also a holder with shares of two sets. Holders who are not ready, or say no, go last.
     pub(crate) fn hand_out(&mut self, draft: &mut ManifestDraft) -> Result<Present> {
         let mut seats = Vec::new();
         for (kind, set) in self.init.plan.sets() {
@@ -262,12 +265,21 @@ impl<'a> Ceremony<'a> {
                 holder,
             }));
         }
-        let mut waiting: VecDeque<_> = (0..seats.len()).collect();
+        let offer = draft.offer().following(self.init.plan);
+        let is_of_same =
+            |one: usize, other: usize| seats[one].holder.sign_key == seats[other].holder.sign_key;
+        let is_first = |at: &usize| !(0..*at).any(|earlier| is_of_same(earlier, *at));
+        let mut waiting: VecDeque<_> = (0..seats.len()).filter(is_first).collect();
         let mut finished = vec![None; seats.len()];
         let mut present = Present::default();
         while let Some(at) = waiting.pop_front() {
-            let mut paths = Vec::new();
-            match self.deal_to(draft, seats[at], &mut paths) {
+            let own: Vec<_> = (at..seats.len())
+                .filter(|other| is_of_same(at, *other))
+                .collect();
+            let mut dealt: Vec<_> = own.iter().map(|at| (seats[*at], Vec::new())).collect();
+            let outcome = self.give_turn(draft, &offer, &mut dealt);
+            let paths: Vec<_> = dealt.iter().flat_map(|(_, files)| files.clone()).collect();
+            match outcome {
                 Err(error) if matches!(error.downcast_ref(), Some(PrompterError::Later)) => {
                     self.leftovers.remove_files(&paths).context(CANNOT_WRITE)?;
                     waiting.push_back(at);
@@ -275,7 +287,9 @@ impl<'a> Ceremony<'a> {
                 }
                 outcome => outcome?,
             }
-            finished[at] = Some(paths.clone());
+            for (at, (_, files)) in own.into_iter().zip(dealt) {
+                finished[at] = Some(files);
+            }
             // The transcript lists holders in plan order, whatever order they came in.
             while let Some(files) = finished.get_mut(present.dealt.len()).and_then(Option::take) {
                 let seat = seats[present.dealt.len()];
@@ -292,14 +306,33 @@ impl<'a> Ceremony<'a> {
         Ok(present)
     }
 
+    /// One holder opens the key, agrees to the manifest, and takes the share of each of these seats. Each seat gets the
+    /// paths of its copies.
+    fn give_turn(
+        &mut self,
+        draft: &mut ManifestDraft,
+        offer: &Offer,
+        seats: &mut [(Seat<'_>, Vec<PathBuf>)],
+    ) -> Result {
+        let key = self.prompter.call(seats[0].0)?;
+        let agreed = forgive_no(&key, self.prompter.turn().take(&key, offer))?;
+        let agreed = agreed.ok_or(PrompterError::Later)?;
+        for (at, (seat, paths)) in seats.iter_mut().enumerate() {
+            if at > 0 {
+                self.prompter.go_on_to(*seat);
+            }
+            self.deal_to(draft, (*seat, &agreed), paths)?;
+        }
+        Ok(())
+    }
+
     /// Writes, reads back and confirms every copy, in the form and with the PIN that the holder chooses.
     fn deal_to(
         &mut self,
         draft: &mut ManifestDraft,
-        seat: Seat<'_>,
+        (seat, agreed): (Seat<'_>, &Agreed<'_, Offer>),
         paths: &mut Vec<PathBuf>,
     ) -> Result {
-        let key = self.prompter.call(seat)?;
         let copies = self.init.plan.set(seat.set).map_or(1, |set| set.copies);
         for number in 1..=copies {
             let (share, recipient) = draft
@@ -313,7 +346,7 @@ impl<'a> Ceremony<'a> {
                 medium,
                 pin: pin.as_ref(),
                 recipient,
-                key: &key,
+                key: agreed.key(),
                 directory: self.init.out_dir,
                 label: &ShareLabel::new(&self.init.plan.authority, seat.set, &share.holder),
             };
@@ -323,7 +356,7 @@ impl<'a> Ceremony<'a> {
                 self.leftovers.file(path);
             }
             let read_back = read_back.map_err(|error| not_handed_over(seat.index, error))?;
-            draft.confirm((seat.set, seat.index), read_back, &key)?;
+            draft.confirm((seat.set, seat.index), read_back, agreed)?;
         }
         Ok(())
     }
@@ -361,8 +394,23 @@ impl<'a> Ceremony<'a> {
         }
     }
 
+    /// Does work before its place in the transcript, whose order of steps is fixed. Returns the steps of that work, and
+    /// the caller records them in their place.
+    pub(crate) fn ahead<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<(T, Vec<Step>)> {
+        self.early = Some(Vec::new());
+        let outcome = work(self);
+        let steps = self.early.take().unwrap_or_default();
+        Ok((outcome?, steps))
+    }
+
     /// Records a completed step in the transcript and shows it.
     pub(crate) fn done(&mut self, step: Step) {
+        if let Some(early) = &mut self.early {
+            return early.push(step);
+        }
         let next = self.sequence.get(self.steps.records().len());
         assert_eq!(
             next.map(|next| next.name),

@@ -11,8 +11,8 @@ use super::steps;
 use crate::script::Script;
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{
-    self, AUTHORITY_ID, TRANSCRIPT, approval_flags, approvers, numbered, people, taken,
-    to_the_keyboard,
+    self, AUTHORITY_ID, DOES_NOT_AGREE, TRANSCRIPT, approval_flags, approvers, numbered, people,
+    taken, to_the_keyboard,
 };
 
 impl Script {
@@ -113,14 +113,17 @@ fn steps(plan: &Plan) -> Section {
     }
 }
 
-/// The screens of a founding or a recovery. Each share is preceded by who comes to the keyboard.
+/// The screens of a founding or a recovery. A holder's first share is preceded by their coming to the keyboard.
 pub(crate) fn screens(plan: &Plan, sequence: Vec<Step>) -> Vec<Entry> {
     let mut holders = plan.sets().flat_map(|(_, set)| &set.holders);
+    let mut came = Vec::new();
     numbered(sequence.into_iter().map(|step| {
         let holder = steps::SHARE
             .contains(&step.name)
             .then(|| holders.next())
-            .flatten();
+            .flatten()
+            .filter(|holder| !came.contains(&holder.sign_key));
+        came.extend(holder.map(|holder| holder.sign_key));
         (
             holder.map(|holder| to_the_keyboard(holder.name.as_str())),
             step.line,
@@ -175,6 +178,7 @@ fn exceptions(plan: &Plan) -> Section {
             "A holder is absent, or a key file does not open",
             "Stop before the command in section 4. All holders in the plan must attend; otherwise you need a new plan.".to_owned(),
         ),
+        ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         ("The command fails", failed),
         ("The power fails, or the process is killed", killed),
         (

@@ -105,7 +105,15 @@ fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> Result<Option<ShareP
     let pin = match &args.new_pin_file {
         Some(file) => Some(SharePin::chosen_from_file(file, name)?),
         None if args.passphrase_file.is_some() => None,
-        None => prompts::choose_pin(args.copy, name)?,
+        None => {
+            if args.without_key && args.onto == Medium::Paper {
+                screens::print_wrapped(
+                    "",
+                    "Whoever has this page and its passphrase has your share, without your key file.",
+                );
+            }
+            prompts::choose_pin(args.copy, name)?
+        }
     };
     if pin.as_ref().is_some_and(SharePin::is_digits) && !args.json {
         screens::print_wrapped(

@@ -5,16 +5,16 @@ use std::path::Path;
 use base::Result;
 use base::error::refused;
 use control::consent::{CONSENT, Consent, ConsentRequest};
+use control::holder::HolderPublic;
 use control::session::SessionPurpose;
-use quorum::{ManifestSignature, Version1};
+use quorum::{Holder, ManifestSignature, Version1};
 use serde_json::{Value, json};
 
 use super::group;
 use crate::keys::HolderSecrets;
-use crate::terminal::{console, screens};
+use crate::terminal::{Agreed, Matter, Turn, console, screens};
 use crate::unlock::answering::{self, Outbox};
-use crate::unlock::asking::{agree, tell_lines};
-use crate::unlock::{Asked, SeenFile, recognise};
+use crate::unlock::{Asked, Recognised, SeenFile, recognise};
 use crate::words;
 
 /// The holder's own operator could put any keys behind the names, so the words must come from everybody else.
@@ -28,8 +28,14 @@ pub(crate) struct Signer<'a> {
     pub(crate) key_file: &'a Path,
     /// `--seen`
     pub(crate) seen: Option<&'a Path>,
-    /// Whether the holder is at the terminal, and must confirm.
-    pub(crate) asks: bool,
+    pub(crate) turn: Turn,
+}
+
+/// A request that has passed the checks of the holder with this slot.
+struct Dealing<'a> {
+    request: &'a ConsentRequest,
+    recognised: Recognised<'a>,
+    slot: &'a Holder,
 }
 
 impl Signer<'_> {
@@ -70,27 +76,13 @@ impl Signer<'_> {
                 ))
                 .remedy_is("use the holder key whose public key is in the manifest")
             })?;
-        let mut lines = answering::describe(&recognised, Some(slot));
-        lines.extend(group::describe(
-            &request.order,
-            &request.members,
-            request.before.as_ref(),
-        ));
-        lines.extend(group::read_out(&request.order));
-        for note in answering::notes(&recognised) {
-            lines.extend(console::wrapped("note: ", &note));
-        }
-        lines.extend(console::wrapped("", COMPARE));
-        tell_lines(&lines)?;
-        if self.asks {
-            agree()?;
-        }
-        memory.save(&recognised.remember())?;
-        let signature = ManifestSignature {
-            index: slot.index,
-            name: slot.name.clone(),
-            signature: self.key.sign(CONSENT, &request.hash().0),
+        let dealing = Dealing {
+            request,
+            recognised,
+            slot,
         };
+        let agreed = self.turn.take(self.key, &dealing)?;
+        memory.save(&recognised.remember())?;
         let split = request.order.hash();
         let report = json!({
             "asked": answering::asked(&recognised),
@@ -100,14 +92,41 @@ impl Signer<'_> {
             "members": request.members,
             "before": request.before,
         });
-        let session = request.session.session.session;
-        Ok((
-            Consent {
-                v: Version1,
-                session,
-                signature,
+        Ok((agreed.consent_to_split(), report))
+    }
+}
+
+impl Matter for Dealing<'_> {
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        let Self {
+            request,
+            recognised,
+            ..
+        } = self;
+        let mut lines = answering::describe(recognised, holder);
+        lines.extend(group::describe(
+            &request.order,
+            &request.members,
+            request.before.as_ref(),
+        ));
+        lines.extend(group::read_out(&request.order));
+        lines.extend(screens::note_lines(&answering::notes(recognised)));
+        lines.extend(console::wrapped("", COMPARE));
+        lines
+    }
+}
+
+impl Agreed<'_, Dealing<'_>> {
+    fn consent_to_split(&self) -> Consent {
+        let Dealing { request, slot, .. } = self.matter();
+        Consent {
+            v: Version1,
+            session: request.session.session.session,
+            signature: ManifestSignature {
+                index: slot.index,
+                name: slot.name.clone(),
+                signature: self.signing_key().sign(CONSENT, &request.hash().0),
             },
-            report,
-        ))
+        }
     }
 }

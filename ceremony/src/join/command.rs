@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stdout)]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base::error::{refused, usage};
 use base::{Error, Result};
@@ -12,10 +12,11 @@ use split::Order;
 
 use super::answer::Signer;
 use super::group;
-use crate::change::hsms::call_signers;
-use crate::cli::share_args::open_keys;
+use crate::cli::share_args::{Arrivals, Given};
+use crate::cli::signers;
 use crate::cli::socket::{SocketArgs, manifest_chain};
-use crate::terminal::{Needed, console, print_json, screens};
+use crate::keys::HolderSecrets;
+use crate::terminal::{Echo, Needed, Turn, console, print_json, screens};
 use crate::unlock::asking::{read_text, tell_lines, write_request_file};
 use crate::words;
 
@@ -123,29 +124,35 @@ impl JoinArgs {
             .joined
             .as_ref()
             .and_then(|joined| joined.consent.as_ref());
-        let missing = consent.map_or(0, |consent| consent.progress.missing);
-        if missing == 0 {
-            return Ok(report);
-        }
-        let request = self.request_of(&report)?;
-        let asks = self.passphrase_files.is_empty() && console::can_ask();
-        let keys = if self.holder_keys.is_empty()
-            && asks
-            && console::ask_yes("Are the holders here to sign?")?
-        {
-            call_signers(&request.chain.current().unlock, missing.into())?
-        } else {
-            let opened = open_keys(&self.holder_keys, &self.passphrase_files)?;
-            self.holder_keys.iter().cloned().zip(opened).collect()
+        let signed = match consent {
+            Some(consent) if consent.progress.missing > 0 => consent.progress.signed.clone(),
+            _ => return Ok(report),
         };
-        for (key_file, key) in &keys {
+        let request = self.request_of(&report)?;
+        let given = Given {
+            holder_keys: &self.holder_keys,
+            passphrase_files: &self.passphrase_files,
+            ..Given::default()
+        };
+        let turn = given.turn(Echo::Stderr);
+        let sign = |key_file: &Path, key: &HolderSecrets| {
             let signer = Signer {
                 key,
                 key_file,
                 seen: None,
-                asks,
+                turn,
             };
             report = self.give(signer.sign(&request)?.0)?;
+            Ok(())
+        };
+        if !self.holder_keys.is_empty() {
+            signers::in_order(Arrivals::of(&given)?, sign)?;
+        } else if turn == Turn::AtTerminal && console::ask_yes("Are the holders here to sign?")? {
+            signers::call(
+                (&request.chain.current().unlock, &signed),
+                ("the split", true),
+                sign,
+            )?;
         }
         Ok(report)
     }

@@ -19,12 +19,13 @@ use age::secrecy::{ExposeSecret, SecretString};
 use base::Exit;
 use base::files::{self, FileError, Privacy};
 use control::holder::{BadName, HolderName, HolderPublic};
-use quorum::{HolderSignature, HolderSigningKey, Purpose};
+use quorum::HolderSigningKey;
 use zeroize::Zeroizing;
 
 use super::cheap;
 use super::identity::{MissingPlugin, OwnIdentity, PluginIdentity};
 use super::passphrase::Passphrase;
+use crate::terminal::Agreed;
 
 const FIRST_LINE: &str = "dta holder v1";
 /// scrypt N = 2^18, r = 8: 256 MiB and about a second. This is what age itself chooses on current machines.
@@ -38,6 +39,8 @@ const LONGEST_FILE: u64 = 256 * 1024;
 const LONGEST_PLAINTEXT: usize = 24 * 1024;
 
 /// A holder's decrypted key. Zeroised on drop; `Debug` prints only the name.
+///
+/// It opens shares. It signs only through an [`Agreed`].
 pub struct HolderSecrets {
     public: HolderPublic,
     identity: OwnIdentity,
@@ -212,15 +215,9 @@ impl HolderSecrets {
         &self.public.name
     }
 
-    /// The holder's signature over `message` for `purpose`.
-    #[must_use]
-    pub fn sign(&self, purpose: Purpose, message: &[u8]) -> HolderSignature {
-        self.signing.sign(purpose, message)
-    }
-
-    /// The signing key, for a manifest's signature.
-    #[must_use]
-    pub fn signing_key(&self) -> &HolderSigningKey {
+    /// The signing key without a turn, so that a unit test can forge what no holder would be shown.
+    #[cfg(test)]
+    pub(crate) fn signing_key(&self) -> &HolderSigningKey {
         &self.signing
     }
 
@@ -236,7 +233,7 @@ impl HolderSecrets {
         }
     }
 
-    /// A copy of the key, for a rehearsal in which one person plays two roles.
+    /// A copy of the key, for a script or a rehearsal, which keeps its keys from one turn to the next.
     pub(crate) fn twin(&self) -> Self {
         parse(&self.plaintext()).expect("a key's own plaintext parses")
     }
@@ -290,6 +287,14 @@ impl HolderSecrets {
             text.push_str(part);
         }
         text
+    }
+}
+
+impl<M> Agreed<'_, M> {
+    /// The key that signs the matter. There is no other way to a holder's signing key.
+    #[must_use]
+    pub fn signing_key(&self) -> &HolderSigningKey {
+        &self.key().signing
     }
 }
 

@@ -29,7 +29,7 @@ fn a_key_file_opens_again_under_its_passphrase_with_mode_0600() {
         &HolderPublic::parse(&std::fs::read(public).unwrap()).unwrap(),
         key.public()
     );
-    let signature = opened.sign(quorum::Purpose::MANIFEST, b"x");
+    let signature = opened.signing_key().sign(quorum::Purpose::MANIFEST, b"x");
     assert!(
         key.public()
             .sign_key

@@ -35,8 +35,8 @@ use crate::{recover, words};
     after_help = "Example: dta ceremony recover plan.toml --backup east.backup --state-dir /var/lib/dta --hsm-config \
      /etc/dta/hsm.toml --out recovery/ --pins acme.toml\n\
      \n\
-     Without --holder-key, the tool prompts everybody in turn: M domain holders for their share and key, then each \
-     new holder for their key. With it, there are no prompts.",
+     The tool calls everybody in turn: M domain holders with their share and key, then each new holder with their \
+     key. With --holder-key and --passphrase-file, there are no prompts.",
     override_usage = "dta ceremony recover [OPTIONS] PLAN --backup FILE --state-dir DIR\n         \
                       --hsm-config FILE --out DIR"
 )]
@@ -156,7 +156,8 @@ fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
 }
 
 fn prompter(args: &RecoverArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
-    let Some(prompter) = args.deal.prompter(plan, args.json)? else {
+    let shares = share_pins(&args.shares, &args.share_pins)?;
+    let Some(prompter) = args.deal.prompter(plan, shares, args.json)? else {
         return Ok(Box::new(Terminal::begin()?));
     };
     let judged: fn(&Judgement, &HolderName) = if args.json {
@@ -164,12 +165,7 @@ fn prompter(args: &RecoverArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
     } else {
         screens::print_judgement_of
     };
-    let mut prompter = prompter.telling(judged);
-    let pins = share_pins(&args.shares, &args.share_pins)?;
-    for share in &args.shares {
-        let pin = pins.iter().find(|(of, _)| of == share);
-        prompter.add_share(share, pin.map(|(_, pin)| pin.as_path()))?;
-    }
+    let prompter = prompter.telling(judged);
     prompter.suffices_for(&plan.unlock)?;
     Ok(Box::new(prompter))
 }

@@ -4,6 +4,10 @@
 //! out shares. The domain key exists only from when M holders have given their shares until everything in the backup is
 //! opened and checked.
 //!
+//! The domain holders sign the new manifest in the turn in which they give their shares. So the manifest is drafted
+//! before they are called, with the keys on the token that it names. The transcript's order of steps is part of its format,
+//! and has that work after the backup's checks. If a check fails, the keys and the signatures are thrown away.
+//!
 //! `state.db` is created last, in one transaction, so no authority can start from an unfinished run. A failed run
 //! removes what it created. A killed run leaves things behind, and no later run overwrites them. Recovery never changes
 //! the backup, the old token or the old log.
@@ -29,7 +33,7 @@ use control::plan::Plan;
 use control::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use hsm::{HsmClient, HsmError};
+use hsm::{HsmClient, HsmError, TokenInfo};
 use quorum::{
     AuthorityId, Collector, DomainSecretKey, Epoch, Holder, Manifest, ManifestChain, ManifestHash,
     Name, SetDescription, SetId, SetKind, Threshold,
@@ -37,15 +41,15 @@ use quorum::{
 use state::backup::Backup;
 use state::{
     AnchorError, AnchorObject, KHsm, OpenedBackup, Recovery, SealContext, SealingKey, StateDir,
-    wrap_k_hsm,
+    Wrap, wrap_k_hsm,
 };
 
 use self::lost_log::LostLog;
 use crate::failure::Failure;
 use crate::found::{
-    Ceremony, Commit, Dealing, Dealt, Founded, Init, Purpose, of_own_process, reopen, steps,
+    self, Ceremony, Commit, Dealing, Dealt, Founded, Init, ManifestDraft, Purpose, Token,
+    of_own_process, reopen, steps,
 };
-use crate::keys::HolderSecrets;
 use crate::terminal::{self, Prompter};
 
 pub use self::lost_log::LONGEST_NOTE;
@@ -134,10 +138,13 @@ struct Run<'a> {
     ceremony: Ceremony<'a>,
 }
 
-/// M domain holders, without the domain key that their shares reconstruct.
-struct Quorum {
-    keys: Vec<HolderSecrets>,
-    holders: Vec<Holder>,
+/// The successor manifest, and the keys that it names.
+struct Drafted {
+    draft: ManifestDraft,
+    token: Token,
+    context: SealContext,
+    wrap: Wrap,
+    k_hsm: KHsm,
 }
 
 impl Run<'_> {
@@ -156,44 +163,31 @@ impl Run<'_> {
         ));
         let info = self.ceremony.find_token()?;
         self.refuse_living_token(&info.serial)?;
-        let (domain_key, quorum) = self.collect()?;
+        let (mut drafted, drafting) = self
+            .ceremony
+            .ahead(|ceremony| draft(ceremony, backup, &info))?;
+        let (domain_key, quorum) = self.collect(&mut drafted.draft)?;
         let opened = self.open_backup(&domain_key)?;
         // The key is no longer needed, and handing out shares may take hours.
         drop(domain_key);
         self.compare(&opened, &log)?;
         let before = log.last;
-        self.ceremony.dry_pass(&info)?;
-
-        let (dealing, epoch) = self.deal()?;
-        let set_id = dealing.set_id();
-        let token = self.ceremony.make_keys((set_id, epoch), &info)?;
-        self.ceremony.report_keys(&token);
-        let set = SetKind::Unlock;
-        self.ceremony.done(steps::deal(plan, set, set_id));
-        let k_hsm = KHsm::random().with_exit(Exit::Refused)?;
-        let facts = self.ceremony.facts((&set_id, epoch), &token, &k_hsm);
-        let mut draft = dealing
-            .into_recovery(facts, backup.chain())
-            .with_exit(Exit::Refused)?;
-        let hash = draft.manifest().hash();
-        self.ceremony.done(steps::manifest(plan, hash));
-        let context = SealContext {
-            authority: backup.chain().authority_id(),
-            set_id,
-            epoch,
-        };
-        let wrap = wrap_k_hsm(self.recover.hsm, &token.key, &context, &k_hsm)?;
-        let k_hsm =
-            reopen(self.recover.hsm, &wrap, &context, draft.manifest()).with_exit(Exit::Hsm)?;
-        self.ceremony.done(steps::k_hsm());
-
-        let present = self.ceremony.hand_out(&mut draft)?;
-        for key in &quorum.keys {
-            draft.authorise(key).with_exit(Exit::Refused)?;
+        for step in drafting {
+            self.ceremony.done(step);
         }
+
+        let Drafted {
+            mut draft,
+            token,
+            context,
+            wrap,
+            k_hsm,
+        } = drafted;
+        let (set_id, epoch, hash) = (context.set_id, context.epoch, draft.manifest().hash());
+        let present = self.ceremony.hand_out(&mut draft)?;
         let founded = self.ceremony.finish(draft, &token.node)?;
-        self.ceremony.done(steps::open_set(plan, set));
-        self.ceremony.done(steps::authorise(names(&quorum.holders)));
+        self.ceremony.done(steps::open_set(plan, SetKind::Unlock));
+        self.ceremony.done(steps::authorise(names(&quorum)));
         let k_quorum = founded.secret.k_quorum(&set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context)?;
 
@@ -232,11 +226,7 @@ impl Run<'_> {
             threshold: plan.unlock.threshold,
             node: token.node.node,
             master_keys: opened.master_keys().count(),
-            authorised: quorum
-                .holders
-                .into_iter()
-                .map(|holder| holder.name)
-                .collect(),
+            authorised: quorum.into_iter().map(|holder| holder.name).collect(),
             before: before.head(),
             transcript_hash: transcript.hash(),
             shares: present.files(),
@@ -295,13 +285,23 @@ impl Run<'_> {
         Ok(false)
     }
 
-    /// Collects M shares of the domain set. A wrong share is reported and discarded; the others are kept.
-    fn collect(&mut self) -> Result<(DomainSecretKey, Quorum)> {
+    /// M domain holders give their shares and sign the draft. Returns their key, and who they are.
+    fn collect(&mut self, draft: &mut ManifestDraft) -> Result<(DomainSecretKey, Vec<Holder>)> {
         let chain = self.recover.backup.chain();
         let domain = chain.current().domain.as_ref();
         let domain = domain.ok_or_else(no_domain_set)?;
         let mut collector = Collector::of_kind(chain, SetKind::Domain).ok_or_else(no_domain_set)?;
-        let keys = terminal::collect(self.ceremony.prompter, &mut collector)?;
+        let asked = found::Authorisation {
+            offer: &draft.offer().following(self.recover.plan),
+            backup: self.recover.backup,
+            pins: self.recover.pins.len(),
+        };
+        terminal::collect(
+            self.ceremony.prompter,
+            &mut collector,
+            &asked,
+            |_, agreed| draft.authorise(agreed).with_exit(Exit::Refused),
+        )?;
         if !collector.is_complete() {
             let (have, need) = (collector.have(), domain.set.threshold().m());
             let message = format!("only {have} of the {need} domain shares needed were entered");
@@ -319,7 +319,7 @@ impl Run<'_> {
         }
         let holders: Vec<_> = collector.accepted().cloned().collect();
         self.ceremony.done(steps::domain_key(names(&holders)));
-        Ok((key, Quorum { keys, holders }))
+        Ok((key, holders))
     }
 
     fn open_backup(&mut self, key: &DomainSecretKey) -> Result<OpenedBackup> {
@@ -370,20 +370,10 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn deal(&self) -> Result<(Dealing, Epoch)> {
-        let current = self.recover.backup.chain().current();
-        let epoch = current.unlock.epoch().next();
-        let epoch =
-            epoch.ok_or_else(|| failed("the limit on the number of epochs has been reached"))?;
-        let rng = &mut UnwrapErr(SysRng);
-        let dealing = Dealing::deal_anew(&self.recover.plan.unlock, epoch, rng);
-        Ok((dealing, epoch))
-    }
-
     fn record(
         &self,
         founded: &Founded,
-        quorum: &Quorum,
+        quorum: &[Holder],
         (opened, before): (&OpenedBackup, &Checkpoint),
     ) -> RecoveryRecord {
         let Recover { backup, pins, .. } = self.recover;
@@ -404,7 +394,7 @@ impl Run<'_> {
             domain_set: current
                 .set(SetKind::Domain)
                 .map_or(current.unlock.set_id(), quorum::SetDescription::set_id),
-            authorised: quorum.holders.iter().map(authorisation).collect(),
+            authorised: quorum.iter().map(authorisation).collect(),
             confirmations: confirmations.map(|(_, signed)| signed.clone()).collect(),
         }
     }
@@ -412,7 +402,7 @@ impl Run<'_> {
     fn first_entry(
         &self,
         chain: &ManifestChain,
-        quorum: &Quorum,
+        quorum: &[Holder],
         (before, transcript): (&Checkpoint, &SignedTranscript),
     ) -> Event {
         let (backup, manifest) = (self.recover.backup, chain.current());
@@ -421,7 +411,7 @@ impl Run<'_> {
             name: manifest.authority.to_string(),
             set: audit_set(&manifest.unlock),
             holders: manifest.unlock.roster().iter().map(participant).collect(),
-            domain: quorum.holders.iter().map(participant).collect(),
+            domain: quorum.iter().map(participant).collect(),
             manifest: Hex(*manifest.hash().as_bytes()),
             backup: Hex(backup.sha256()),
             generation: backup.generation() + 1,
@@ -429,6 +419,41 @@ impl Run<'_> {
             transcript: Hex(*transcript.hash().as_bytes()),
         }
     }
+}
+
+/// Makes the dry pass and the keys on the token, deals the new unlock set, and drafts the manifest that names them.
+fn draft(ceremony: &mut Ceremony<'_>, backup: &Backup, info: &TokenInfo) -> Result<Drafted> {
+    let Init { plan, hsm, .. } = ceremony.init;
+    ceremony.dry_pass(info)?;
+    let epoch = backup.chain().current().unlock.epoch().next();
+    let epoch =
+        epoch.ok_or_else(|| failed("the limit on the number of epochs has been reached"))?;
+    let dealing = Dealing::deal_anew(&plan.unlock, epoch, &mut UnwrapErr(SysRng));
+    let set_id = dealing.set_id();
+    let token = ceremony.make_keys((set_id, epoch), info)?;
+    ceremony.report_keys(&token);
+    ceremony.done(steps::deal(plan, SetKind::Unlock, set_id));
+    let k_hsm = KHsm::random().with_exit(Exit::Refused)?;
+    let facts = ceremony.facts((&set_id, epoch), &token, &k_hsm);
+    let draft = dealing
+        .into_recovery(facts, backup.chain())
+        .with_exit(Exit::Refused)?;
+    ceremony.done(steps::manifest(plan, draft.manifest().hash()));
+    let context = SealContext {
+        authority: backup.chain().authority_id(),
+        set_id,
+        epoch,
+    };
+    let wrap = wrap_k_hsm(hsm, &token.key, &context, &k_hsm)?;
+    let k_hsm = reopen(hsm, &wrap, &context, draft.manifest()).with_exit(Exit::Hsm)?;
+    ceremony.done(steps::k_hsm());
+    Ok(Drafted {
+        draft,
+        token,
+        context,
+        wrap,
+        k_hsm,
+    })
 }
 
 /// Checks that a plan recovers the D-TA with this manifest onto a different token. Returns the domain set that recovers

@@ -10,7 +10,8 @@ use crate::found::{screens, steps};
 use crate::script::Script;
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{
-    self, TRANSCRIPT, approval_flags, approvers, people, taken, whoever_comes,
+    self, AGREES, DOES_NOT_AGREE, TRANSCRIPT, approval_flags, approvers, people, taken,
+    whoever_comes,
 };
 
 impl Script {
@@ -104,7 +105,7 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
     for number in 1..=domain.threshold().m() {
         entries.push(to_do(format!(
             "domain holder {number} of {} comes to the keyboard alone and enters their share file, key file and \
-             passphrase; the screen says: accepted; name ....................",
+             passphrase; {AGREES}; the screen says: accepted; name ....................",
             domain.threshold().m()
         )));
     }
@@ -142,9 +143,10 @@ fn exceptions() -> Section {
             "A domain share is refused",
             "The screen shows why. Accepted shares are kept. Let the holder try another copy, or call another holder.".to_owned(),
         ),
+        ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
             "The backup lacks what a customer has pinned, or the log does not match",
-            "Stop. The backup may be forged or too old. Nothing was created. Use another backup, and find out who \
+            "Stop. The backup may be forged or too old. The command removes what it created. Use another backup, and find out who \
              had access to the node key.".to_owned(),
         ),
         (

@@ -8,7 +8,7 @@ use base::Result;
 use base::error::{failed, refused, usage};
 use control::change::ChangePlan;
 use control::plan::Plan;
-use quorum::{Manifest, SetKind};
+use quorum::{HolderKey, Manifest, SetKind};
 use serde_json::json;
 
 use super::Founding;
@@ -18,7 +18,7 @@ use super::throw_away::{self, ThrowAway};
 use crate::cli::copy_args::{self, Dealt, ForCopy, Medium};
 use crate::cli::papers::read_manifest_in_force;
 use crate::cli::plan_file::{PlanFile, print_notices};
-use crate::cli::share_args::open_keys;
+use crate::cli::share_args::{look_at_keys, open_keys};
 use crate::keys::{HolderSecrets, try_key, try_plugins, try_plugins_of_quorum};
 use crate::recover;
 use crate::terminal::interrupt::Interrupt;
@@ -41,8 +41,8 @@ use crate::terminal::{console, print_json, screens};
     after_help = "Examples:\n  dta ceremony rehearse plan.toml\n  dta ceremony rehearse reshare.toml \
  --manifest manifest.json\n  dta ceremony rehearse recover.toml --for recover --manifest manifest.json\n\
  \n\
- Needs SoftHSM2 (libsofthsm2.so and softhsm2-util), but no other HSM, no holder's key and no approvals. Holders who \
- pass --holder-key rehearse with their own key."
+ Needs SoftHSM2 (libsofthsm2.so and softhsm2-util), but no other HSM, no holder's key and no approvals. With \
+ --holder-key, a holder's own key is tried first."
 )]
 pub struct RehearseArgs {
     /// The plan.
@@ -58,8 +58,8 @@ pub struct RehearseArgs {
         requires = "manifest"
     )]
     ceremony: Option<Succeeding>,
-    /// The key file of a holder who rehearses with their own key; repeat for each. With --manifest, the key is only
-    /// tried at the start.
+    /// A holder's own key file, which is tried at the start; repeat for each. With --passphrase-file, a founding is
+    /// also rehearsed with that key.
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order.
@@ -90,8 +90,12 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
     let plan = PlanFile::read(&args.plan)?.plan(args.json)?;
     let in_force = args.in_force(&plan)?;
     let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
-    let keys = open_keys(&args.holder_keys, &args.passphrase_files)?;
-    let untried = args.try_keys(&plan, in_force.as_ref(), &keys)?;
+    args.try_plugins(&plan, in_force.as_ref())?;
+    let (keys, tried) = args.try_keys(&plan, in_force.is_some())?;
+    let untried = plan
+        .holders()
+        .filter(|holder| holder.recipient.is_hardware() && !tried.contains(&holder.sign_key));
+    let untried: Vec<_> = untried.map(|holder| holder.name.to_string()).collect();
     say_removed(&throw_away::remove_forgotten());
     // Signals are handled between steps, and the work so far is undone.
     let interrupt = Interrupt::listen().map_err(failed)?;
@@ -173,14 +177,8 @@ impl RehearseArgs {
         }
     }
 
-    /// Tries what a throw-away key would hide: the plugins that the ceremony needs on this machine, and the `keys` that
-    /// were brought. Returns the planned holders whose hardware key was not among them.
-    fn try_keys(
-        &self,
-        plan: &Plan,
-        in_force: Option<&Manifest>,
-        keys: &[HolderSecrets],
-    ) -> Result<Vec<String>> {
+    /// Tries the plugins that the ceremony needs on this machine, which throw-away keys would hide.
+    fn try_plugins(&self, plan: &Plan, in_force: Option<&Manifest>) -> Result {
         plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
         let old = match self.succeeding() {
             Succeeding::Reshare => SetKind::Unlock,
@@ -189,7 +187,18 @@ impl RehearseArgs {
         if let Some(set) = in_force.and_then(|manifest| manifest.set(old)) {
             try_plugins_of_quorum(set)?;
         }
-        for key in keys {
+        Ok(())
+    }
+
+    /// Tries each key that was brought, and returns their signing keys. Also returns a script's keys, to rehearse with.
+    ///
+    /// A key whose passphrase was typed is closed again before the next one is opened, and signs nothing.
+    fn try_keys(
+        &self,
+        plan: &Plan,
+        succeeds: bool,
+    ) -> Result<(Vec<HolderSecrets>, Vec<HolderKey>)> {
+        let try_own = |key: &HolderSecrets| {
             let own = key.public();
             let planned = plan
                 .holders()
@@ -197,7 +206,7 @@ impl RehearseArgs {
             let recipient = planned.map_or(&own.recipient, |holder| &holder.recipient);
             try_key(key, recipient)?;
             // A one-time key is sealed to the key file's recipient, so the reshare insists that the plan has the same.
-            let is_reshare = in_force.is_some() && old == SetKind::Unlock;
+            let is_reshare = succeeds && self.succeeding() == Succeeding::Reshare;
             if is_reshare
                 && recipient.plugin().is_some()
                 && recipient.to_recipient() != own.recipient.to_recipient()
@@ -209,14 +218,19 @@ impl RehearseArgs {
                 let remedy = "write the plan again from their `.holder.pub`";
                 return Err(refused(what).remedy_is(remedy));
             }
+            Ok(own.sign_key)
+        };
+        if self.passphrase_files.is_empty() {
+            look_at_keys(&self.holder_keys)?;
+            let typed = |path: &PathBuf| try_own(&screens::open_key(path, None)?);
+            return Ok((
+                Vec::new(),
+                self.holder_keys.iter().map(typed).collect::<Result<_>>()?,
+            ));
         }
-        let untried = plan.holders().filter(|holder| {
-            holder.recipient.is_hardware()
-                && keys
-                    .iter()
-                    .all(|key| key.public().sign_key != holder.sign_key)
-        });
-        Ok(untried.map(|holder| holder.name.to_string()).collect())
+        let keys = open_keys(&self.holder_keys, &self.passphrase_files)?;
+        let tried = keys.iter().map(try_own).collect::<Result<_>>()?;
+        Ok((keys, tried))
     }
 
     fn succeeding(&self) -> Succeeding {

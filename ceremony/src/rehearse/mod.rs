@@ -11,6 +11,7 @@ mod succession;
 mod throw_away;
 mod token;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use base::error::{Context, failed};
@@ -31,8 +32,8 @@ use crate::keys::paper::{self, PAGE_ENDINGS, Page, PageFiles};
 use crate::keys::pin::SharePin;
 use crate::keys::sharefile::{self, OpenedShare};
 use crate::terminal::interrupt::Interrupt;
-use crate::terminal::practice::{KeyKind, Practice};
-use crate::terminal::{CopyName, Prompter, PrompterError, Seat, screens};
+use crate::terminal::practice::Practice;
+use crate::terminal::{CopyName, Echo, Prompter, PrompterError, Seat, Turn, screens};
 
 /// The inputs for a rehearsal.
 pub struct Rehearsal<'a> {
@@ -44,7 +45,7 @@ pub struct Rehearsal<'a> {
     pub directory: &'a Path,
     /// That token's security officer.
     pub officer: Option<FirstOfficer<'a>>,
-    /// The keys of holders who rehearse with their real key. The others get throw-away keys.
+    /// The real keys that a script has passed. The other holders get throw-away keys.
     pub keys: Vec<HolderSecrets>,
     /// Copies that are rehearsed on paper.
     pub papers: Vec<CopyName>,
@@ -150,13 +151,11 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
         screen,
         ..
     } = rehearsal;
-    let own = rehearsal.keys.len();
     let rehearsed = with_keys(plan, &mut rehearsal.keys)?;
     let total = steps::sequence(plan).len() + steps::drill(plan).len();
     let mut prompter = RehearsalPrompter {
         plan,
         keys: &rehearsal.keys,
-        own,
         papers: &rehearsal.papers,
         practice: rehearsal.practice,
         interrupt,
@@ -203,10 +202,15 @@ fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan> {
     let sets = [&mut rehearsed.unlock]
         .into_iter()
         .chain(further.into_iter().flatten());
+    // Somebody with shares of two sets has one key, and so one turn.
+    let mut replaced = BTreeMap::new();
     for holder in sets.flat_map(|set| &mut set.holders) {
-        if !keys.iter().any(|key| is_of(key, holder)) {
+        if let Some(stand_in) = replaced.get(&holder.sign_key) {
+            *holder = PlannedHolder::clone(stand_in);
+        } else if !keys.iter().any(|key| is_of(key, holder)) {
             let stand_in = found::stand_in(&holder.name)?;
-            *holder = PlannedHolder::of(stand_in.public());
+            let own = std::mem::replace(holder, PlannedHolder::of(stand_in.public()));
+            replaced.insert(own.sign_key, holder.clone());
             keys.push(stand_in);
         }
     }
@@ -314,9 +318,8 @@ fn open_copy(index: ShareIndex, path: &Path, key: &HolderSecrets) -> Result<Open
 struct RehearsalPrompter<'a> {
     /// The real plan.
     plan: &'a Plan,
-    /// The holders' own keys first, then the throw-away keys.
+    /// A script's keys, and the throw-away keys.
     keys: &'a [HolderSecrets],
-    own: usize,
     papers: &'a [CopyName],
     practice: Option<Practice>,
     interrupt: &'a Interrupt,
@@ -328,25 +331,17 @@ struct RehearsalPrompter<'a> {
 
 impl<'a> RehearsalPrompter<'a> {
     /// The key of the holder being called. Fails if the rehearsal was interrupted.
-    fn key_of(
-        &self,
-        holder: &PlannedHolder,
-    ) -> Result<(&'a HolderSecrets, KeyKind), PrompterError> {
+    fn key_of(&self, holder: &PlannedHolder) -> Result<&'a HolderSecrets, PrompterError> {
         self.interrupt.check()?;
-        let at = self.keys.iter().position(|key| is_of(key, holder));
-        let at = at.ok_or_else(|| PrompterError::Absent(holder.name.clone()))?;
-        let kind = match at < self.own {
-            true => KeyKind::Own,
-            false => KeyKind::ThrowAway,
-        };
-        Ok((&self.keys[at], kind))
+        let key = self.keys.iter().find(|key| is_of(key, holder));
+        key.ok_or_else(|| PrompterError::Absent(holder.name.clone()))
     }
 
     /// Opens a dealt share for the drill. `None` when its holder does not take part.
     fn open_again(&mut self, seat: Seat<'_>, file: &Path) -> Result<Option<OpenedShare>> {
-        let (key, kind) = self.key_of(seat.holder)?;
+        let key = self.key_of(seat.holder)?;
         match &mut self.practice {
-            Some(practice) => Ok(practice.enter(seat, (key, kind), file)?),
+            Some(practice) => Ok(practice.enter(seat, key, file)?),
             None => open_copy(seat.index, file, key).map(Some),
         }
     }
@@ -367,12 +362,24 @@ impl Prompter for RehearsalPrompter<'_> {
     }
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        let (key, kind) = self.key_of(seat.holder)?;
+        let key = self.key_of(seat.holder)?;
         match &mut self.practice {
-            Some(practice) => practice.call(seat, kind)?,
+            Some(practice) => practice.call(seat)?,
             None => (self.screen.turn)(seat),
         }
         Ok(key.twin())
+    }
+
+    fn turn(&mut self) -> Turn {
+        self.practice
+            .as_mut()
+            .map_or(Turn::Scripted(Echo::Nowhere), Practice::turn)
+    }
+
+    fn go_on_to(&mut self, seat: Seat<'_>) {
+        if let Some(practice) = &mut self.practice {
+            practice.go_on_to(seat);
+        }
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {

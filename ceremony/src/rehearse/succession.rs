@@ -7,7 +7,6 @@ use std::path::Path;
 use base::error::{failed, refused};
 use base::files::{self, Privacy};
 use base::{Error, Result};
-use control::approval::SignedApproval;
 use control::operator::{AuthorityState, Op, StatusReport};
 use control::plan::{self, Plan, TokenChoice};
 use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
@@ -18,10 +17,11 @@ use super::token::Token;
 use crate::change::outputs::first_copy;
 use crate::cli::papers::read_manifest_in_force;
 use crate::cli::socket::manifest_chain;
+use crate::command::approve::Approving;
 use crate::keys::passphrase::Passphrase;
 use crate::keys::{HolderSecrets, key_path};
 use crate::terminal::practice::PASSPHRASE;
-use crate::terminal::screens;
+use crate::terminal::{Echo, Turn};
 
 /// The stand-in D-TA's state directory.
 const STATE: &str = "state";
@@ -181,6 +181,7 @@ impl Succession<'_> {
         let text = stand_ins.turned(self.text, &twin.manifest.hash(), &chosen(token)?);
         self.write(PLAN, text.as_bytes())?;
         let plan = plan::check(&text).map_err(failed)?;
+        let approving = Approving::Plan(&plan);
         let mut words = Vec::new();
         let approval = plan.approval.iter();
         let needed = approval.flat_map(|it| it.approvers.iter().take(it.m.into()));
@@ -188,8 +189,9 @@ impl Succession<'_> {
             let mut keys = stand_ins.keys();
             let key = keys.find(|key| key.public().sign_key == approver.sign_key);
             let key = key.ok_or_else(|| failed("an approver has no stand-in"))?;
-            let signed =
-                SignedApproval::sign(&plan, key.name(), key.signing_key(), screens::wall_clock())?;
+            let signed = Turn::Scripted(Echo::Nowhere)
+                .take(key, &approving)?
+                .approve()?;
             let file = signed.file_name();
             self.write(&file, &signed.to_bytes())?;
             words.extend(["--approval".to_owned(), file]);

@@ -128,6 +128,14 @@ pub(crate) fn numbered(
     entries
 }
 
+/// What a holder does between typing the passphrase and signing.
+pub(crate) const AGREES: &str =
+    "reads what is asked, compares it with this script, and answers y only if they agree";
+
+/// What to do when a holder answers no.
+pub(crate) const DOES_NOT_AGREE: &str = "Nothing was signed with that key. Write down why. If the reason stands, the \
+    operator ends the ceremony with Ctrl-C. Otherwise the holder may come again.";
+
 /// An unnumbered screen line.
 pub(crate) fn screen(text: impl Into<String>) -> Entry {
     Entry::Screen {
@@ -198,7 +206,7 @@ pub(crate) fn to_the_keyboard(name: &str) -> Entry {
         "",
         format!(
             "{name} comes to the keyboard alone, plugs in their own medium, and enters their key file and \
-             passphrase; for each copy, chooses file or paper, and a PIN or none; a paper copy is printed and read \
+             passphrase; {AGREES}; for each copy, chooses file or paper, and a PIN or none; a paper copy is printed and read \
              back from the printout"
         ),
     )

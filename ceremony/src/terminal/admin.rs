@@ -13,7 +13,7 @@ use super::keyboard::Keyboard;
 use super::needed::Needed;
 use super::on_paper::OnPaper;
 use super::prompter::{CopyName, Prompter, Seat};
-use super::{prompts, screens};
+use super::{Turn, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -62,21 +62,18 @@ impl Prompter for AdminTerminal {
     }
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        self.call_if_here(seat)?
-            .ok_or_else(|| PrompterError::Absent(seat.holder.name.clone()))
+        self.keyboard.call_to(seat)
     }
 
-    fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, PrompterError> {
-        self.keyboard.seat(&seat.holder.name)?;
-        let key = ask_for_key(seat)?;
-        if key.is_none() {
-            self.keyboard.stays_empty();
-        }
-        Ok(key)
+    fn turn(&mut self) -> Turn {
+        self.keyboard.turn()
+    }
+
+    fn is_here(&mut self, seat: Seat<'_>) -> Result<bool, PrompterError> {
+        self.keyboard.is_here(seat)
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
-        self.keyboard.seat(&seat.holder.name)?;
         let name = seat.holder.name.as_str();
         if copy == 1 {
             console::say("");
@@ -101,17 +98,4 @@ impl Prompter for AdminTerminal {
     }
 
     fn thank(&mut self, _: Seat<'_>, _: &[PathBuf]) {}
-}
-
-/// Asks for a new holder's key. `None` if the holder is absent.
-fn ask_for_key(seat: Seat<'_>) -> Result<Option<HolderSecrets>, PrompterError> {
-    console::say("");
-    let name = &seat.holder.name;
-    let text = format!(
-        "Is {name} here, holder {} of the new admin set? Press Enter if not.",
-        seat.index
-    );
-    screens::print_wrapped("", &text);
-    let opened = screens::ask_for_key("Key file: ", None, |key| seat.check(key))?;
-    Ok(opened.map(|(_, key)| key))
 }

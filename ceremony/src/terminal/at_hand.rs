@@ -1,4 +1,4 @@
-//! The prompter for a ceremony that takes all its input from the command line.
+//! The prompter for a ceremony whose files are named on the command line.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -9,18 +9,22 @@ use control::transcript::StepRecord;
 use quorum::{SetKind, Timestamp};
 
 use super::bring::{Asked, Brought, Judgement};
+use super::console::Quiet;
 use super::error::{AskError, PrompterError};
+use super::keyboard::{Keyboard, Named};
 use super::on_paper::OnPaper;
 use super::prompter::{CopyName, Prompter, Seat};
-use super::prompts;
+use super::{Echo, Turn, prompts};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
 use crate::keys::pin::SharePin;
 
-/// A prompter that never prompts. All keys are opened in advance, and reports are collected.
+/// A prompter that takes PINs and pages from the command line. A script's keys are opened in advance, and it is asked
+/// nothing. Holders who type their passphrases come to the keyboard in turn.
 pub struct KeysAtHand<C> {
     keys: Vec<HolderSecrets>,
+    keyboard: Option<(Keyboard, Quiet)>,
     pins: Vec<PinAtHand>,
     papers: OnPaper,
     shares: VecDeque<Brought>,
@@ -44,6 +48,7 @@ impl<C: Fn() -> Timestamp> KeysAtHand<C> {
     pub fn new(keys: Vec<HolderSecrets>, clock: C, report: fn(&StepRecord, u32)) -> Self {
         Self {
             keys,
+            keyboard: None,
             pins: Vec::new(),
             papers: OnPaper::default(),
             shares: VecDeque::new(),
@@ -51,6 +56,13 @@ impl<C: Fn() -> Timestamp> KeysAtHand<C> {
             clock,
             report,
         }
+    }
+
+    /// Calls the holders of these files to the keyboard, one after another.
+    #[must_use]
+    pub fn calling(self, named: Named) -> Self {
+        let keyboard = Some((Keyboard::with(named), Quiet::begin()));
+        Self { keyboard, ..self }
     }
 
     /// The same with PINs for some copies; the others have none.
@@ -81,20 +93,21 @@ impl<C: Fn() -> Timestamp> KeysAtHand<C> {
         Ok(())
     }
 
-    /// Checks that the prompter has the key of every holder of `set`.
+    /// Checks that a script has passed the key of every holder of `set`.
     ///
     /// # Errors
     /// [`PrompterError::Absent`] names the first holder whose key is missing.
     pub fn suffices_for(&self, set: &SetPlan) -> Result<(), PrompterError> {
-        let is_here = |holder: &&PlannedHolder| {
-            self.keys
-                .iter()
-                .any(|key| key.public().sign_key == holder.sign_key)
-        };
+        let is_here = |holder| self.keyboard.is_some() || self.key_of(holder).is_some();
         match set.holders.iter().find(|holder| !is_here(holder)) {
             Some(absent) => Err(PrompterError::Absent(absent.name.clone())),
             None => Ok(()),
         }
+    }
+
+    fn key_of(&self, holder: &PlannedHolder) -> Option<&HolderSecrets> {
+        let mut keys = self.keys.iter();
+        keys.find(|key| key.public().sign_key == holder.sign_key)
     }
 }
 
@@ -108,12 +121,26 @@ impl<C: Fn() -> Timestamp> Prompter for KeysAtHand<C> {
     }
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        let wanted = &seat.holder.sign_key;
-        // Keep the key: its owner may hold shares of two sets.
-        let mut keys = self.keys.iter();
-        keys.find(|key| key.public().sign_key == *wanted)
+        if let Some((keyboard, _)) = &mut self.keyboard {
+            return keyboard.call_to(seat);
+        }
+        self.key_of(seat.holder)
             .map(HolderSecrets::twin)
             .ok_or_else(|| PrompterError::Absent(seat.holder.name.clone()))
+    }
+
+    fn turn(&mut self) -> Turn {
+        match &mut self.keyboard {
+            Some((keyboard, _)) => keyboard.turn(),
+            None => Turn::Scripted(Echo::Nowhere),
+        }
+    }
+
+    fn is_here(&mut self, seat: Seat<'_>) -> Result<bool, PrompterError> {
+        match &self.keyboard {
+            Some((keyboard, _)) => keyboard.is_here(seat),
+            None => Ok(self.key_of(seat.holder).is_some()),
+        }
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
@@ -150,6 +177,9 @@ impl<C: Fn() -> Timestamp> Prompter for KeysAtHand<C> {
     fn thank(&mut self, _: Seat<'_>, _: &[PathBuf]) {}
 
     fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
+        if let Some((keyboard, _)) = &mut self.keyboard {
+            return keyboard.bring(&format!("The {} set", asked.kind), asked);
+        }
         // One ceremony may ask for several admin sets, so shares of another one wait for their turn.
         let is_due = |brought: &Brought| {
             asked.kind != SetKind::Admin || brought.share.share().set_id == asked.set.set_id()

@@ -44,6 +44,21 @@ impl Judgement {
         }
     }
 
+    /// Why the set would refuse the share that this key opened. `None` if it would accept the share.
+    #[must_use]
+    pub fn against(
+        collector: &Collector,
+        key: &HolderSecrets,
+        share: &OpenedShare,
+    ) -> Option<Self> {
+        match collector.set().holder_by_key(&key.public().sign_key) {
+            Some(holder) => collector
+                .objection(holder.index, share.encoded())
+                .map(Self::Verdict),
+            None => Some(Self::Stranger(key.name().to_name(), collector.kind())),
+        }
+    }
+
     #[must_use]
     pub fn is_accepted(&self) -> bool {
         matches!(self, Self::Verdict(verdict) if verdict.is_accepted())

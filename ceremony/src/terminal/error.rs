@@ -53,6 +53,11 @@ pub enum PrompterError {
     /// The holder lets the others go first, and is called again afterwards.
     #[error("the holder is not ready")]
     Later,
+    /// The holder has answered "no".
+    #[error("you did not agree; nothing was signed, and no share was given")]
+    Declined,
+    #[error("cannot show what is asked")]
+    NotShown(#[source] std::io::Error),
     #[error("interrupted at the keyboard")]
     BrokenOff,
     #[error("the terminal was closed")]
@@ -74,7 +79,7 @@ impl PrompterError {
             Self::Passphrase { source, .. } => source.exit(),
             Self::Page { source, .. } => source.exit(),
             Self::Absent(_) | Self::NoTerminal(_) | Self::MayNotAsk(_) => Exit::Usage,
-            Self::OtherKey { .. } | Self::NotAwaited { .. } => Exit::Refused,
+            Self::OtherKey { .. } | Self::NotAwaited { .. } | Self::Declined => Exit::Refused,
             _ => Exit::Failed,
         }
     }
@@ -89,6 +94,7 @@ impl PrompterError {
                 | Self::BrokenOff
                 | Self::HungUp
                 | Self::Signalled
+                | Self::NotShown(_)
                 | Self::Terminal(_)
         )
     }
@@ -113,7 +119,7 @@ impl PrompterError {
                 Some("run this command again when everybody is ready")
             }
             Self::NotText => Some("set the terminal to UTF-8, or type ASCII"),
-            Self::Terminal(_) => None,
+            Self::Declined | Self::NotShown(_) | Self::Terminal(_) => None,
         }
     }
 }
@@ -175,6 +181,15 @@ impl AskError {
     #[must_use]
     pub fn leaves_nobody_to_ask(&self) -> bool {
         matches!(self, Self::Prompter(error) if error.leaves_nobody_to_ask())
+    }
+
+    /// Whether the share or page is sealed to another holder's key.
+    pub(crate) fn is_for_another_key(&self) -> bool {
+        matches!(
+            self,
+            Self::Share(ShareFileError::NotForThisHolder { .. })
+                | Self::Page(PaperError::NotForThisHolder(_))
+        )
     }
 
     /// The one-word verdict, if the share itself was refused.

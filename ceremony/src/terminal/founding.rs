@@ -16,7 +16,7 @@ use super::keyboard::Keyboard;
 use super::needed::Needed;
 use super::on_paper::read_back;
 use super::prompter::{Prompter, Seat};
-use super::{prompts, screens};
+use super::{Turn, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -57,16 +57,15 @@ impl Prompter for Terminal {
     }
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        self.keyboard.free()?;
-        screens::print_turn(seat);
-        screens::offer_later();
-        let file = format!("{}.holder", seat.holder.name);
-        let opened = screens::ask_for_key(&format!("Key file [{file}]: "), Some(&file), |key| {
-            seat.check(key)
-        })?;
-        let (_, key) = opened.ok_or(PrompterError::Later)?;
-        self.keyboard.take();
-        Ok(key)
+        self.keyboard.call_to(seat)
+    }
+
+    fn turn(&mut self) -> Turn {
+        self.keyboard.turn()
+    }
+
+    fn go_on_to(&mut self, seat: Seat<'_>) {
+        console::say(&format!("Now your {} share.", seat.set));
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {

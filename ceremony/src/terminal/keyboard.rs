@@ -6,30 +6,36 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
-use control::holder::HolderName;
 use quorum::HolderKey;
 
 use super::bring::{Asked, Brought};
 use super::error::AskError;
 use super::needed::Needed;
-use super::{PrompterError, console, prompts, screens};
+use super::{PrompterError, Seat, Turn, console, prompts, screens};
 use crate::keys::HolderSecrets;
+use crate::keys::paper::place_of;
+use crate::keys::sharefile::OpenedShare;
 
-/// Who is at the keyboard.
+/// Whether somebody is at the keyboard.
 #[derive(Debug, Default)]
 pub(crate) struct Keyboard {
     is_taken: bool,
-    /// The holder there, if the name is known.
-    holder: Option<HolderName>,
-    /// How many shares had been accepted when the last holder was asked for one.
-    accepted: u8,
+    named: Named,
+}
+
+/// The files that the operator has named for holders who come to the keyboard. None is opened before its holder's turn.
+#[derive(Debug, Default)]
+pub struct Named {
+    pub keys: Vec<PathBuf>,
+    /// Each share file or page, with the file of its PIN.
+    pub shares: Vec<(PathBuf, Option<PathBuf>)>,
 }
 
 impl Keyboard {
-    pub(crate) fn taken_if(is_taken: bool) -> Self {
+    pub(super) fn with(named: Named) -> Self {
         Self {
-            is_taken,
-            ..Self::default()
+            is_taken: false,
+            named,
         }
     }
 
@@ -38,9 +44,14 @@ impl Keyboard {
         self.is_taken = true;
     }
 
+    /// The turn of the holder who has sat down.
+    pub(super) fn turn(&mut self) -> Turn {
+        self.take();
+        Turn::AtTerminal
+    }
+
     /// Waits until whoever is there has left, and clears the screen.
     pub(crate) fn free(&mut self) -> Result<(), PrompterError> {
-        self.holder = None;
         if std::mem::take(&mut self.is_taken) {
             leave()?;
         }
@@ -55,18 +66,31 @@ impl Keyboard {
         Ok(())
     }
 
-    /// Gives the keyboard to this holder, who may have it already.
-    pub(super) fn seat(&mut self, name: &HolderName) -> Result<(), PrompterError> {
-        if self.holder.as_ref() != Some(name) {
-            self.free()?;
-        }
-        (self.is_taken, self.holder) = (true, Some(name.clone()));
-        Ok(())
+    /// Calls this holder, who opens the key or lets the others go first.
+    pub(super) fn call_to(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
+        self.free()?;
+        screens::print_turn(seat);
+        screens::offer_later();
+        let name = seat.holder.name.as_str();
+        let file = self
+            .named
+            .key_of(name)
+            .unwrap_or_else(|| format!("{name}.holder"));
+        let prompt = format!("Key file [{file}]: ");
+        let opened = screens::ask_for_key(&prompt, Some(&file), |key| seat.check(key))?;
+        opened.map(|(_, key)| key).ok_or(PrompterError::Later)
     }
 
-    /// Notes that the holder who was called has not come.
-    pub(super) fn stays_empty(&mut self) {
-        (self.is_taken, self.holder) = (false, None);
+    /// Asks whether this holder attends, unless the operator has named the holder's key.
+    pub(super) fn is_here(&self, seat: Seat<'_>) -> Result<bool, PrompterError> {
+        let Seat {
+            set, index, holder, ..
+        } = seat;
+        let name = &holder.name;
+        Ok(self.named.key_of(name.as_str()).is_some()
+            || console::ask_yes(&format!(
+                "Is {name} here, holder {index} of the new {set} set?"
+            ))?)
     }
 
     /// The next holder with key and share, or `None` when no more come. A holder whose share was refused may try again.
@@ -76,27 +100,44 @@ impl Keyboard {
         set: &str,
         asked: Asked<'_>,
     ) -> Result<Option<Brought>, AskError> {
-        if asked.have > std::mem::replace(&mut self.accepted, asked.have) {
-            leave()?;
+        self.call(&next_holder(set, &asked.have, asked.set.threshold().m()))?;
+        if let Some((share, pin_file)) = self.named.share_for(asked) {
+            console::say(&format!("Share file: {}", share.display()));
+            let owner = place_of(&share).and_then(|name| asked.set.holder(name.index));
+            let key = owner.and_then(|owner| self.named.key_of(owner.name.as_str()));
+            let open_share = |key: &HolderSecrets| {
+                prompts::open_share(prompts::unseal(&share, key)?, pin_file.as_deref())
+            };
+            if let Some(brought) = open(key, open_share)? {
+                return Ok(Some(brought));
+            }
         }
-        console::say("");
-        screens::print_wrapped(
-            "",
-            &next_holder(set, &asked.have, asked.set.threshold().m()),
-        );
         loop {
             let prompt = "Share file, or paper (Enter: no more holders): ";
             let share = console::ask_path(prompt, Needed::SHARE)?;
             if share.is_empty() {
                 if console::is_ended_on_purpose()? {
-                    self.stays_empty();
                     return Ok(None);
                 }
-            } else if let Some(brought) = open(&share)? {
-                (self.is_taken, self.holder) = (true, Some(brought.key.name().clone()));
+            } else if let Some(brought) = open(None, |key| prompts::open_answer(&share, key))? {
                 return Ok(Some(brought));
             }
         }
+    }
+}
+
+impl Named {
+    /// The key file that is called after this holder. Only its passphrase can tell whose key it really is.
+    fn key_of(&self, holder: &str) -> Option<String> {
+        let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == holder);
+        Some(self.keys.iter().find(is_it)?.display().to_string())
+    }
+
+    /// Takes the next share, except one whose file is called after another set. A ceremony may ask for that set later.
+    fn share_for(&mut self, asked: Asked<'_>) -> Option<(PathBuf, Option<PathBuf>)> {
+        let is_due = |share| place_of(share).is_none_or(|name| name.set_id == asked.set.set_id());
+        let at = self.shares.iter().position(|(share, _)| is_due(share))?;
+        Some(self.shares.remove(at))
     }
 }
 
@@ -127,12 +168,19 @@ pub(crate) fn next_holder(set: &str, have: &dyn Display, m: u8) -> String {
     format!("{set}: {have} of {m} shares accepted. Next holder, please.")
 }
 
-/// `None` after a mistake. The holder can then try again, or another can take over.
-fn open(share: &str) -> Result<Option<Brought>, PrompterError> {
-    let path = console::ask_path("Key file: ", Needed::KEY_FILE)?;
+/// Asks for a key file, and opens a share with it. `None` after a mistake. The holder can then try again, or another can
+/// take over.
+fn open(
+    default: Option<String>,
+    open_share: impl FnOnce(&HolderSecrets) -> Result<OpenedShare, AskError>,
+) -> Result<Option<Brought>, PrompterError> {
+    let offered = default.as_ref().map(|file| format!(" [{file}]"));
+    let prompt = format!("Key file{}: ", offered.unwrap_or_default());
+    let typed = console::ask_path(&prompt, Needed::KEY_FILE)?;
+    let path = default.filter(|_| typed.is_empty()).unwrap_or(typed);
     let Some(key) = screens::open_named_key(path.as_ref())? else {
         return Ok(None);
     };
-    let share = screens::forgive(prompts::open_answer(share, &key))?;
+    let share = screens::forgive(open_share(&key))?;
     Ok(share.map(|share| Brought { key, share }))
 }

@@ -4,6 +4,7 @@
 //!
 //! | module | what |
 //! |---|---|
+//! | [`Turn`] | a holder sees what is asked and agrees, and only then does the key sign |
 //! | [`console`] | the terminal: lines of 80 columns, questions with and without echo |
 //! | [`screens`], [`prompts`] | show steps and hashes; ask for passphrases, PINs and pages |
 //! | `keyboard` | calls the holders of every ceremony, one after another |
@@ -27,6 +28,7 @@ pub mod practice;
 mod prompter;
 pub mod prompts;
 pub mod screens;
+mod turn;
 
 pub use admin::AdminTerminal;
 pub use at_hand::{KeysAtHand, PinAtHand};
@@ -34,6 +36,9 @@ pub use bring::{Asked, Brought, Judgement};
 pub use error::{AskError, PrompterError};
 pub use founding::Terminal;
 pub use json::print_json;
+pub use keyboard::Named;
 pub use needed::Needed;
 pub use on_paper::{OnPaper, PaperAtHand, wait_for_scan};
 pub use prompter::{CopyName, Prompter, Seat, collect};
+pub(crate) use turn::forgive_no;
+pub use turn::{Agreed, Echo, Matter, Turn};

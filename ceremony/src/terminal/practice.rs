@@ -1,7 +1,7 @@
 //! Lets holders rehearse the prompts of the ceremony and the first unlock, without their real secrets.
 //!
 //! A throw-away key replaces the holder's own. The key file prompt opens no file, whatever is typed, and the screen
-//! shows the passphrase to use. The prompts for PIN, paper and share are the real ones.
+//! shows the passphrase to use. The question and the prompts for PIN, paper and share are the real ones.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use super::error::{AskError, PrompterError};
 use super::needed::Needed;
 use super::prompter::{Prompter, Seat};
-use super::{Terminal, console, prompts, screens};
+use super::{Terminal, Turn, console, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -27,15 +27,6 @@ pub struct Practice {
     terminal: Terminal,
 }
 
-/// Whose key a seat uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeyKind {
-    /// The holder's own, which was opened at the beginning.
-    Own,
-    /// A key created for this rehearsal.
-    ThrowAway,
-}
-
 impl Practice {
     /// Takes over the terminal for the rehearsal.
     ///
@@ -48,14 +39,11 @@ impl Practice {
     }
 
     /// Asks the holder for a key file and its passphrase.
-    pub(crate) fn call(&mut self, seat: Seat<'_>, key: KeyKind) -> Result<(), PrompterError> {
+    pub(crate) fn call(&mut self, seat: Seat<'_>) -> Result<(), PrompterError> {
         self.terminal.keyboard.free()?;
         self.terminal.keyboard.take();
-        say_that_it_is_a_rehearsal(key);
+        say_that_it_is_a_rehearsal();
         screens::print_turn(seat);
-        if key == KeyKind::Own {
-            return Ok(());
-        }
         let name = &seat.holder.name;
         let file = format!("{name}.holder");
         screens::offer_later();
@@ -64,6 +52,14 @@ impl Practice {
             return Err(PrompterError::Later);
         }
         ask_for_passphrase(if typed.is_empty() { &file } else { &typed })
+    }
+
+    pub(crate) fn turn(&mut self) -> Turn {
+        self.terminal.turn()
+    }
+
+    pub(crate) fn go_on_to(&mut self, seat: Seat<'_>) {
+        self.terminal.go_on_to(seat);
     }
 
     pub(crate) fn pin(
@@ -103,12 +99,12 @@ impl Practice {
     pub(crate) fn enter(
         &mut self,
         seat: Seat<'_>,
-        (key, kind): (&HolderSecrets, KeyKind),
+        key: &HolderSecrets,
         file: &Path,
     ) -> Result<Option<OpenedShare>, PrompterError> {
         self.terminal.keyboard.free()?;
         self.terminal.keyboard.take();
-        say_that_it_is_a_rehearsal(kind);
+        say_that_it_is_a_rehearsal();
         console::say("");
         let name = &seat.holder.name;
         let text = format!(
@@ -117,7 +113,7 @@ impl Practice {
         );
         screens::print_wrapped("", &text);
         let unsealed = loop {
-            if let Some(unsealed) = screens::forgive(take_once(name, (key, kind), file))? {
+            if let Some(unsealed) = screens::forgive(take_once(name, key, file))? {
                 break unsealed;
             }
         };
@@ -130,15 +126,9 @@ impl Practice {
 }
 
 /// Asks the holder for a share, and opens it except for any PIN layer.
-fn take_once(
-    name: &HolderName,
-    (key, kind): (&HolderSecrets, KeyKind),
-    file: &Path,
-) -> Result<Unsealed, AskError> {
+fn take_once(name: &HolderName, key: &HolderSecrets, file: &Path) -> Result<Unsealed, AskError> {
     let typed = console::ask_path("Share file, or paper [your first copy]: ", Needed::SHARE)?;
-    if kind == KeyKind::ThrowAway {
-        ask_for_passphrase(&format!("{name}.holder"))?;
-    }
+    ask_for_passphrase(&format!("{name}.holder"))?;
     match typed.as_str() {
         "" => prompts::unseal(file, key),
         prompts::ON_PAPER => prompts::unseal_answer(&typed, key),
@@ -164,15 +154,12 @@ fn ask_for_passphrase(key_file: &str) -> Result<(), PrompterError> {
 }
 
 /// Prints the notice at the top of every holder's screen.
-fn say_that_it_is_a_rehearsal(key: KeyKind) {
+fn say_that_it_is_a_rehearsal() {
     console::say("");
-    note(match key {
-        KeyKind::Own => "nothing here is kept. Your own key was opened at the start.",
-        KeyKind::ThrowAway => {
-            "nothing here is kept, and you need nothing of your own. A throw-away key replaces yours; its passphrase \
-             is the word rehearsal."
-        }
-    });
+    note(
+        "nothing here is kept, and you need nothing of your own. A throw-away key replaces yours; its passphrase is \
+         the word rehearsal.",
+    );
 }
 
 fn note(text: &str) {

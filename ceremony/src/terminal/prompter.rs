@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base::Result;
 use control::holder::HolderName;
 use control::plan::PlannedHolder;
 use control::transcript::StepRecord;
@@ -9,6 +10,7 @@ use quorum::{Collector, SetKind, ShareIndex, Threshold, Timestamp};
 
 use super::bring::{Asked, Brought, Judgement};
 use super::error::{AskError, PrompterError};
+use super::turn::{Agreed, Matter, Turn, forgive_no};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -28,13 +30,19 @@ pub trait Prompter {
     /// When the holder does not open it, which stops the ceremony.
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError>;
 
-    /// The same, for a holder whom the ceremony can do without. `None` if the holder is absent.
-    fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, PrompterError> {
-        match self.call(seat) {
-            Err(PrompterError::Absent(_)) => Ok(None),
-            called => called.map(Some),
-        }
+    /// How the holder who has just opened a key agrees. Whoever is called next finds a cleared screen.
+    fn turn(&mut self) -> Turn;
+
+    /// Whether this holder attends, where a ceremony can do without some.
+    ///
+    /// # Errors
+    /// When nobody answers.
+    fn is_here(&mut self, _seat: Seat<'_>) -> Result<bool, PrompterError> {
+        Ok(true)
     }
+
+    /// Tells the holder at the keyboard that the next questions are about their share of another set.
+    fn go_on_to(&mut self, _seat: Seat<'_>) {}
 
     /// The copies that were given a PIN in advance, so that a ceremony can reject PINs for copies it will not make.
     fn pins_given(&self) -> Vec<CopyName> {
@@ -85,16 +93,19 @@ pub trait Prompter {
     fn judged(&mut self, _judgement: &Judgement, _holder: &HolderName) {}
 }
 
-/// Calls holders until `collector` is complete or no more come. A wrong share is reported and discarded; the others
-/// stay. Returns the keys of the holders whose shares were accepted.
+/// Gives holders their turns until `collector` is complete or no more come. Each brings a share, agrees to `matter`, and
+/// does what `sign` does. The share counts only after that.
+///
+/// A wrong share is reported and discarded, and so is the share of a holder who says no. The others stay.
 ///
 /// # Errors
-/// When the prompter can no longer prompt.
-pub fn collect(
+/// When the prompter can no longer prompt, or `sign` fails.
+pub fn collect<M: Matter>(
     prompter: &mut dyn Prompter,
     collector: &mut Collector,
-) -> Result<Vec<HolderSecrets>, AskError> {
-    let mut keys = Vec::new();
+    matter: &M,
+    mut sign: impl FnMut(&mut dyn Prompter, &Agreed<'_, M>) -> Result,
+) -> Result {
     while !collector.is_complete() {
         let asked = Asked {
             kind: collector.kind(),
@@ -104,13 +115,14 @@ pub fn collect(
         let Some(Brought { key, share }) = prompter.bring(asked)? else {
             break;
         };
-        let judgement = Judgement::of(collector, &key, &share);
-        prompter.judged(&judgement, key.name());
-        if judgement.is_accepted() {
-            keys.push(key);
+        if let Some(refusal) = Judgement::against(collector, &key, &share) {
+            prompter.judged(&refusal, key.name());
+        } else if let Some(agreed) = forgive_no(&key, prompter.turn().take(&key, matter))? {
+            sign(prompter, &agreed)?;
+            prompter.judged(&Judgement::of(collector, &key, &share), key.name());
         }
     }
-    Ok(keys)
+    Ok(())
 }
 
 /// One holder's place in the ceremony.

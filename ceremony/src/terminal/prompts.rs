@@ -142,10 +142,7 @@ pub fn try_keys<'k>(
     for (at, key) in keys {
         match unseal(key) {
             Ok(unsealed) => return Ok((at, unsealed)),
-            Err(
-                error @ (AskError::Share(ShareFileError::NotForThisHolder { .. })
-                | AskError::Page(PaperError::NotForThisHolder(_))),
-            ) => refusal = error,
+            Err(error) if error.is_for_another_key() => refusal = error,
             Err(
                 error @ AskError::Share(ShareFileError::NoPlugin(_) | ShareFileError::Plugin(_)),
             ) => {

@@ -7,9 +7,10 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use control::holder::HolderName;
+use control::holder::{HolderName, HolderPublic};
+use control::plan::Plan;
 use control::transcript::StepRecord;
-use quorum::{SetKind, Timestamp};
+use quorum::{Holder, SetKind, Timestamp};
 use zeroize::Zeroizing;
 
 use super::AskError;
@@ -275,16 +276,88 @@ pub fn read_out(hashes: [(&str, &[u8; 32]); 2]) {
     }
 }
 
-/// Prints a hash to be read out: `label`, 64 hex digits, then its 24 words on four lines.
+/// Prints a hash to be read out, in the lines of [`hash_lines`].
 pub fn print_hash(label: &str, hash: &[u8; 32]) {
+    for line in hash_lines(label, hash) {
+        console::say(&line);
+    }
+}
+
+/// A hash to be read out: `label`, 64 hex digits, then its 24 words on four lines.
+#[must_use]
+pub fn hash_lines(label: &str, hash: &[u8; 32]) -> Vec<String> {
+    let mut lines = Vec::new();
     if console::is_rehearsed() {
-        console::say("REHEARSAL: on the day you read out a hash here; this one is a dummy.");
+        lines.push(
+            "REHEARSAL: on the day you read out a hash here; this one is a dummy.".to_owned(),
+        );
     }
-    let head = format!("{label} ");
-    console::say(&format!("{head}{}", hex::encode(hash)));
-    for line in words::lines_of_hash(hash) {
-        console::say(&format!("{}{line}", " ".repeat(head.len())));
+    lines.push(format!("{label} {}", hex::encode(hash)));
+    let indent = " ".repeat(label.len());
+    lines.extend(
+        words::lines_of_hash(hash)
+            .iter()
+            .map(|line| format!("{indent} {line}")),
+    );
+    lines
+}
+
+/// One line for each holder of a set. The line of the holder who reads them is marked.
+pub(crate) fn roster_lines(roster: &[Holder], reader: &HolderPublic) -> Vec<String> {
+    let line = |holder: &Holder| {
+        let you = if holder.sign_key == reader.sign_key {
+            "  <- you"
+        } else {
+            ""
+        };
+        format!("  {:>2}  {}{you}", holder.index, holder.name)
+    };
+    roster.iter().map(line).collect()
+}
+
+/// A note for each holder who keeps name and signing key, but whose new share is sealed to another recipient. The names
+/// alone would show no change, although the share goes to whoever has that recipient's key.
+pub(crate) fn new_recipients(before: &[Holder], after: &[Holder]) -> Vec<String> {
+    let has_moved = |new: &&Holder| {
+        before
+            .iter()
+            .any(|old| old.sign_key == new.sign_key && old.recipient != new.recipient)
+    };
+    let note = |holder: &Holder| {
+        format!(
+            "The new share of {} is sealed to ANOTHER KEY than the old one.",
+            holder.name
+        )
+    };
+    after.iter().filter(has_moved).map(note).collect()
+}
+
+/// What a manifest does not show of the plan that it follows: the approvers, and the plan's hash.
+pub(crate) fn plan_lines(plan: &Plan) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(approval) = &plan.approval {
+        let names = approval
+            .approvers
+            .iter()
+            .map(|approver| approver.name.as_str());
+        let names: Vec<_> = names.collect();
+        let text = format!(
+            "{} of {} can approve further signing keys of customers",
+            approval.m,
+            names.join(", ")
+        );
+        lines.extend(wrapped("approvers ", &text));
     }
+    lines.extend(hash_lines("plan     ", plan.hash.as_bytes()));
+    lines
+}
+
+/// The lines of these notes.
+pub(crate) fn note_lines(notes: &[String]) -> Vec<String> {
+    notes
+        .iter()
+        .flat_map(|note| wrapped("note: ", note))
+        .collect()
 }
 
 #[cfg(test)]
@@ -309,6 +382,19 @@ mod tests {
             "{lines:#?}"
         );
         assert_eq!(wrapped("", "one two"), ["one two"]);
+    }
+
+    #[test]
+    fn a_share_that_goes_to_another_recipient_under_the_same_name_gets_a_note() {
+        let dealt = crate::testing::Dealt::new(2, 3);
+        let before = dealt.chain.current().unlock.roster();
+        let mut after = before[..2].to_vec();
+        assert!(new_recipients(before, &after).is_empty());
+        after[1].recipient = before[2].recipient.clone();
+        assert_eq!(
+            new_recipients(before, &after),
+            ["The new share of holder-2 is sealed to ANOTHER KEY than the old one."]
+        );
     }
 
     #[test]

@@ -10,8 +10,8 @@ use control::session::{
     ENVELOPE, Envelope, SessionDocument, SessionPurpose, SignedSession, sealing,
 };
 use quorum::{
-    Collector, Holder, Manifest, ManifestChain, ManifestHash, Name, SetDescription, SetKind,
-    Timestamp, Verdict, Version1,
+    Collector, Holder, HolderSigningKey, Manifest, ManifestChain, ManifestHash, Name,
+    SetDescription, SetKind, Timestamp, Verdict, Version1,
 };
 
 use super::refusal::AnswerError;
@@ -70,7 +70,6 @@ pub struct Recognised<'a> {
 #[derive(Debug)]
 pub struct Answerable<'a> {
     recognised: Recognised<'a>,
-    holder: &'a HolderSecrets,
     share: &'a OpenedShare,
     slot: &'a Holder,
 }
@@ -140,7 +139,6 @@ pub fn examine(question: Question<'_>) -> Result<Answerable<'_>, AnswerError> {
     match Collector::new(asked.chain).offer(slot.index, share.encoded()) {
         Verdict::Accepted { .. } => Ok(Answerable {
             recognised,
-            holder,
             share,
             slot,
         }),
@@ -376,8 +374,8 @@ impl<'a> Answerable<'a> {
         self.slot
     }
 
-    /// Seals the share to the session and signs the envelope.
-    pub fn answer(self) -> Result<Envelope, AnswerError> {
+    /// Seals the share to the session, and signs the envelope with the key that the holder's turn has given out.
+    pub(crate) fn seal(&self, key: &HolderSigningKey) -> Result<Envelope, AnswerError> {
         let session = self.recognised.session();
         let (hash, index) = (session.hash(), self.slot.index);
         let sealed = sealing::seal(&session.hpke_key, &hash, index, self.share.encoded())
@@ -390,7 +388,7 @@ impl<'a> Answerable<'a> {
             holder: self.slot.name.clone(),
             enc: sealed.enc,
             ciphertext: sealed.ciphertext,
-            signature: self.holder.sign(ENVELOPE, &message),
+            signature: key.sign(ENVELOPE, &message),
         })
     }
 }

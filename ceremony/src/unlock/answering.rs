@@ -6,8 +6,8 @@ use std::path::Path;
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
+use control::holder::HolderPublic;
 use control::session::{Envelope, SessionPurpose, SessionRequest};
-use quorum::Holder;
 use serde_json::{Value, json};
 
 use super::asking::tell;
@@ -16,7 +16,7 @@ use crate::cli::copy_args::ForCopies;
 use crate::cli::share_args::Given;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::{console, print_json, screens};
+use crate::terminal::{Agreed, Echo, Matter, Turn, console, print_json, screens};
 use crate::words;
 
 /// A holder who answers a proposal, with their command-line arguments.
@@ -35,9 +35,13 @@ pub(crate) struct Answering<'a> {
 }
 
 impl Answering<'_> {
-    /// Whether to prompt. Passing a passphrase file answers all questions.
+    /// How the holder agrees. Standard output may carry the answer.
+    pub(crate) fn turn(&self) -> Turn {
+        self.given.turn(Echo::Stderr)
+    }
+
     pub(crate) fn asks(&self) -> bool {
-        self.given.passphrase_files.is_empty() && console::can_ask()
+        self.turn() == Turn::AtTerminal
     }
 
     pub(crate) fn key_file(&self) -> Result<&Path> {
@@ -91,17 +95,17 @@ pub(crate) struct ShareHolder<'a> {
     pub(crate) seen: SeenFile,
     pub(crate) key: &'a HolderSecrets,
     pub(crate) share: &'a OpenedShare,
+    pub(crate) turn: Turn,
 }
 
 impl ShareHolder<'_> {
-    /// Checks a request against what the holder knows, asks the holder to `agree`, and seals the share to the session.
+    /// Checks a request against what the holder knows, gives the holder a turn, and seals the share to the session.
     /// Also returns what was requested, for `--json`.
     pub(crate) fn seal_for(
         &self,
         request: &SessionRequest,
         purpose: SessionPurpose,
         refused: impl FnOnce(&str, &AnswerError) -> Error,
-        agree: impl FnOnce(&Answerable<'_>) -> Result,
     ) -> Result<(Envelope, Value)> {
         let question = Question {
             session: &request.session,
@@ -116,15 +120,38 @@ impl ShareHolder<'_> {
             Some(verdict) => refused(verdict, &error).with_remedy(error.remedy()),
             None => Error::from(error),
         })?;
-        agree(&answerable)?;
+        let agreed = self.turn.take(self.key, &answerable)?;
         self.seen.save(&answerable.recognised().remember())?;
         let asked = asked(answerable.recognised());
-        Ok((answerable.answer()?, asked))
+        Ok((agreed.give_share()?, asked))
+    }
+}
+
+/// An unlock or a drill: the request, the other holders, and any changes since this holder's last answer.
+impl Matter for Answerable<'_> {
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        let mut lines = describe(self.recognised(), holder);
+        lines.extend(screens::note_lines(&notes(self.recognised())));
+        lines
+    }
+
+    fn question(&self) -> &'static str {
+        match self.recognised().session().purpose {
+            SessionPurpose::Drill => "Give your share for a drill?",
+            _ => "Give your share?",
+        }
+    }
+}
+
+impl Agreed<'_, Answerable<'_>> {
+    /// Seals the share to the session, and signs the envelope.
+    pub fn give_share(&self) -> Result<Envelope, AnswerError> {
+        self.matter().seal(self.signing_key())
     }
 }
 
 /// Describes the request, its sender, and the current roster with this holder's place in it.
-pub(crate) fn describe(recognised: &Recognised<'_>, own: Option<&Holder>) -> Vec<String> {
+pub(crate) fn describe(recognised: &Recognised<'_>, reader: &HolderPublic) -> Vec<String> {
     let session = recognised.session();
     let asks = format!("{} asks for: {}", recognised.authority(), session.purpose);
     let mut lines = console::wrapped("", &asks);
@@ -147,14 +174,7 @@ pub(crate) fn describe(recognised: &Recognised<'_>, own: Option<&Holder>) -> Vec
     lines.push(format!("  config    {}", session.config));
     lines.push("            both as reported by the node itself".to_owned());
     lines.push(format!("  until     {}", session.expires));
-    for holder in recognised.roster() {
-        let you = if own.is_some_and(|own| own.index == holder.index) {
-            "  <- you"
-        } else {
-            ""
-        };
-        lines.push(format!("  {:>2}  {}{you}", holder.index, holder.name));
-    }
+    lines.extend(screens::roster_lines(recognised.roster(), reader));
     lines
 }
 

@@ -88,14 +88,6 @@ pub(crate) fn write_request_file(
     Ok(())
 }
 
-/// Asks the person at the terminal to confirm what is on the screen.
-pub(crate) fn agree() -> Result {
-    if console::ask_yes("Continue?")? {
-        return Ok(());
-    }
-    Err(Error::new(Exit::Refused, "you did not answer"))
-}
-
 /// Prints lines for the holder on standard error, because standard output may carry the answer.
 pub(crate) fn tell_lines(lines: &[String]) -> Result {
     let told = |line: &String| writeln!(std::io::stderr(), "{line}");

@@ -3,7 +3,6 @@
 #![allow(clippy::print_stdout)]
 
 use std::fmt::Display;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result, files};
@@ -14,14 +13,14 @@ use quorum::Name;
 use serde_json::{Value, json};
 use wire::Problem;
 
-use super::answering::{Outbox, ShareHolder, describe, notes};
+use super::answering::{Outbox, ShareHolder};
 use super::watch::{self, WaitArgs};
-use super::{Answerable, SeenFile, asking};
+use super::{SeenFile, asking};
 use crate::cli::share_args::ShareArgs;
 use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{OpenedShare, ShareFileError, ShareFileName};
-use crate::terminal::{AskError, Brought, console, print_json, screens};
+use crate::terminal::{AskError, Brought, Echo, Turn, console, print_json, screens};
 
 /// Give one holder's share to a sealed authority.
 ///
@@ -176,22 +175,19 @@ impl Giver<'_> {
             Asker::Text(request) => request.clone(),
             Asker::Socket(socket) => asking::open_or_join(socket)?,
         };
+        // Standard output may carry the answer or JSON.
+        let is_taken = matches!(self.asker, Asker::Text(_)) || self.outbox.json;
+        let echo = if is_taken { Echo::Stderr } else { Echo::Stdout };
         let holder = ShareHolder {
             seen: SeenFile::of(self.key_file, self.seen),
             key,
             share,
+            turn: Turn::of(self.passphrase_file.is_some(), echo),
         };
-        let (envelope, asked) = holder.seal_for(
-            &request,
-            self.purpose,
-            |verdict, why| refused(self, verdict, why),
-            |asked| show(self, asked).and_then(|()| confirm(self, asked)),
-        )?;
+        let (envelope, asked) = holder.seal_for(&request, self.purpose, |verdict, why| {
+            refused(self, verdict, why)
+        })?;
         Ok((request, envelope, asked))
-    }
-
-    fn is_remote(&self) -> bool {
-        matches!(self.asker, Asker::Text(_))
     }
 }
 
@@ -246,41 +242,6 @@ pub(crate) fn refusal(json: bool, problem: Problem) -> Error {
         Ok(()) => problem_error(problem),
         Err(unprintable) => unprintable,
     }
-}
-
-/// Prints a line for the holder. Uses standard error if standard output may carry the answer or JSON.
-fn tell(args: &Giver<'_>, line: &str) -> Result {
-    let written = if args.is_remote() || args.outbox.json {
-        writeln!(std::io::stderr(), "{line}")
-    } else {
-        writeln!(std::io::stdout(), "{line}")
-    };
-    written.map_err(|error| Error::new(Exit::Failed, error))
-}
-
-/// Shows the request, its sender, the other holders, and any changes since this holder's last answer.
-fn show(args: &Giver<'_>, answerable: &Answerable<'_>) -> Result {
-    let mut lines = describe(answerable.recognised(), Some(answerable.slot()));
-    for note in notes(answerable.recognised()) {
-        lines.extend(console::wrapped("note: ", &note));
-    }
-    lines.iter().try_for_each(|line| tell(args, line))
-}
-
-/// A person at a terminal must confirm any change, and every remote request. Passing a passphrase file counts as
-/// consent.
-fn confirm(args: &Giver<'_>, answerable: &Answerable<'_>) -> Result {
-    let recognised = answerable.recognised();
-    let changed = recognised.notice().is_some() || recognised.earlier_report().is_some();
-    let new = args.is_remote() || changed;
-    let asked = new && args.passphrase_file.is_none();
-    if !asked || !console::can_ask() {
-        return Ok(());
-    }
-    if console::ask_yes("Give your share?")? {
-        return Ok(());
-    }
-    Err(Error::new(Exit::Refused, "you did not give your share"))
 }
 
 fn report(

@@ -138,9 +138,7 @@ impl Dialogue {
             self.chain.current().unlock.set_id(),
             self.awaited(key)?.index,
         );
-        let place = |file: &Path| {
-            paper::copy_of(file.file_name()?.to_str()?).map(|name| (name.set_id, name.index))
-        };
+        let place = |file: &Path| paper::place_of(file).map(|name| (name.set_id, name.index));
         // A renamed file may still be the right one.
         let mut offered: Vec<_> = self
             .ending_in("share")

@@ -140,7 +140,7 @@ impl Room {
             holder: self.holder(number),
             share: &share,
         };
-        examine(question)?.answer()
+        examine(question)?.seal(self.holder(number).signing_key())
     }
 
     pub(super) fn answer(&self, number: usize, session: &QuorumSession) -> Envelope {
@@ -168,7 +168,7 @@ impl Room {
         let (enc, ciphertext) = (&envelope.enc, &envelope.ciphertext);
         let message = Envelope::signed_message(&session.hash(), envelope.index, enc, ciphertext);
         Envelope {
-            signature: self.holder(signer).sign(ENVELOPE, &message),
+            signature: self.holder(signer).signing_key().sign(ENVELOPE, &message),
             ..envelope
         }
     }
@@ -194,7 +194,7 @@ pub(crate) fn forge(
         index,
         holder: holder.name().to_name(),
         enc: sealed.enc,
-        signature: holder.sign(ENVELOPE, &message),
+        signature: holder.signing_key().sign(ENVELOPE, &message),
         ciphertext: sealed.ciphertext,
     }
 }

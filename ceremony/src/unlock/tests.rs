@@ -94,11 +94,11 @@ fn a_stranger_is_refused_before_anything_is_opened() {
     let message =
         Envelope::signed_message(&session.hash(), good.index, &good.enc, &good.ciphertext);
     let by_stranger = Envelope {
-        signature: other.holder(2).sign(ENVELOPE, &message),
+        signature: other.holder(2).signing_key().sign(ENVELOPE, &message),
         ..good.clone()
     };
     let by_colleague = Envelope {
-        signature: room.holder(3).sign(ENVELOPE, &message),
+        signature: room.holder(3).signing_key().sign(ENVELOPE, &message),
         ..good.clone()
     };
     let other_name = Envelope {
@@ -162,7 +162,7 @@ fn a_roster_holders_undecryptable_answer_is_named() {
         &envelope.enc,
         &envelope.ciphertext,
     );
-    envelope.signature = room.holder(1).sign(ENVELOPE, &message);
+    envelope.signature = room.holder(1).signing_key().sign(ENVELOPE, &message);
     let refused = session.accept(&envelope, room.later(1)).unwrap_err();
     assert_eq!(
         refused.to_string(),

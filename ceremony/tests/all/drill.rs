@@ -5,6 +5,7 @@ use ceremony::found::Report;
 use ceremony::keys::sharefile::{self, OpenedShare};
 use ceremony::terminal::Judgement;
 use ceremony::terminal::screens::wall_clock;
+use ceremony::terminal::{Echo, Turn};
 use mpin::Suite;
 use quorum::{Collector, ManifestChain, SetDescription, SignedManifest};
 use state::backup::{Backup, BackupFacts};
@@ -81,6 +82,8 @@ fn share(machine: &Machine, set: &SetDescription, name: &str) -> OpenedShare {
     sharefile::open(&file, machine.key(name)).unwrap()
 }
 
+const SCRIPTED: Turn = Turn::Scripted(Echo::Nowhere);
+
 impl Founded {
     fn domain(&self) -> &SetDescription {
         &self.chain.current().domain.as_ref().unwrap().set
@@ -88,10 +91,12 @@ impl Founded {
 
     /// Runs a drill with these holders' shares of a set. Also returns the verdict on each share.
     fn held(&self, names: &[&str], set: &SetDescription) -> (DomainDrill<'_>, Vec<Judgement>) {
-        let mut drill = DomainDrill::begin(&self.backup).unwrap();
+        let mut drill = DomainDrill::begin(&self.backup, wall_clock()).unwrap();
         let offer = |name: &&str| {
             let key = self.machine.key(name);
-            drill.offer(key, &share(&self.machine, set, name))
+            drill
+                .offer(SCRIPTED, key, &share(&self.machine, set, name))
+                .unwrap()
         };
         let judgements = names.iter().map(offer).collect();
         (drill, judgements)
@@ -99,9 +104,7 @@ impl Founded {
 
     fn drill(&self, names: &[&str], set: &SetDescription) -> Result<SignedReport, String> {
         let (drill, _) = self.held(names, set);
-        drill
-            .finish(wall_clock())
-            .map_err(|error| error.to_string())
+        drill.finish().map_err(|error| error.to_string())
     }
 }
 
@@ -171,7 +174,7 @@ fn too_few_shares_of_another_set_or_twice_the_same_prove_nothing() {
         said[1].to_string(),
         "share 1 of dora was already entered and counts only once"
     );
-    assert!(drill.finish(wall_clock()).is_err());
+    assert!(drill.finish().is_err());
     let unlock = &world.chain.current().unlock;
     let (drill, said) = world.held(&["anna", "bert"], unlock);
     assert_eq!(
@@ -188,14 +191,21 @@ fn a_share_that_is_refused_is_forgotten_and_those_accepted_stay() {
     assert!(said[0].is_accepted());
     // A colleague's share, under their own key.
     let wrong = share(&world.machine, world.domain(), "emil");
-    let refused = drill.offer(world.machine.key("fred"), &wrong);
+    let refused = drill
+        .offer(SCRIPTED, world.machine.key("fred"), &wrong)
+        .unwrap();
     assert_eq!(
         refused.to_string(),
         "share 2 belongs to emil, not to the holder who entered it"
     );
     assert!(!drill.is_complete());
     let right = share(&world.machine, world.domain(), "fred");
-    assert!(drill.offer(world.machine.key("fred"), &right).is_accepted());
-    let signed = drill.finish(wall_clock()).unwrap();
+    assert!(
+        drill
+            .offer(SCRIPTED, world.machine.key("fred"), &right)
+            .unwrap()
+            .is_accepted()
+    );
+    let signed = drill.finish().unwrap();
     assert_eq!(signed.check(&world.chain).unwrap().len(), 2);
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
-use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat};
+use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
 use control::approval::Approved;
 use control::plan;
 use control::transcript::StepRecord;
@@ -141,6 +141,10 @@ impl Prompter for Deadly {
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
         self.keys.call(seat)
+    }
+
+    fn turn(&mut self) -> Turn {
+        self.keys.turn()
     }
 
     fn thank(&mut self, _: Seat<'_>, _: &[std::path::PathBuf]) {}

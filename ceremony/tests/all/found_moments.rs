@@ -15,7 +15,7 @@ use base::{Error, Exit};
 use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::{HolderSecrets, Passphrase, key_path, sharefile};
 use ceremony::terminal::screens::wall_clock;
-use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat};
+use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
 use control::approval::Approved;
 use control::plan;
 use control::transcript::StepRecord;
@@ -244,6 +244,10 @@ impl<F: FnMut()> Prompter for Unplugging<F> {
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
         self.keys.call(seat)
+    }
+
+    fn turn(&mut self) -> Turn {
+        self.keys.turn()
     }
 
     fn thank(&mut self, _: Seat<'_>, _: &[std::path::PathBuf]) {}

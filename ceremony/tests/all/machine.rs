@@ -8,7 +8,7 @@ use ceremony::failure::Failure;
 use ceremony::found::{self, FirstOfficer, Init, Purpose, Report};
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
-use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat};
+use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
 use control::approval::Approved;
 use control::plan::{self, Plan, TemplateInput, TemplateSet, TokenChoice};
 use control::transcript::StepRecord;
@@ -222,6 +222,10 @@ impl<F: FnMut()> Prompter for Eventful<F> {
             (self.event)();
         }
         self.keys.call(seat)
+    }
+
+    fn turn(&mut self) -> Turn {
+        self.keys.turn()
     }
 
     fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {

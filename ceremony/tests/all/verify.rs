@@ -9,6 +9,7 @@ use ceremony::rehearse::{self, Rehearsal, Screen};
 use ceremony::terminal::CopyName;
 use ceremony::terminal::interrupt::Interrupt;
 use ceremony::terminal::screens::wall_clock;
+use ceremony::terminal::{Echo, Matter, Turn};
 use ceremony::verify::{Misfit, Proven};
 use control::plan::{self, Plan};
 use control::transcript::{Account, CeremonyKind, SignedTranscript, Transcript};
@@ -201,6 +202,15 @@ fn a_rehearsal_needs_neither_the_plans_token_nor_its_holders() {
     );
 }
 
+/// What holders agree to who sign a manifest that no ceremony has made.
+struct Forgery;
+
+impl Matter for Forgery {
+    fn lines(&self, _: &control::holder::HolderPublic) -> Vec<String> {
+        Vec::new()
+    }
+}
+
 #[test]
 fn a_genesis_with_one_token_more_than_the_ceremony_had_does_not_fit() {
     let mut held = held();
@@ -211,7 +221,12 @@ fn a_genesis_with_one_token_more_than_the_ceremony_had_does_not_fit() {
     another.hsm = "ffff".parse().unwrap();
     manifest.hsm_keys.push(another);
     let holders = held.machine.holders.iter();
-    let sign = |holder: &HolderSecrets| manifest.sign(&manifest.unlock, holder.signing_key());
+    let sign = |holder: &HolderSecrets| {
+        let agreed = Turn::Scripted(Echo::Nowhere)
+            .take(holder, &Forgery)
+            .unwrap();
+        manifest.sign(&manifest.unlock, agreed.signing_key())
+    };
     held.manifest.signatures = holders.map(|holder| sign(holder).unwrap()).collect();
     let signed = client.sign(node, &manifest.signed_bytes()).unwrap();
     let signature = HolderSignature::from_bytes(signed.try_into().unwrap());

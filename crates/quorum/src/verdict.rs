@@ -220,6 +220,11 @@ impl Collector {
         }
     }
 
+    /// The verdict with which [`Collector::offer`] would refuse this share. `None` if it would accept the share.
+    pub fn objection(&self, signer: ShareIndex, encoded: &[u8]) -> Option<Verdict> {
+        self.judge(signer, encoded).err()
+    }
+
     /// The holders whose shares were accepted, in index order.
     pub fn accepted(&self) -> impl Iterator<Item = &Holder> {
         let there = |holder: &&Holder| self.accepted.contains_key(&holder.index);

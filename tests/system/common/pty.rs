@@ -108,6 +108,38 @@ impl Pty {
         }
     }
 
+    /// Waits for the first of these texts. Returns it, and what was shown since the last expected text. `None` if the
+    /// program ends first.
+    #[track_caller]
+    pub fn expect_any<'t>(&mut self, texts: &[&'t str]) -> Option<(&'t str, String)> {
+        let begun = Instant::now();
+        loop {
+            let rest = &self.shown[self.at..];
+            let found = texts
+                .iter()
+                .filter_map(|text| Some((find(rest, text.as_bytes())?, *text)));
+            if let Some((before, text)) = found.min() {
+                let shown = String::from_utf8_lossy(&rest[..before]).replace("\r\n", "\n");
+                self.at += before + text.len();
+                return Some((text, shown));
+            }
+            if !self.read() {
+                return None;
+            }
+            assert!(
+                begun.elapsed() < PATIENCE,
+                "none of {texts:?} is shown; the screen:\n{}",
+                self.screen()
+            );
+        }
+    }
+
+    /// Says yes to what a holder is shown.
+    #[track_caller]
+    pub fn agree(&mut self) -> &mut Self {
+        self.expect("<- you").answer("[y/N]", "y")
+    }
+
     /// Types a line and Enter.
     pub fn type_line(&mut self, text: &str) -> &mut Self {
         self.press(format!("{text}\r").as_bytes())

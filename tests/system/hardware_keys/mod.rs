@@ -403,8 +403,9 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
     terminal.answer("Key file (Enter: not here):", "erin.holder");
     terminal
         .answer("Passphrase for", PASSPHRASE)
+        .agree()
         .answer("PIN:", "");
-    terminal.expect("It is erin's turn. Plug in your hardware key.");
+    terminal.expect("Plug in your hardware key.");
     terminal
         .answer("PIN of the stick:", "0000")
         .answer("[Y/n]", "");

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::admin;
+use crate::admin_terminal::call_the_roll;
 use crate::recover::Red;
 
 const CALL: &str = "Share file, or paper (Enter: no more holders):";
@@ -49,6 +50,7 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     // A valid share from another set is refused by name, and nothing else is lost.
     let (unlock, key) = (red.share("unlock", 1), dta.key_name(1));
     come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
+    terminal.agree();
     terminal.expect("share 2 of gina is accepted");
     terminal.answer("Press Enter, then leave the keyboard.", "");
     terminal.expect("1 of 2 shares accepted");
@@ -58,6 +60,7 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     come(&mut terminal, &unlock, &key, &[PASSPHRASE]);
     terminal.expect("error: the key of passed-holder-1 does not belong to any holder of this");
     come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
+    terminal.agree();
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("signed    gina, hans"), "{stdout}");
@@ -84,8 +87,10 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let mut terminal = dta.on_terminal_with("vt100", &arguments, &[spare]);
     two_fail(&mut terminal, &share(1), "fred.holder");
     come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
+    terminal.agree();
     terminal.answer("Press Enter, then leave the keyboard.", "");
     come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
+    terminal.agree();
     terminal.answer("Press Enter, then leave the keyboard.", "");
     sit_down(&mut terminal, dta, 1);
     terminal.answer("Press Enter", "");
@@ -117,14 +122,14 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
             .to_string()
     };
     let mut terminal = dta.on_terminal("vt100", &arguments);
+    // Ann is not here for her new share; the others take theirs without a PIN.
+    call_the_roll(&mut terminal, &["n", "y", "y"]);
     two_fail(&mut terminal, &share("ann"), "ann.holder");
     come(&mut terminal, &share("bea"), "bea.holder", &[PASSPHRASE]);
+    terminal.agree().answer("PIN:", "");
     terminal.answer("Press Enter, then leave the keyboard.", "");
     come(&mut terminal, &share("cleo"), "cleo.holder", &[PASSPHRASE]);
-    // Ann is not here for her new share; the others take theirs without a PIN.
-    terminal.answer("Press Enter", "").answer("Key file:", "");
-    terminal.answer("PIN:", "");
-    terminal.answer("Press Enter", "").answer("PIN:", "");
+    terminal.agree().answer("PIN:", "");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);

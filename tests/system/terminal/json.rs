@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 use super::*;
-use crate::admin;
 use crate::reshare_two_hsms::started_hsm;
+use crate::{admin, admin_terminal};
 
 /// What went to standard output, which must be one object on one line.
 #[track_caller]
@@ -41,17 +41,16 @@ fn with_json_the_admin_set_is_asked_at_the_terminal_and_one_object_is_printed() 
     let mut arguments = vec!["ceremony", "admin", "renew", "--state-dir", "state"];
     arguments.extend(["--hsm-config", &hsm, "--out", "admin-2", "--json"]);
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
+    admin_terminal::call_the_roll(&mut terminal, &["y", "y", "n"]);
     for holder in ["ann", "bea"] {
         let share = admin::share_of(&dta, holder, "admin-1");
         terminal.answer("(Enter: no more holders):", &share.display().to_string());
         terminal.answer("Key file:", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
+        terminal.agree().answer("PIN:", "");
         if holder == "ann" {
             terminal.answer("Press Enter", "");
         }
-    }
-    for prompt in ["PIN:", "PIN:", "Key file:"] {
-        terminal.answer("Press Enter", "").answer(prompt, "");
     }
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
@@ -79,7 +78,7 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
         terminal.answer("Give your share? [y/N]", "");
         let Ran { code, stdout, .. } = terminal.end();
         assert_eq!(code, 4, "{stdout}");
-        assert!(stdout.contains("you did not give your share"), "{stdout}");
+        assert!(stdout.contains("you did not agree"), "{stdout}");
         assert!(!dta.path("answer.txt").exists());
     }
     assert_eq!(dta.status()["accepted"], serde_json::json!([]));
@@ -121,13 +120,12 @@ fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printe
     for number in [1, 2] {
         terminal.answer("Key file:", &dta.key_name(number));
         terminal.answer("Passphrase for", PASSPHRASE);
+        terminal.expect("comes: HSM").answer("Continue? [y/N]", "y");
         if number == 1 {
             terminal.answer("Press Enter", "");
         }
     }
-    terminal
-        .expect("comes: HSM")
-        .expect("enough holders have signed");
+    terminal.expect("enough holders have signed");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_eq!(the_object(&dta)["files"].as_array().unwrap().len(), 3);

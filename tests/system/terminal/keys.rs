@@ -23,7 +23,7 @@ fn ctrl_d_and_bytes_that_are_no_text_cost_nobody_a_ceremony() {
     terminal.expect("try: set the terminal to UTF-8, or type ASCII");
     // The prompt repeats, and no try is spent.
     terminal.expect("Passphrase for").press(CTRL_D);
-    terminal.type_line(PASSPHRASE);
+    terminal.type_line(PASSPHRASE).agree();
     terminal.expect("on paper?").press(b"\xff\r");
     terminal.expect("not UTF-8").answer("on paper?", "");
     for _ in 0..4 {

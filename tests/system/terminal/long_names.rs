@@ -8,6 +8,7 @@ use crate::common::write_holder;
 
 /// The maximum length of a holder's or an authority's name.
 const LONGEST: usize = 64;
+const YES: (&str, &str) = ("[y/N]", "y");
 
 /// A D-TA whose names differ in their last letters only.
 struct Long {
@@ -100,7 +101,7 @@ impl Long {
             std::fs::create_dir(self.dta.path(&into)).unwrap();
             self.shows(
                 &[&approve[..], &[&into]].concat(),
-                &[("Passphrase for", PASSPHRASE)],
+                &[("Passphrase for", PASSPHRASE), YES],
             );
             let mut files = std::fs::read_dir(self.dta.path(&into)).unwrap();
             let file = files.next().unwrap().unwrap().path();
@@ -163,7 +164,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
             ("Key file", person.as_str()),
             ("Passphrase for", PASSPHRASE),
         ]);
-        answers.extend([("on paper? [file]:", ""), ("PIN:", "")]);
+        answers.extend([YES, ("on paper? [file]:", ""), ("PIN:", "")]);
         if at < 3 {
             answers.push(("Press Enter", ""));
         }
@@ -189,7 +190,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     };
     desk(&long, &["session", "open"]);
     desk(&long, &["session", "request", "--out", "request.txt"]);
-    let yes = [("Passphrase for", PASSPHRASE), ("[y/N]", "y")];
+    let yes = [("Passphrase for", PASSPHRASE), YES];
     let elsewhere = ["unlock", "--remote", "request.txt", "--out", "answer.txt"];
     let people = ["--share", &first, "--holder-key", &one];
     let said = long.shows(&[&elsewhere[..], &people].concat(), &yes);
@@ -211,7 +212,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     desk(&long, &["ceremony", "drill", "--close"]);
     let red = share(&long, "domain", 1);
     let people = ["--domain", "--share", &red, "--holder-key", &domain];
-    long.shows(&[&drill[..], &people].concat(), &yes[..1]);
+    long.shows(&[&drill[..], &people].concat(), &yes);
 
     // A reshare to another unlock holder and another domain set, reviewed remotely and carried out at the terminal.
     let hash = long.dta.operator(&["ceremony", "reshare", "--hash"]).ok();
@@ -253,15 +254,16 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     answers.extend(turn(one.as_str()));
     answers.extend([
         ("Share file", first.as_str()),
+        YES,
         ("PIN:", ""),
         ("Press Enter", ""),
     ]);
     answers.extend(turn(&two));
-    answers.extend([("Share file", second.as_str()), ("Press Enter", "")]);
+    answers.extend([("Share file", second.as_str()), YES, ("Press Enter", "")]);
     answers.extend(turn(&new));
-    answers.extend([("PIN:", ""), ("Press Enter", "")]);
+    answers.extend([YES, ("PIN:", ""), ("Press Enter", "")]);
     answers.extend(turn(&red));
-    answers.push(("PIN:", ""));
+    answers.extend([YES, ("PIN:", "")]);
     long.shows(&here, &answers);
 
     // The admin set, with nothing else running.
@@ -272,8 +274,8 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     long.shows(&[&officer[..], &["status"], &machine].concat(), &[]);
     let blue = share(&long, "admin", 1);
     let renew = [&officer[..], &["renew", "--out", "admin-2"], &machine].concat();
-    let mut answers = vec![("Share file", blue.as_str())];
+    let mut answers = vec![YES, ("Share file", blue.as_str())];
     answers.extend(turn(&admin));
-    answers.push(("PIN:", ""));
+    answers.extend([YES, ("PIN:", "")]);
     long.shows(&renew, &answers);
 }

@@ -93,7 +93,7 @@ impl Dta {
 /// One holder's turn without mistakes.
 pub fn sit_down(terminal: &mut Pty, dta: &Dta, number: u8) {
     terminal.answer("Key file [", &dta.key_name(number));
-    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("Passphrase for", PASSPHRASE).agree();
     terminal.answer("a file, or on paper? [file]:", "");
     terminal.answer("PIN:", "");
 }
@@ -119,7 +119,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     terminal.answer("Key file [", &dta.key_name(1));
     terminal.expect("Passphrase for").expect_quiet();
     terminal.type_line(WRONG).type_line(PASSPHRASE);
-    terminal.expect("try: enter it again");
+    terminal.expect("try: enter it again").agree();
     terminal.answer("a file, or on paper? [file]:", "stone");
     terminal.expect("error: \"stone\" is not a valid medium for a copy");
     terminal.answer("a file, or on paper? [file]:", "file");
@@ -193,13 +193,13 @@ fn between_two_holders_the_screen_and_what_can_be_scrolled_back_to_are_cleared()
     let dta = Dta::before_the_ceremony("cleared", 2, 2);
     let mut terminal = dta.ceremony("xterm-256color");
     terminal.answer("Key file [", &dta.key_name(1));
-    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("Passphrase for", PASSPHRASE).agree();
     terminal.answer("a file, or on paper? [file]:", "");
     terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
     terminal.answer("Press Enter, then leave the keyboard.", "");
     terminal.expect(CLEARED);
     terminal.answer("Key file [", &dta.key_name(2));
-    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("Passphrase for", PASSPHRASE).agree();
     terminal.answer("a file, or on paper? [file]:", "paper");
     terminal.answer("PIN:", "");
     terminal.expect("Enter to type the words:");
@@ -227,23 +227,31 @@ fn between_two_holders_the_screen_and_what_can_be_scrolled_back_to_are_cleared()
 #[test]
 fn the_interrupt_key_at_any_question_takes_back_what_was_begun_and_the_terminal_is_as_before() {
     let dta = Dta::before_the_ceremony("broken", 2, 2);
-    let questions: [&[(&str, &str)]; 5] = [
+    let questions: [&[(&str, &str)]; 6] = [
         &[("Key file [", "")],
         &[("Key file [", "KEY"), ("Passphrase for", "")],
         &[
             ("Key file [", "KEY"),
             ("Passphrase for", PASSPHRASE),
+            ("[y/N]", ""),
+        ],
+        &[
+            ("Key file [", "KEY"),
+            ("Passphrase for", PASSPHRASE),
+            ("[y/N]", "y"),
             ("on paper?", ""),
         ],
         &[
             ("Key file [", "KEY"),
             ("Passphrase for", PASSPHRASE),
+            ("[y/N]", "y"),
             ("on paper?", ""),
             ("PIN:", ""),
         ],
         &[
             ("Key file [", "KEY"),
             ("Passphrase for", PASSPHRASE),
+            ("[y/N]", "y"),
             ("on paper?", "paper"),
             ("PIN:", ""),
             ("Enter to type the words:", ""),

@@ -42,7 +42,7 @@ fn a_holder_takes_the_share_on_paper_at_the_ceremony_and_a_mangled_word_is_named
     let mut dta = Dta::before_the_ceremony("papered", 2, 2);
     let mut terminal = dta.ceremony("vt100");
     terminal.answer("Key file [", &dta.key_name(1));
-    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("Passphrase for", PASSPHRASE).agree();
     terminal.answer("on paper? [file]:", "paper");
     terminal.answer("PIN:", "");
     terminal.expect("Print one of these, then read the printout back:");
@@ -123,4 +123,27 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
         path.to_string_lossy().ends_with("-3.paper.txt")
     });
     assert_eq!(pages.count(), 0, "a page that was not read back is left");
+}
+
+#[test]
+fn a_holder_is_told_before_choosing_a_passphrase_that_it_alone_protects_the_page() {
+    let dta = Dta::found("alone", 1, 1);
+    let (share, key) = (dta.share(1).display().to_string(), dta.key_name(1));
+    let page = [
+        "holder",
+        "duplicate",
+        "--copy",
+        "2",
+        "--onto",
+        "paper",
+        "--without-key",
+    ];
+    let mut terminal = dta.on_terminal(
+        "vt100",
+        &[&page[..], &["--share", &share, "--holder-key", &key]].concat(),
+    );
+    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.expect("Whoever has this page and its passphrase has your share");
+    terminal.expect("PIN:").press(CTRL_C);
+    assert_eq!(terminal.end().code, 1);
 }

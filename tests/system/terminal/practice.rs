@@ -9,7 +9,7 @@ const THROW_AWAY: &str = "rehearsal";
 /// A holder's turn: types the passphrase shown on the screen, and a PIN.
 fn practise(terminal: &mut Pty, medium: &str, pin: &str) {
     terminal.answer("Key file [", "");
-    terminal.answer("Passphrase for", THROW_AWAY);
+    terminal.answer("Passphrase for", THROW_AWAY).agree();
     terminal.answer("a file, or on paper? [file]:", medium);
     terminal.expect("use a throw-away PIN, not your real one");
     terminal.answer("PIN:", pin).answer("Type it again:", pin);
@@ -37,7 +37,7 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     terminal.answer("Key file [practised-holder-1.holder]:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("error: this passphrase does not open the throw-away key");
-    terminal.answer("Passphrase for", THROW_AWAY);
+    terminal.answer("Passphrase for", THROW_AWAY).agree();
     terminal.answer("a file, or on paper? [file]:", "paper");
     terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
     terminal.expect("Print one of these, then read the printout back:\n".trim_end());
@@ -121,6 +121,7 @@ fn a_rehearsal_is_broken_off_at_any_question_and_leaves_nothing() {
             for (prompt, answer) in [
                 ("Key file [", ""),
                 ("Passphrase for", THROW_AWAY),
+                ("[y/N]", "y"),
                 ("on paper? [file]:", ""),
             ] {
                 if question == prompt || question.starts_with("Share") {

@@ -29,6 +29,7 @@ pub(super) fn old_holder(terminal: &mut Pty, dta: &Dta, number: u8) {
         .answer(":", &dta.key_name(number));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Share file, or paper:", &near(dta, &dta.share(number)));
+    terminal.agree();
 }
 
 #[test]
@@ -41,7 +42,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     let arguments = arguments(&dta);
     let name = |path: PathBuf| near(&dta, &path);
     let old = |terminal: &mut Pty, number: u8| old_holder(terminal, &dta, number);
-    // The interrupt key, before and after anything is opened: the old set stays current.
+    // The interrupt key, before and after somebody has signed: the old set stays current.
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.expect("Old share 1 of the 2 needed.");
     terminal.expect("Key file:").press(CTRL_C);
@@ -54,8 +55,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Press Enter", "");
     terminal.answer("Key file:", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("PIN:", "").answer("Press Enter", "");
-    terminal.expect("It is golden-new-2's turn.");
+    terminal.agree().answer("PIN:", "");
     terminal.expect("Enter to type the words:").break_off();
     let given_up = terminal.end();
     assert_eq!(given_up.code, 1, "{}", given_up.stdout);
@@ -78,8 +78,6 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     old(&mut terminal, 1);
     terminal.expect("New unlock share 1 is for golden-holder-1.");
     terminal.answer("PIN:", "").answer("Press Enter", "");
-    // Each holder sees the changes on a cleared screen.
-    terminal.expect("unlock set: 2 of 2 instead of 2 of 3; joining: golden-new-2;");
     terminal.expect("Old share 2 of the 2 needed.");
     // A holder who has already had a turn, and a wrong share.
     terminal.answer("Key file:", &dta.key_name(1));
@@ -91,11 +89,14 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Share file, or paper:", &name(dta.share(3)));
     terminal.expect("is not sealed to the key of golden-holder-2");
     terminal.answer("Share file, or paper:", &name(dta.share(2)));
+    // Each holder sees the changes on a cleared screen.
+    terminal.expect("unlock set: 2 of 2 instead of 2 of 3; joining: golden-new-2;");
+    terminal.answer("Continue? [y/N]", "y");
     terminal.answer("Press Enter", "");
     terminal.expect("It is golden-new-2's turn.");
     terminal.answer("Key file:", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("PIN:", "");
+    terminal.agree().answer("PIN:", "");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);

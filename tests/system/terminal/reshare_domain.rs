@@ -1,6 +1,6 @@
 //! A reshare at a terminal whose plan has a new domain set, too: its holders are called like the others.
 
-use super::reshare::{arguments, old_holder};
+use super::reshare::{arguments, near};
 use super::*;
 use crate::reshare_room::Reshare;
 
@@ -12,9 +12,12 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     // Before consenting, each holder sees who joins and leaves each set.
     for number in [1, 2] {
+        terminal.answer("Key file:", &dta.key_name(number));
+        terminal.answer("Passphrase for", PASSPHRASE);
+        terminal.answer("Share file, or paper:", &near(&dta, &dta.share(number)));
         terminal.expect("unlock set: 1 of 1 instead of 2 of 3; joining: nobody; leaving:");
         terminal.expect("domain set: 2 of 2, newly created; joining: dave, gina;");
-        old_holder(&mut terminal, &dta, number);
+        terminal.answer("Continue? [y/N]", "y");
         if number == 1 {
             terminal.answer("PIN:", "");
         }
@@ -24,7 +27,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
         terminal.expect(&format!("The next new domain share is for {name}."));
         terminal.answer("Key file:", &format!("domain/{name}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.answer("PIN:", "");
+        terminal.agree().answer("PIN:", "");
         if name == "dave" {
             terminal.answer("Press Enter", "");
         }

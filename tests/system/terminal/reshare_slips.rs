@@ -112,7 +112,10 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     };
     sits_down(&mut terminal, 2);
     terminal.answer("Share file, or paper:", &near(&dta, &plan.share(2)));
-    terminal.answer("PIN:", "").answer("Press Enter", "");
+    terminal
+        .agree()
+        .answer("PIN:", "")
+        .answer("Press Enter", "");
     let earlier = near(&dta, &dta.share(1));
     sits_down(&mut terminal, 1);
     terminal.answer("Share file, or paper:", &earlier);
@@ -132,7 +135,7 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     terminal.answer("Press Enter", "");
     sits_down(&mut terminal, 1);
     terminal.answer("Share file, or paper:", &near(&dta, &plan.share(1)));
-    terminal.answer("PIN:", "");
+    terminal.agree().answer("PIN:", "");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
@@ -165,7 +168,20 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
         terminal.answer("Press Enter", "");
         terminal.answer("Key file:", &near(&dta, &plan.key(2)));
         terminal.answer("Passphrase for", PASSPHRASE);
-        terminal.answer("PIN:", "").expect("read back and opened");
+        terminal.agree().answer("PIN:", "");
+        // The page is written after the last question, and its HTML file last.
+        let is_written = || {
+            let mut files = dta.path("reshare").read_dir().unwrap();
+            files.any(|file| {
+                file.unwrap()
+                    .path()
+                    .extension()
+                    .is_some_and(|end| end == "html")
+            })
+        };
+        while !is_written() {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
         terminal
     };
     let refused = |terminal: Pty, why: &[&str]| {
@@ -225,7 +241,10 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     terminal.expect("It is joined-new-2's turn.");
     terminal.answer("Key file (", &near(&dta, &plan.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("PIN:", "").answer("Press Enter", "");
+    terminal
+        .agree()
+        .answer("PIN:", "")
+        .answer("Press Enter", "");
     terminal.expect("It is joined-new-3's turn.");
     terminal.answer("Key file (", "");
     let Ran { code, stdout, .. } = terminal.end();
@@ -235,7 +254,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     terminal.expect("It is joined-new-3's turn.");
     terminal.answer("Key file (", &near(&dta, &plan.key(3)));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.answer("PIN:", "");
+    terminal.agree().answer("PIN:", "");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(
@@ -254,11 +273,10 @@ fn a_page_of_a_new_share_is_read_back_again_after_a_slip() {
     let mut arguments = arguments(&dta);
     arguments.extend(["--onto".to_owned(), format!("{}:1=paper", plan.name(1))]);
     let mut terminal = dta.on_terminal("vt100", &arguments);
-    old_holder(&mut terminal, &dta, 1);
-    terminal.answer("PIN:", "").answer("Press Enter", "");
     old_holder(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
-    terminal.expect("It is slip-holder-1's turn.");
+    old_holder(&mut terminal, &dta, 1);
+    terminal.answer("PIN:", "");
     for slip in ["no-such-scan.txt", "reshare.toml"] {
         terminal.answer("Enter to type the words:", slip);
         terminal.expect("error: ").expect("try: ");

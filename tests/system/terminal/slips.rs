@@ -16,6 +16,7 @@ fn every_holder_errs_five_times_at_every_question_and_nobody_starts_again() {
         for (question, wrong, right) in [
             ("Key file [", "nowhere", key.as_str()),
             ("Passphrase for", WRONG, PASSPHRASE),
+            ("[y/N]", "perhaps", "y"),
             ("[file]:", "stone", ""),
             ("PIN:", "12", PIN),
         ] {
@@ -55,7 +56,8 @@ fn a_holder_without_passphrase_or_printer_steps_back_and_only_the_operator_ends_
         .answer("Passphrase for", "");
     terminal
         .answer("Key file [", &dta.key_name(1))
-        .answer("Passphrase for", PASSPHRASE);
+        .answer("Passphrase for", PASSPHRASE)
+        .agree();
     terminal
         .answer("[file]:", "paper")
         .answer("PIN:", "")
@@ -81,6 +83,7 @@ fn an_so_pin_that_is_typed_blind_is_asked_for_twice() {
     let pin = std::fs::read_to_string(dta.hsm.so_pin_path()).unwrap();
     let mut terminal = dta.ceremony("vt100");
     terminal
+        .expect("last step replaces the token's SO PIN")
         .answer("tried once:", WRONG)
         .answer("Type it again:", pin.trim())
         .expect("neither entry was sent to the token");

@@ -125,10 +125,20 @@ fn who_says_no_at_the_terminal_gives_nothing() {
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 4, "{stdout}");
     assert!(
-        stdout.contains("error: you did not give your share"),
+        stdout.contains("error: you did not agree; nothing was signed, and no share was given"),
         "{stdout}"
     );
     assert!(!dta.path("answer.txt").exists());
+
+    // With standard output in a file, the holder still sees what the question is about. The second time too.
+    for _ in 0..2 {
+        let arguments = unlock_arguments(&dta, 1);
+        let mut terminal = dta.on_terminal_into_a_file(&crate::admin::words(&arguments));
+        terminal.answer("Passphrase for", PASSPHRASE);
+        terminal.expect("nay asks for: unlock").agree();
+        assert_eq!(terminal.end().code, 0);
+        dta.operator(&["lock"]).ok();
+    }
 }
 
 #[test]

@@ -3,9 +3,10 @@
 
 use base::{Result, files};
 use control::change::hsms::HsmAnswer;
-use control::change::{ChangeRequest, Examined, examine};
+use control::change::{ChangeRequest, ExamineError, Examined, examine};
+use control::holder::HolderPublic;
 use control::plan::{HsmPlan, PlannedChange};
-use quorum::Version1;
+use quorum::{NotAHolder, Version1};
 use serde_json::{Value, json};
 
 use super::command::{described, read_plan_of};
@@ -13,11 +14,9 @@ use crate::change::driver::candidate;
 use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::open_keys;
 use crate::keys::HolderSecrets;
-use crate::terminal::{console, screens};
+use crate::terminal::{Agreed, Matter, Turn, screens};
 use crate::unlock::answering::{self, Answering};
-use crate::unlock::asking::{agree, tell_lines};
 use crate::unlock::{Asked, Recognised, Seen, SeenFile, recognise};
-use crate::words;
 
 pub(crate) fn run(args: &Answering<'_>, change: PlannedChange, request: ChangeRequest) -> Result {
     let plan = check(args, change, &request)?;
@@ -49,27 +48,41 @@ pub(crate) fn answer(
     holder: &HolderSecrets,
 ) -> Result<Value> {
     let memory = SeenFile::of(args.key_file()?, args.seen);
-    let seen = memory.load()?;
-    let (recognised, reviewed) = review(request, plan, &seen)?;
-    // Refuse a key that is not a current holder's before showing anything.
-    let signature = reviewed.sign(holder.signing_key())?;
-    show(holder, plan, &recognised, &reviewed)?;
-    // The holder must confirm even if the answer or JSON goes to standard output.
-    if args.asks() {
-        agree()?;
-    }
-    memory.save(&recognised.remember())?;
-    let answer = HsmAnswer {
-        v: Version1,
-        session: request.session.session.session,
-        signature,
-    };
-    let report = json!({ "asked": answering::asked(&recognised) });
+    let (answer, asked) = sign((request, plan), (holder, &memory), args.turn())?;
+    let report = json!({ "asked": asked });
     args.outbox.deliver(&answer.to_armour(), report, |file| {
         vec![format!(
             "Wrote {file}; send it to the operator over any channel."
         )]
     })
+}
+
+/// A holder's turn, here or elsewhere: checks the request against what the holder has seen, shows it, and signs it. Also
+/// returns what was asked, for `--json`.
+pub(super) fn sign(
+    (request, plan): (&ChangeRequest, &HsmPlan),
+    (holder, memory): (&HolderSecrets, &SeenFile),
+    turn: Turn,
+) -> Result<(HsmAnswer, Value)> {
+    let seen = memory.load()?;
+    let (recognised, reviewed) = review(request, plan, &seen)?;
+    // Refuse a key that is not a current holder's before showing anything.
+    if request
+        .chain
+        .current()
+        .unlock
+        .holder_by_key(&holder.public().sign_key)
+        .is_none()
+    {
+        return Err(ExamineError::from(NotAHolder).into());
+    }
+    let proposed = Proposed {
+        recognised,
+        reviewed,
+    };
+    let answer = turn.take(holder, &proposed)?.sign_hsm_change()?;
+    memory.save(&recognised.remember())?;
+    Ok((answer, answering::asked(&recognised)))
 }
 
 /// The holder's checks on a request: the manifest chain and what this holder has seen of it, the session and its
@@ -90,27 +103,39 @@ pub(crate) fn review<'a>(
     Ok((recognised, reviewed))
 }
 
-/// Shows the request, its sender, the changes, and what this holder is about to sign.
-fn show(
-    holder: &HolderSecrets,
-    plan: &HsmPlan,
-    recognised: &Recognised<'_>,
-    reviewed: &Examined<'_, HsmPlan>,
-) -> Result {
-    let own = holder.public().sign_key;
-    let mut roster = recognised.roster().iter();
-    let own = roster.find(|slot| slot.sign_key == own);
-    let mut lines = answering::describe(recognised, own);
-    lines.extend(described(reviewed));
-    lines.push(format!("plan      {}", plan.hash));
-    let read_out = words::lines_of_hash(plan.hash.as_bytes());
-    lines.extend(read_out.iter().map(|line| format!("          {line}")));
-    for note in answering::notes(recognised)
-        .into_iter()
-        .chain(plan.notices())
-    {
-        lines.extend(console::wrapped("note: ", &note));
+/// A change of HSMs that has passed a holder's checks.
+struct Proposed<'a> {
+    recognised: Recognised<'a>,
+    reviewed: Examined<'a, HsmPlan>,
+}
+
+impl Matter for Proposed<'_> {
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        let plan = self.reviewed.plan();
+        let mut lines = answering::describe(&self.recognised, holder);
+        lines.extend(described(&self.reviewed));
+        lines.extend(screens::hash_lines("plan     ", plan.hash.as_bytes()));
+        lines.extend(screens::note_lines(
+            &[answering::notes(&self.recognised), plan.notices()].concat(),
+        ));
+        if plan.change == PlannedChange::Remove {
+            lines.push("The D-TA's keys on that HSM are then destroyed.".to_owned());
+        }
+        lines.push("You sign the new manifest; no share is shown.".to_owned());
+        lines
     }
-    lines.push("You sign the new manifest; no share is shown.".to_owned());
-    tell_lines(&lines)
+}
+
+impl Agreed<'_, Proposed<'_>> {
+    fn sign_hsm_change(&self) -> Result<HsmAnswer, ExamineError> {
+        let Proposed {
+            recognised,
+            reviewed,
+        } = self.matter();
+        Ok(HsmAnswer {
+            v: Version1,
+            session: recognised.session().session,
+            signature: reviewed.sign(self.signing_key())?,
+        })
+    }
 }

@@ -22,7 +22,7 @@ use crate::cli::hsm_check;
 use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::share_args::Given;
 use crate::cli::socket::SocketArgs;
-use crate::terminal::{console, print_json, screens};
+use crate::terminal::{print_json, screens};
 use crate::unlock::answering::{Answering, Outbox};
 
 /// `dta hsm ...`
@@ -188,13 +188,17 @@ impl ChangeArgs {
         })
     }
 
-    /// Whether to ask at the terminal. With passphrase files, nothing is asked.
-    pub(crate) fn asks(&self) -> bool {
-        self.passphrase_files.is_empty() && console::can_ask()
+    /// The key files of the holders who are present.
+    pub(super) fn given(&self) -> Given<'_> {
+        Given {
+            holder_keys: &self.holder_keys,
+            passphrase_files: &self.passphrase_files,
+            ..Given::default()
+        }
     }
 
     /// The operation that opens the change for this plan, with its valid approvals.
-    pub(crate) fn opening(&self, plan: &HsmPlan, text: &str) -> Result<Op> {
+    pub(crate) fn opening(&self, plan: &HsmPlan, text: &str, minutes: Option<u16>) -> Result<Op> {
         let approved = read_approvals(&self.approvals, plan)?;
         if plan.change == PlannedChange::Add && self.hsm_socket.is_none() {
             return Err(Error::new(Exit::Usage, "--hsm-socket is needed")
@@ -205,7 +209,7 @@ impl ChangeArgs {
             plan: text.to_owned(),
             approvals,
             socket: self.hsm_socket.as_ref().map(|s| s.display().to_string()),
-            minutes: self.minutes,
+            minutes,
         })
     }
 }
@@ -277,7 +281,10 @@ impl Change for HsmChange<'_> {
 
     fn opening(&self) -> Result<(Op, Vec<String>)> {
         let (plan, text) = self.plan()?;
-        Ok((self.args.opening(&plan, &text)?, plan.notices()))
+        Ok((
+            self.args.opening(&plan, &text, self.args.minutes)?,
+            plan.notices(),
+        ))
     }
 
     fn in_person(&self) -> Result {
@@ -289,11 +296,7 @@ impl Change for HsmChange<'_> {
         let holder = Answering {
             seen: None,
             plan: args.plan_file()?,
-            given: Given {
-                holder_keys: &args.holder_keys,
-                passphrase_files: &args.passphrase_files,
-                ..Given::default()
-            },
+            given: args.given(),
             copies: ForCopies::default(),
             waived: &[],
             directory: Path::new("."),

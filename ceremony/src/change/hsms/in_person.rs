@@ -7,54 +7,73 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::change::hsms::HsmAnswer;
-use control::change::{ChangePlan, ChangeRequest};
+use control::change::{ChangePlan, ChangeRequest, examine};
 use control::operator::HsmProgress;
 use control::plan::HsmPlan;
-use quorum::{HolderKey, ManifestChain, SetDescription, Version1};
 use serde_json::json;
 
-use super::answer::review;
-use super::command::{ChangeArgs, HsmChange, described, give, say_progress};
+use super::command::{HsmChange, described, give, say_progress};
 use super::outputs::commit;
-use super::steps;
+use super::{answer, steps};
 use crate::change::board::StepPrinter;
-use crate::change::driver::{Change, Start, abandon};
+use crate::change::driver::{A_DAY, Change, Start, abandon, candidate};
 use crate::change::outputs::{PaperKind, make_directory};
 use crate::cli::plan_file::print_notices;
-use crate::cli::share_args::open_keys;
+use crate::cli::share_args::Arrivals;
+use crate::cli::signers;
 use crate::cli::socket::manifest_chain;
 use crate::keys::HolderSecrets;
-use crate::terminal::console::{self, Quiet};
-use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
-use crate::terminal::{Needed, PrompterError, print_json};
+use crate::terminal::{Echo, Turn, console, print_json};
 use crate::unlock::SeenFile;
 
 pub(super) fn run(change: &HsmChange<'_>) -> Result {
     let (args, out) = (change.args, change.out()?);
     let (plan, text) = change.plan()?;
-    let start = Start::find(change, &text, || args.opening(&plan, &text))?;
+    let turn = args.given().turn(Echo::Nowhere);
+    let asks = turn == Turn::AtTerminal;
+    let start = Start::find(change, &text, || {
+        args.opening(&plan, &text, asks.then_some(A_DAY))
+    })?;
     let is_new = start.progress().is_none();
     let chain = manifest_chain(&args.socket)?;
     plan.check_against(chain.current())?;
     PaperKind::Hsms.refuse_existing(out, &chain)?;
     // With `--json`, the screens appear only when prompting, separately from the result.
-    let shows = !args.json || args.asks();
+    let shows = !args.json || asks;
     if shows {
         print_notices(&plan.notices());
     }
-    let keys = gather(args, &chain, is_new)?;
+    let (named, need) = (
+        args.holder_keys.len(),
+        chain.current().unlock.threshold().m(),
+    );
+    let arrivals = (named > 0 || !asks)
+        .then(|| Arrivals::of(&args.given()))
+        .transpose()?;
+    if is_new && arrivals.is_some() && named < need.into() {
+        let message = format!("{named} holders are present, but {need} are needed");
+        let remedy =
+            "pass --holder-key for each of M current holders; for remote holders, use --open first";
+        return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
+    }
     make_directory(out)?;
     let open = start.open(change, &text)?;
+    let expected = if arrivals.is_some() {
+        named
+    } else {
+        open.progress.missing.into()
+    };
     let mut ceremony = Ceremony {
         change,
         plan: &plan,
         request: &open.request,
-        keys: &keys,
-        shows,
-        steps: StepPrinter::new(steps::sequence(&plan, keys.len()).len(), shows),
+        turn,
+        is_new,
+        progress: open.progress.clone(),
+        key_files: Vec::new(),
+        steps: StepPrinter::new(steps::sequence(&plan, expected).len(), shows),
     };
-    ceremony.perform().inspect_err(|_| {
+    ceremony.perform(arrivals).inspect_err(|_| {
         // After a commit nothing is open.
         if is_new && abandon::<HsmChange<'_>>(&args.socket) {
             eprintln!("{}", HsmChange::ABORTED);
@@ -62,108 +81,58 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
     })
 }
 
-/// Opens all keys before contacting the authority, so a mistake costs nothing.
-fn gather(
-    args: &ChangeArgs,
-    chain: &ManifestChain,
-    alone: bool,
-) -> Result<Vec<(PathBuf, HolderSecrets)>> {
-    let set = &chain.current().unlock;
-    let need = usize::from(set.threshold().m());
-    if args.holder_keys.is_empty() && alone && args.asks() {
-        return Ok(call_signers(set, need)?);
-    }
-    let opened = open_keys(&args.holder_keys, &args.passphrase_files)?;
-    let keys: Vec<_> = args.holder_keys.iter().cloned().zip(opened).collect();
-    if alone && keys.len() < need {
-        let message = format!("{} holders are present, but {need} are needed", keys.len());
-        let remedy =
-            "pass --holder-key for each of M current holders; for remote holders, use --open first";
-        return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
-    }
-    Ok(keys)
-}
-
-/// Calls `need` holders of the set in turn to sign. Each needs a key but no share.
-pub(crate) fn call_signers(
-    set: &SetDescription,
-    need: usize,
-) -> Result<Vec<(PathBuf, HolderSecrets)>, PrompterError> {
-    Needed::KEY_FILE.check()?;
-    let _quiet = Quiet::begin();
-    let mut keys: Vec<(PathBuf, HolderSecrets)> = Vec::new();
-    let mut keyboard = Keyboard::default();
-    while keys.len() < need {
-        keyboard.call(&format!(
-            "Signature {} of the {need} needed. A current holder, please.",
-            keys.len() + 1
-        ))?;
-        let fits = |key: &HolderKey| {
-            let here = keys
-                .iter()
-                .any(|(_, other)| other.public().sign_key == *key);
-            !here && set.holder_by_key(key).is_some()
-        };
-        let brought = ask_for_key_that("Key file: ", fits, "that holder is not expected now")?;
-        if brought.is_some() {
-            keyboard.take();
-        }
-        keys.extend(brought);
-    }
-    console::clear();
-    Ok(keys)
-}
-
 struct Ceremony<'a> {
     change: &'a HsmChange<'a>,
     plan: &'a HsmPlan,
     request: &'a ChangeRequest,
-    keys: &'a [(PathBuf, HolderSecrets)],
-    shows: bool,
+    turn: Turn,
+    /// Whether this command has opened the change.
+    is_new: bool,
+    progress: HsmProgress,
+    /// The key files of the holders who have signed here.
+    key_files: Vec<PathBuf>,
     steps: StepPrinter,
 }
 
 impl Ceremony<'_> {
-    fn perform(&mut self) -> Result {
+    /// Without `arrivals`, it calls the holders to the keyboard.
+    fn perform(&mut self, arrivals: Option<Arrivals<'_>>) -> Result {
+        let request = self.request;
         self.steps.done(steps::opened(self.plan));
-        let mut progress = None;
-        for (path, holder) in self.keys {
-            progress = Some(self.sign(path, holder, progress.is_none())?);
-        }
-        match progress {
-            Some(progress) if progress.missing == 0 => {
-                self.steps.done(steps::commit());
-                let paths: Vec<&Path> = self.keys.iter().map(|(path, _)| path.as_path()).collect();
-                commit(self.change, self.request, &paths)
-            }
-            Some(progress) => self.leave_open(&progress),
-            None => Err(
-                Error::new(Exit::Usage, "nobody present can sign this change")
-                    .remedy_is("pass --holder-key for a current holder"),
-            ),
-        }
-    }
-
-    /// Checks the request against what this holder has seen, then signs it.
-    fn sign(&mut self, path: &Path, holder: &HolderSecrets, first: bool) -> Result<HsmProgress> {
-        let memory = SeenFile::of(path, None);
-        let seen = memory.load()?;
-        let (recognised, reviewed) = review(self.request, self.plan, &seen)?;
-        if first && self.shows {
-            for line in described(&reviewed) {
+        // Holders at the terminal read this in their turns.
+        if self.turn != Turn::AtTerminal && !self.change.json() {
+            for line in described(&examine(candidate(request, self.plan))?) {
                 console::say(&line);
             }
         }
-        let signature = reviewed.sign(holder.signing_key())?;
-        memory.save(&recognised.remember())?;
-        let answer = HsmAnswer {
-            v: Version1,
-            session: self.request.session.session.session,
-            signature,
-        };
-        let progress = give(self.change.socket(), &answer)?;
-        self.steps.done(steps::signature(holder.name()));
-        Ok(progress)
+        let (signed, stays_open) = (self.progress.signed.clone(), !self.is_new);
+        let sign = |key_file: &Path, key: &HolderSecrets| self.sign(key_file, key);
+        match arrivals {
+            Some(arrivals) => signers::in_order(arrivals, sign)?,
+            None => {
+                let set = &request.chain.current().unlock;
+                signers::call((set, &signed), ("the change of HSMs", stays_open), sign)?;
+            }
+        }
+        if self.key_files.is_empty() {
+            let error = Error::new(Exit::Usage, "nobody present can sign this change");
+            return Err(error.remedy_is("pass --holder-key for a current holder"));
+        }
+        if self.progress.missing > 0 {
+            return self.leave_open(&self.progress);
+        }
+        self.steps.done(steps::commit());
+        let key_files: Vec<&Path> = self.key_files.iter().map(PathBuf::as_path).collect();
+        commit(self.change, request, &key_files)
+    }
+
+    fn sign(&mut self, key_file: &Path, key: &HolderSecrets) -> Result {
+        let holder = (key, &SeenFile::of(key_file, None));
+        let (answer, _) = answer::sign((self.request, self.plan), holder, self.turn)?;
+        self.progress = give(self.change.socket(), &answer)?;
+        self.key_files.push(key_file.to_owned());
+        self.steps.done(steps::signature(key.name()));
+        Ok(())
     }
 
     /// Leaves the change open for the holders who have yet to answer.

@@ -13,5 +13,4 @@ mod tests;
 mod verify;
 
 pub use command::{HsmCommand, run_hsm};
-pub(crate) use in_person::call_signers;
 pub use verify::{HsmPapers, verify_hsms};

@@ -8,7 +8,8 @@ use quorum::Manifest;
 use super::steps;
 use crate::script::page::{Section, to_do};
 use crate::script::parts::{
-    self, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered, whoever_comes,
+    self, AGREES, DOES_NOT_AGREE, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered,
+    whoever_comes,
 };
 use crate::script::{PLAN, Script};
 
@@ -118,14 +119,17 @@ fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
         plan.change,
         approval_flags(plan.approval.as_ref())
     ))];
-    entries.extend((1..=m).map(|number| {
-        to_do(format!(
-            "holder {number} of {m} comes to the keyboard alone and enters their key file and passphrase; name \
-             ...................."
-        ))
-    }));
-    let sequence = steps::sequence(plan, m);
-    entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
+    // The holders' steps follow the first one.
+    let turn = |number: usize| {
+        (1..=m).contains(&number).then(|| {
+            to_do(format!(
+                "holder {number} of {m} comes to the keyboard alone and enters their key file and passphrase; {AGREES}; \
+                 name ...................."
+            ))
+        })
+    };
+    let sequence = steps::sequence(plan, m).into_iter().enumerate();
+    entries.extend(numbered(sequence.map(|(at, step)| (turn(at), step.line))));
     Section {
         title: "The change: each line as the screen shows it",
         entries,
@@ -173,6 +177,7 @@ fn exceptions(plan: &HsmPlan) -> Section {
     };
     parts::exceptions([
         own,
+        ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
             "The command fails before everybody has signed",
             "The list of HSMs is unchanged. Write down the error and start section 4 again."

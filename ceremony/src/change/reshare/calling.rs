@@ -1,160 +1,71 @@
-//! Calls the holders to one terminal in turn, when the command line names none of their files.
+//! Calls the holders whom a reshare still needs to the keyboard, one after another.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use base::Result;
-use control::change::reshare::SetChange;
-use control::operator::ReshareProgress;
-use control::plan::Plan;
-use quorum::{Collector, Holder, HolderKey, ManifestChain};
+use quorum::{Collector, HolderKey};
 
-use super::command::PeopleArgs;
+use super::ending::Opened;
+use super::in_person::Ceremony;
 use super::people::{has_confirmed, of_set, refusal};
 use crate::change::board::spoke;
-use crate::cli::copy_args::{NewCopies, NewSlot};
-use crate::cli::share_args::Gathered;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
 use crate::terminal::console::{self, complain};
-use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
-use crate::terminal::{Judgement, Needed, PrompterError, prompts, screens};
+use crate::terminal::keyboard::ask_for_key_that;
+use crate::terminal::{Judgement, Needed, PrompterError, forgive_no, prompts, screens};
 
-/// Calls the holders of one reshare.
-pub(super) struct Calling<'a> {
-    pub(super) people: &'a PeopleArgs,
-    pub(super) plan: &'a Plan,
-    pub(super) chain: &'a ManifestChain,
-    /// The progress of a reshare that was opened earlier. It includes remote holders, so some may be absent.
-    pub(super) before: Option<&'a ReshareProgress>,
-}
-
-impl Calling<'_> {
-    /// Shows the plan's changes before holders consent. The authority's proposal is checked against the plan.
-    pub(super) fn say_changes(&self) {
-        screens::print_wrapped("", "By presenting an old share, you consent to this:");
-        for change in SetChange::planned(self.plan, self.chain.current()) {
-            screens::print_wrapped("  ", &change.to_string());
-        }
-    }
-
-    /// Calls M current holders, each with key and share, then the remaining new holders. Each comes once, and chooses
-    /// the PINs for their new shares in that turn.
-    pub(super) fn call_in(&self, copies: &mut NewCopies) -> Result<Gathered> {
-        Needed::KEY_FILE.check()?;
-        if self.before.is_some() {
-            console::say("");
-            screens::print_wrapped(
-                "",
-                "This reshare is already open: the holders here add their answers to the remote ones.",
-            );
-        }
-        let mut present = Gathered::default();
-        let mut keyboard = Keyboard::default();
-        self.call_old((&mut present, &mut *copies), &mut keyboard)?;
-        self.call_new((&mut present, copies), &mut keyboard)?;
-        console::clear();
-        Ok(present)
-    }
-
-    /// When the operator has named the keys, calls each holder of a new share in turn to choose its PINs.
-    pub(super) fn call_for_pins(&self, present: &Gathered, copies: &mut NewCopies) -> Result {
-        // The holder who typed the last passphrase is still at the terminal.
-        let mut keyboard = Keyboard::taken_if(present.keys.len() > 1);
-        for (_, key) in &present.keys {
-            let slots = self.new_slots(key);
-            if slots.iter().all(|slot| copies.has_pins(slot)) {
-                continue;
-            }
-            keyboard.call(&format!("It is {}'s turn.", key.name()))?;
-            for slot in &slots {
-                copies.choose_pins(slot)?;
-            }
-            keyboard.take();
-        }
-        Ok(())
-    }
-
-    /// The new shares for this key's holder that are not confirmed yet.
-    fn new_slots(&self, key: &HolderSecrets) -> Vec<NewSlot> {
-        let slots = NewSlot::of(self.plan, &key.public().sign_key).into_iter();
-        let confirmed = |slot: &NewSlot| {
-            let name = slot.holder.as_str();
-            self.before
-                .is_some_and(|it| has_confirmed(it, slot.set, name))
-        };
-        slots.filter(|slot| !confirmed(slot)).collect()
-    }
-
-    fn call_old(
-        &self,
-        (present, copies): (&mut Gathered, &mut NewCopies),
-        keyboard: &mut Keyboard,
-    ) -> Result {
-        let set = &self.chain.current().unlock;
+impl Ceremony<'_> {
+    /// Calls current holders, each with key and share, until M have consented. After a "no", another holder may come.
+    pub(super) fn call_old(&mut self) -> Result {
+        let chain = &self.proposed.request.chain;
+        let set = &chain.current().unlock;
         let need = usize::from(set.threshold().m());
-        let consented = self.before.map_or(&[][..], |before| &before.consented);
-        let elsewhere = |holder: &Holder| spoke(consented, holder);
-        let mut collector = Collector::new(self.chain);
-        while consented.len() + present.shares.len() < need {
-            keyboard.free()?;
-            console::say("");
-            self.say_changes();
-            let turn = format!(
-                "Old share {} of the {need} needed. A current holder, please.",
-                consented.len() + present.shares.len() + 1
-            );
-            screens::print_wrapped("", &turn);
+        while self.progress.consented.len() < need {
+            let number = self.progress.consented.len() + 1;
+            self.keyboard.call(&format!(
+                "Old share {number} of the {need} needed. A current holder, please."
+            ))?;
             let fits = |key: &HolderKey| {
-                let slot = set.holder_by_key(key);
-                !present.has(key) && slot.is_some_and(|holder| !elsewhere(holder))
+                let holder = set.holder_by_key(key);
+                holder.is_some_and(|holder| !spoke(&self.progress.consented, holder))
             };
-            let brought = self.ask_key(fits, "that holder is not expected now")?;
-            let (path, key) = match brought {
+            let (key_file, key) = match self.ask_key(fits, "that holder is not expected now")? {
                 Some(brought) => brought,
-                None if self.before.is_some() => break,
+                None if self.opened == Opened::Before => break,
                 None => continue,
             };
-            keyboard.take();
-            if let Some(share) = ask_share(&key, &mut collector)? {
-                for slot in self.new_slots(&key) {
-                    copies.choose_pins(&slot)?;
-                }
-                present.keys.push((path, key));
-                present.shares.push((present.keys.len() - 1, share));
+            self.keyboard.take();
+            if let Some(share) = ask_share(&key, &mut Collector::new(chain))? {
+                forgive_no(&key, self.give_turn(&key_file, &key, Some(&share)))?;
             }
         }
         Ok(())
     }
 
-    fn call_new(
-        &self,
-        (present, copies): (&mut Gathered, &mut NewCopies),
-        keyboard: &mut Keyboard,
-    ) -> Result {
-        let mut waiting: VecDeque<_> = self.people.awaited(self.plan).collect();
+    /// Calls the new holders who have had no turn yet. If the reshare needs them today, those who are not ready or say no
+    /// go last.
+    pub(super) fn call_new(&mut self) -> Result {
+        let mut waiting: VecDeque<_> = self.args.people.awaited(self.proposed.plan).collect();
         while let Some((kind, planned)) = waiting.pop_front() {
             let name = planned.name.as_str();
-            let confirmed = self.before.is_some_and(|it| has_confirmed(it, kind, name));
-            if confirmed || present.has(&planned.sign_key) {
+            if has_confirmed(&self.progress, kind, name) {
                 continue;
             }
-            keyboard.call(&format!(
+            self.keyboard.call(&format!(
                 "The next new {}share is for {name}. It is {name}'s turn.",
                 of_set(kind)
             ))?;
-            let wrong = format!("the plan names a different key for {name}");
-            if self.before.is_none() {
+            if self.opened == Opened::Here {
                 screens::offer_later();
             }
-            let brought = self.ask_key(|key| *key == planned.sign_key, &wrong)?;
-            if let Some(brought) = brought {
-                keyboard.take();
-                for slot in self.new_slots(&brought.1) {
-                    copies.choose_pins(&slot)?;
-                }
-                present.keys.push(brought);
-            } else if self.before.is_none() {
+            let wrong = format!("the plan names a different key for {name}");
+            if let Some((key_file, key)) = self.ask_key(|key| *key == planned.sign_key, &wrong)? {
+                self.keyboard.take();
+                forgive_no(&key, self.give_turn(&key_file, &key, None))?;
+            }
+            if self.opened == Opened::Here {
                 waiting.push_back((kind, planned));
             }
         }
@@ -167,9 +78,9 @@ impl Calling<'_> {
         fits: impl Fn(&HolderKey) -> bool,
         wrong: &str,
     ) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
-        match self.before {
-            None => ask_for_key_that("Key file: ", fits, wrong),
-            Some(_) => ask_for_key_that("Key file (Enter: not here): ", fits, wrong),
+        match self.opened {
+            Opened::Here => ask_for_key_that("Key file: ", fits, wrong),
+            Opened::Before => ask_for_key_that("Key file (Enter: not here): ", fits, wrong),
         }
     }
 }

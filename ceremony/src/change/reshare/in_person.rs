@@ -2,43 +2,43 @@
 //!
 //! If no reshare is open, this opens one and either commits or aborts it. If one is open, the holders present add their
 //! answers to the remote ones. It is committed once none is missing.
+//!
+//! Each holder does their whole part in one turn. The numbered steps keep the order of the printed script: first every
+//! consent, then the new shares by their sets and numbers.
 #![allow(clippy::print_stdout)]
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::change::reshare::{Consent, ReshareAnswer, awaits_key, check_waivable};
+use control::change::reshare::{ReshareAnswer, SetChange, Waiver, check_waivable};
 use control::change::{ChangePlan, ChangeRequest};
 use control::operator::{DestroyedKey, Op, ReshareProgress};
 use control::plan::Plan;
-use control::session::SessionPurpose;
-use quorum::{Holder, HolderKey, SetKind};
+use quorum::{Holder, ManifestChain, SetKind};
 use serde_json::json;
 
-use super::calling::Calling;
 use super::command::ReshareArgs;
 use super::ending::{Failed, Opened};
-use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
+use super::new_share::{KEY_CAME_BEFORE, keep_it};
+use super::part::{Part, Proposed};
 use super::people::has_confirmed;
 use super::progress::say_progress;
-use super::{Reviewed, examine, steps, submit};
+use super::{examine, steps, submit};
 use crate::change::board::StepPrinter;
 use crate::change::completion::Completion;
-use crate::change::driver::{Change, Open, Start, candidate};
+use crate::change::driver::{A_DAY, Change, Open, Start, candidate};
 use crate::change::outputs::{PaperKind, make_directory, remember};
 use crate::cli::copy_args::NewCopies;
 use crate::cli::plan_file::{PlanFile, print_notices};
-use crate::cli::share_args::Gathered;
+use crate::cli::share_args::{Arrival, Arrivals};
 use crate::cli::socket::manifest_chain;
 use crate::keys::sharefile::OpenedShare;
-use crate::keys::{HolderSecrets, try_plugins};
-use crate::terminal::console::{self, Quiet};
+use crate::keys::{HolderSecrets, paper, try_plugins};
+use crate::terminal::console::Quiet;
 use crate::terminal::keyboard::Keyboard;
-use crate::terminal::{print_json, screens};
-use crate::unlock::{Question, SeenFile};
-
-/// The lifetime in minutes when all holders are present: the longest that an authority allows.
-const A_DAY: u16 = 1440;
+use crate::terminal::{Agreed, Echo, Turn, print_json, screens};
+use crate::unlock::SeenFile;
 
 pub(super) fn run(args: &ReshareArgs) -> Result {
     let _quiet = args.asks().then(Quiet::begin);
@@ -62,66 +62,55 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     if args.shows() {
         print_notices(&plan.notices());
     }
-    let asks = args.asks();
-    let mut copies = NewCopies::read(args.people.for_copies(), &plan, asks)?;
-    let calling = Calling {
-        people: &args.people,
-        plan: &plan,
-        chain: &chain,
-        before,
-    };
-    let called = args.people.nobody_is_named() && asks;
-    let present = if called {
-        calling.call_in(&mut copies).inspect_err(|_| {
-            let text = match before {
-                None => "Nothing was opened or changed: the old set is still current.",
-                Some(_) => {
-                    "The reshare stays open. The old set remains current until the last step."
-                }
-            };
-            console::print_complaint("", text);
-        })?
-    } else {
-        if args.shows() {
-            calling.say_changes();
-        }
-        args.people.gather_for(&chain)?
-    };
-    if before.is_none() {
-        present.suffices(&args.people, &plan, &chain)?;
-    }
-    if asks && !called {
-        calling.call_for_pins(&present, &mut copies)?;
-    }
+    let copies = NewCopies::read(args.people.for_copies(), &plan, args.asks())?;
+    let opened = before.map_or(Opened::Here, |_| Opened::Before);
+    let arrivals = args.arrivals(&plan, &chain, opened)?;
     let directory = (!out.exists()).then_some(out);
     make_directory(out)?;
-    let opened = before.map_or(Opened::Here, |_| Opened::Before);
-    let open = start.open(args, &text)?;
-    // More old holders may be present than are needed.
-    let needed = usize::from(chain.current().unlock.threshold().m());
-    let total = steps::sequence(&plan, chain.current()).len() - needed + present.shares.len();
-    let mut ceremony = Ceremony {
-        args,
-        plan: &plan,
-        request: &open.request,
-        before: &open.progress,
-        present: &present,
-        copies: &copies,
-        keyboard: Keyboard::taken_if(present.keys.len() > 1),
-        out,
-        opened,
-        commit_was_asked: false,
-        brought_keys: Vec::new(),
-        steps: StepPrinter::new(total, args.shows()),
-        files: Vec::new(),
+    let Open { request, progress } = start.open(args, &text)?;
+    let mut made = Made::default();
+    let perform = || {
+        let proposed = Proposed {
+            request: &request,
+            plan: &plan,
+            reviewed: &examine(candidate(&request, &plan))?,
+        };
+        // More old holders may be present than are needed.
+        let needed = usize::from(chain.current().unlock.threshold().m());
+        let mut consents = args.people.shares.len() + args.people.pages.len();
+        if args.calls(opened) {
+            consents = consents.max(needed.saturating_sub(progress.consented.len()));
+        }
+        let total = steps::sequence(&plan, chain.current()).len() - needed + consents;
+        let is_done = |(kind, holder, _): &Slot<'_>| {
+            args.asks() && has_confirmed(&progress, *kind, holder.name.as_str())
+        };
+        let slots: VecDeque<_> = request.sealed().filter(|slot| !is_done(slot)).collect();
+        let mut ceremony = Ceremony {
+            args,
+            proposed,
+            opened,
+            progress,
+            keyboard: Keyboard::default(),
+            copies,
+            out,
+            key_files: Vec::new(),
+            consents_due: consents,
+            unreported: slots,
+            taken: Vec::new(),
+            waivers: Vec::new(),
+            steps: StepPrinter::new(total, args.shows()),
+            made: &mut made,
+        };
+        ceremony.perform(arrivals)
     };
-    ceremony.perform().map_err(|error| {
+    perform().map_err(|error| {
         let failed = Failed {
             socket: &args.socket,
-            request: &open.request,
+            request: &request,
             opened,
-            commit_was_asked: ceremony.commit_was_asked,
-            files: &ceremony.files,
+            commit_was_asked: made.commit_was_asked,
+            files: &made.files,
             directory,
         };
         failed.end(error)
@@ -129,256 +118,334 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
 }
 
 impl ReshareArgs {
-    /// Whether to prompt. Passphrase files imply an unattended run. When prompting, only non-secret answers are echoed,
-    /// because a holder may type the next PIN while the last is still being processed.
-    pub(super) fn asks(&self) -> bool {
-        self.people.passphrase_files.is_empty() && console::can_ask()
+    fn turn(&self) -> Turn {
+        self.people.given().turn(Echo::Nowhere)
+    }
+
+    /// Whether to prompt. Then only non-secret answers are echoed, because a holder may type the next PIN while the last
+    /// is still being processed.
+    fn asks(&self) -> bool {
+        self.turn() == Turn::AtTerminal
     }
 
     /// Whether to show screens. With `--json` they appear only when prompting, separately from the result.
     fn shows(&self) -> bool {
         !self.json || self.asks()
     }
-}
 
-impl Gathered {
-    fn key_of(&self, holder: &Holder) -> Option<&HolderSecrets> {
-        let mut keys = self.keys.iter().map(|(_, key)| key);
-        keys.find(|key| key.public().sign_key == holder.sign_key)
+    /// Whether to call holders whom the command line does not name.
+    fn calls(&self, opened: Opened) -> bool {
+        self.asks() && (opened == Opened::Here || self.people.nobody_is_named())
+    }
+
+    /// The holders on the command line. A script's files are opened and judged before the reshare is, so that a mistake
+    /// costs nothing.
+    fn arrivals(&self, plan: &Plan, chain: &ManifestChain, opened: Opened) -> Result<Arrivals<'_>> {
+        let given = self.people.given();
+        if self.asks() {
+            return Arrivals::of(&given);
+        }
+        if self.shows() {
+            screens::print_wrapped("", "By presenting an old share, you consent to this:");
+            for change in SetChange::planned(plan, chain.current()) {
+                screens::print_wrapped("  ", &change.to_string());
+            }
+        }
+        let present = self.people.gather_for(chain)?;
+        if opened == Opened::Here {
+            present.suffices(&self.people, plan, chain)?;
+        }
+        Ok(Arrivals::opened(&given, present))
     }
 }
 
-struct Ceremony<'a> {
-    args: &'a ReshareArgs,
-    plan: &'a Plan,
-    request: &'a ChangeRequest,
-    /// The progress when this command started.
-    before: &'a ReshareProgress,
-    present: &'a Gathered,
-    copies: &'a NewCopies,
-    keyboard: Keyboard,
-    out: &'a Path,
-    opened: Opened,
-    commit_was_asked: bool,
-    /// The holders who have brought a one-time key at this terminal.
-    brought_keys: Vec<HolderKey>,
-    steps: StepPrinter,
+/// A new holder's place in a set, and the share that the authority has sealed for it.
+type Slot<'a> = (SetKind, &'a Holder, &'a str);
+
+/// What has to be cleaned up if the reshare fails.
+#[derive(Default)]
+struct Made {
     files: Vec<PathBuf>,
+    commit_was_asked: bool,
+}
+
+pub(super) struct Ceremony<'a> {
+    pub(super) args: &'a ReshareArgs,
+    pub(super) proposed: Proposed<'a>,
+    pub(super) opened: Opened,
+    /// The answers that the authority has, from here and from elsewhere.
+    pub(super) progress: ReshareProgress,
+    pub(super) keyboard: Keyboard,
+    copies: NewCopies,
+    out: &'a Path,
+    /// The key files of the holders who have had a turn.
+    key_files: Vec<PathBuf>,
+    /// How many old holders are still expected to consent here.
+    consents_due: usize,
+    /// The slots whose step is still to come.
+    unreported: VecDeque<Slot<'a>>,
+    /// The slots whose shares were taken here.
+    taken: Vec<(SetKind, Holder)>,
+    waivers: Vec<Waiver>,
+    steps: StepPrinter,
+    made: &'a mut Made,
 }
 
 impl Ceremony<'_> {
-    fn perform(&mut self) -> Result {
-        let request = self.request;
-        let reviewed = examine(candidate(request, self.plan))?;
+    fn perform(&mut self, mut arrivals: Arrivals<'_>) -> Result {
+        let Proposed { plan, reviewed, .. } = self.proposed;
         self.say_how_long();
         let set = &reviewed.manifest().unlock;
         self.steps
-            .done(steps::proposal(self.plan, set.set_id(), set.epoch()));
+            .done(steps::proposal(plan, set.set_id(), set.epoch()));
         for change in reviewed.changes() {
             self.steps.done(steps::change(&change));
         }
-        let mut progress = None;
-        for (at, share) in &self.present.shares {
-            progress = self.consent(&reviewed, *at, share)?.or(progress);
+        while let Some(Arrival {
+            key_file,
+            key,
+            share,
+        }) = arrivals.next(&mut self.keyboard)?
+        {
+            self.give_turn(&key_file, &key, share.as_ref().map(|(_, share)| share))?;
         }
-        for (kind, holder, sealed) in request.sealed() {
-            progress = self
-                .hand_over(&reviewed, (kind, holder), sealed)?
-                .or(progress);
+        if self.args.calls(self.opened) {
+            self.call_old()?;
+            self.call_new()?;
         }
-        let nobody_spoke = progress.is_none();
-        let progress = progress.unwrap_or_else(|| self.before.clone());
-        match &progress.missing {
-            None => self.commit(&progress),
+        self.report_rest()?;
+        match &self.progress.missing {
+            None => self.commit(),
             Some(missing) if self.opened == Opened::Here => {
                 let remedy =
                     "run it again when everybody can come; for remote holders, use --open first";
                 Err(Error::new(Exit::Conflict, missing.as_str()).remedy_is(remedy))
             }
-            Some(_) if nobody_spoke => {
+            Some(_) if self.key_files.is_empty() => {
                 let message = "nobody present has anything to add to this reshare";
                 let remedy = "pass --holder-key for a new holder, or --share and --holder-key for an old one";
                 Err(Error::new(Exit::Usage, message).remedy_is(remedy))
             }
-            Some(_) => self.leave_open(&progress),
+            Some(_) => self.leave_open(),
         }
     }
 
     fn say_how_long(&self) {
         if self.args.shows() {
-            let until = self.request.session.session.expires;
+            let until = self.proposed.request.session.session.expires;
             let text = format!(
                 "The reshare is open until {until} at the latest; nothing changes before its last step."
             );
             screens::print_wrapped("", &text);
         }
+        if self.opened == Opened::Before && self.args.calls(self.opened) {
+            screens::print_wrapped(
+                "",
+                "This reshare is already open: the holders here add their answers to the remote ones.",
+            );
+        }
     }
 
-    fn commit(&mut self, progress: &ReshareProgress) -> Result {
-        let completion = Completion::prepare(self.args, self.request)?;
-        for path in submit::keep_waived(self.out, self.request, progress)? {
-            if !self.files.contains(&path) {
-                self.files.push(path);
+    /// One holder's turn. With `share`, the holder consents and signs the waivers. A new holder takes every new share.
+    pub(super) fn give_turn(
+        &mut self,
+        key_file: &Path,
+        key: &HolderSecrets,
+        share: Option<&OpenedShare>,
+    ) -> Result {
+        let memory = SeenFile::of(key_file, None);
+        let seen = memory.load()?;
+        let waived = if share.is_some() {
+            self.absent()
+        } else {
+            Vec::new()
+        };
+        let mut part = self.proposed.part_of((key, share), &seen, &waived)?;
+        part.new.retain(|(kind, holder)| self.awaits(*kind, holder));
+        part.brings_key &= !part.new.is_empty();
+        if part.is_empty() {
+            return Ok(());
+        }
+        let agreed = self.args.turn().take(key, &part)?;
+        memory.save(&part.recognised.remember())?;
+        self.key_files.push(key_file.to_owned());
+        self.prepare_shares(&agreed)?;
+        let fetched = part
+            .brings_key
+            .then(|| self.fetch_shares(&agreed))
+            .transpose()?;
+        let request = fetched.as_ref().unwrap_or(self.proposed.request);
+        let earlier = self.made.files.len();
+        let mut answer = agreed.answer(request, (self.out, &self.copies), &mut self.made.files)?;
+        self.waivers.append(&mut answer.waivers);
+        self.submit(&answer)?;
+        for file in self.made.files[earlier..]
+            .iter()
+            .filter(|_| self.args.asks())
+        {
+            screens::print_wrapped("", &keep_it(file));
+        }
+        self.taken.extend(
+            part.new
+                .iter()
+                .map(|(kind, holder)| (*kind, (*holder).clone())),
+        );
+        if share.is_some() {
+            self.consents_due = self.consents_due.saturating_sub(1);
+            self.steps.done(steps::consent(key.name()));
+        }
+        if self.consents_due == 0 {
+            self.report_taken();
+        }
+        Ok(())
+    }
+
+    /// The names of the new holders whom the old holders are asked to waive.
+    fn absent(&self) -> Vec<String> {
+        let is_waived =
+            |(kind, holder, _): &&Slot<'_>| self.args.people.waives(*kind, holder.name.as_str());
+        let waived = self.unreported.iter().filter(is_waived);
+        waived
+            .map(|(_, holder, _)| holder.name.to_string())
+            .collect()
+    }
+
+    /// Whether nobody has taken this slot's share yet.
+    fn awaits(&self, kind: SetKind, holder: &Holder) -> bool {
+        let mut unreported = self.unreported.iter();
+        unreported.any(|(of, to, _)| (*of, *to) == (kind, holder)) && !self.is_taken(kind, holder)
+    }
+
+    fn is_taken(&self, kind: SetKind, holder: &Holder) -> bool {
+        self.taken
+            .iter()
+            .any(|(of, to)| (*of, to) == (kind, holder))
+    }
+
+    /// Has a holder at the terminal choose the PINs of the new shares. Tells a script what that holder would have read.
+    fn prepare_shares(&mut self, agreed: &Agreed<'_, Part<'_>>) -> Result {
+        let (name, takes_one) = (agreed.key().name(), !agreed.matter().new.is_empty());
+        if self.args.asks() {
+            agreed.choose_pins(&mut self.copies)?;
+            if takes_one && agreed.key().public().recipient.is_hardware() {
+                screens::print_wrapped("", "Plug in your hardware key.");
+            }
+        } else if self.args.shows()
+            && self
+                .progress
+                .one_time_keys
+                .iter()
+                .any(|came| came == name.as_str())
+        {
+            screens::print_wrapped("note: ", &format!("For {name}: {KEY_CAME_BEFORE}"));
+        }
+        Ok(())
+    }
+
+    /// Brings the authority a holder's one-time key. Returns the request again, now with that holder's shares.
+    fn fetch_shares(&mut self, agreed: &Agreed<'_, Part<'_>>) -> Result<ChangeRequest> {
+        let mut answer = self.answer();
+        answer.one_time_key = Some(agreed.one_time_key()?);
+        self.submit(&answer)?;
+        let socket = &self.args.socket;
+        Ok(Open::<ReshareProgress>::of(socket, socket.call(Op::ReshareGet {})?)?.request)
+    }
+
+    /// Shows the steps of the shares that were taken, up to the first that was not.
+    fn report_taken(&mut self) {
+        while let Some(&(kind, holder, _)) = self.unreported.front()
+            && self.is_taken(kind, holder)
+        {
+            self.unreported.pop_front();
+            self.steps.done(steps::share(
+                self.proposed.plan,
+                kind,
+                holder.index,
+                &holder.name,
+            ));
+        }
+    }
+
+    /// Shows the remaining steps after the last turn. A share that nobody has taken is waived, or waits for a remote holder.
+    fn report_rest(&mut self) -> Result {
+        self.report_taken();
+        while let Some((kind, holder, sealed)) = self.unreported.pop_front() {
+            if self.args.people.waives(kind, holder.name.as_str()) {
+                self.waive(holder, sealed)?;
+            }
+            self.report_taken();
+        }
+        let sets = self.proposed.reviewed.dealt();
+        self.made.files.sort_by_key(|file| {
+            let name = paper::place_of(file)?;
+            Some((
+                sets.iter().position(|(_, set)| set.set_id() == name.set_id),
+                name.index,
+            ))
+        });
+        Ok(())
+    }
+
+    /// Writes the share as the authority sealed it, and submits the waivers that the old holders have signed for it.
+    fn waive(&mut self, absent: &Holder, sealed: &str) -> Result {
+        let manifest = self.proposed.reviewed.manifest();
+        self.made
+            .files
+            .push(submit::keep_share(self.out, manifest, absent, sealed)?);
+        let mut answer = self.answer();
+        answer.waivers.extend(
+            self.waivers
+                .extract_if(.., |waiver| waiver.index == absent.index),
+        );
+        self.submit(&answer)?;
+        self.steps.done(steps::waiver(
+            absent.index,
+            &absent.name,
+            answer.waivers.len(),
+        ));
+        Ok(())
+    }
+
+    fn commit(&mut self) -> Result {
+        let request = self.proposed.request;
+        let completion = Completion::prepare(self.args, request)?;
+        for path in submit::keep_waived(self.out, request, &self.progress)? {
+            if !self.made.files.contains(&path) {
+                self.made.files.push(path);
             }
         }
-        self.commit_was_asked = true;
+        self.made.commit_was_asked = true;
         let done = completion.commit()?;
         self.steps.done(steps::commit());
         for DestroyedKey { hsm, key } in &done.reply.destroyed {
             self.steps
                 .done(steps::destroy(done.chain.current(), key, hsm));
         }
-        let files = [self.files.clone(), completion.write(&done)?].concat();
-        let keys = self.present.keys.iter().map(|(path, _)| path.as_path());
-        remember(keys, &done.chain)?;
-        submit::announce(self.request, &done, &files, self.args.json)
+        let files = [self.made.files.clone(), completion.write(&done)?].concat();
+        remember(self.key_files.iter().map(PathBuf::as_path), &done.chain)?;
+        submit::announce(request, &done, &files, self.args.json)
     }
 
     /// Leaves the reshare open for the remote holders who have yet to answer.
-    fn leave_open(&self, progress: &ReshareProgress) -> Result {
+    fn leave_open(&self) -> Result {
         if self.args.json {
-            return print_json(&json!({ "progress": progress, "files": self.files }));
+            return print_json(&json!({ "progress": self.progress, "files": self.made.files }));
         }
-        say_progress(self.request, progress);
-        for path in &self.files {
+        say_progress(self.proposed.request, &self.progress);
+        for path in &self.made.files {
             println!("  {}", path.display());
         }
         Ok(())
     }
 
-    /// Handles one old holder: checks the session, seals the share to it, and signs the new manifest.
-    fn consent(
-        &mut self,
-        reviewed: &Reviewed<'_>,
-        at: usize,
-        share: &OpenedShare,
-    ) -> Result<Option<ReshareProgress>> {
-        let (path, holder) = &self.present.keys[at];
-        let memory = SeenFile::of(path, None);
-        let seen = memory.load()?;
-        let answerable = crate::unlock::examine(Question {
-            session: &self.request.session,
-            chain: &self.request.chain,
-            purpose: SessionPurpose::Reshare,
-            now: screens::wall_clock(),
-            seen: &seen,
-            holder,
-            share,
-        })?;
-        memory.save(&answerable.recognised().remember())?;
-        let mut answer = self.answer();
-        answer.consent = Some(Consent {
-            envelope: answerable.answer()?,
-            signature: reviewed.sign(holder)?,
-        });
-        let progress = submit::submit(&self.args.socket, &answer)?;
-        self.steps.done(steps::consent(holder.name()));
-        Ok(progress)
-    }
-
-    /// Handles one new holder: writes, reads back, opens, verifies and confirms the share. The holder may instead be
-    /// waived or answer remotely.
-    fn hand_over(
-        &mut self,
-        reviewed: &Reviewed<'_>,
-        (kind, holder): (SetKind, &Holder),
-        sealed: &str,
-    ) -> Result<Option<ReshareProgress>> {
-        let name = holder.name.as_str();
-        if self.args.asks() && has_confirmed(self.before, kind, name) {
-            return Ok(None);
-        }
-        let Some(key) = self.present.key_of(holder) else {
-            return match self.args.people.waives(kind, name) {
-                true => self.waive(reviewed, holder, sealed),
-                false => Ok(None),
-            };
-        };
-        let has_hardware = self.args.asks() && key.public().recipient.is_hardware();
-        let comes = has_hardware || self.copies.is_typed_back(kind, name);
-        if comes {
-            let plug = if has_hardware {
-                " Plug in your hardware key."
-            } else {
-                ""
-            };
-            self.keyboard.call(&format!("It is {name}'s turn.{plug}"))?;
-        }
-        if self.args.shows()
-            && self
-                .before
-                .one_time_keys
-                .iter()
-                .any(|brought| brought == name)
-        {
-            screens::print_wrapped("note: ", &format!("For {name}: {KEY_CAME_BEFORE}"));
-        }
-        let sealed = match awaits_key(sealed) {
-            true => &self.fetch_share(reviewed, key, (kind, holder))?,
-            false => sealed,
-        };
-        let new = NewHolder {
-            key,
-            reviewed,
-            plan: self.plan,
-            out: self.out,
-            copies: self.copies,
-        };
-        let word = take_share(new, kind, sealed, &mut self.files)?;
-        if comes && self.present.keys.len() > 1 {
-            self.keyboard.take();
-        }
-        let mut answer = self.answer();
-        word.put(&mut answer);
-        let progress = submit::submit(&self.args.socket, &answer)?;
-        self.steps
-            .done(steps::share(self.plan, kind, holder.index, &holder.name));
-        Ok(progress)
-    }
-
-    /// Brings the authority a holder's one-time key, and returns the share that it seals to that key.
-    fn fetch_share(
-        &mut self,
-        reviewed: &Reviewed<'_>,
-        key: &HolderSecrets,
-        (kind, holder): (SetKind, &Holder),
-    ) -> Result<String> {
-        let socket = &self.args.socket;
-        // One key serves both shares of a holder who is in two sets.
-        if !self.brought_keys.contains(&holder.sign_key) {
-            let mut answer = self.answer();
-            answer.one_time_key = Some(reviewed.one_time_key(key)?);
-            submit::submit(socket, &answer)?;
-            self.brought_keys.push(holder.sign_key);
-        }
-        let request = Open::<ReshareProgress>::of(socket, socket.call(Op::ReshareGet {})?)?.request;
-        let mut slots = request.sealed();
-        let slot = slots.find(|(of, to, _)| *of == kind && *to == holder);
-        Ok(slot.map_or("", |(_, _, sealed)| sealed).to_owned())
-    }
-
-    /// Writes the share as the authority sealed it, and has the old holders present sign a waiver.
-    fn waive(
-        &mut self,
-        reviewed: &Reviewed<'_>,
-        absent: &Holder,
-        sealed: &str,
-    ) -> Result<Option<ReshareProgress>> {
-        let path = submit::keep_share(self.out, reviewed.manifest(), absent, sealed)?;
-        self.files.push(path);
-        let mut answer = self.answer();
-        for (at, _) in &self.present.shares {
-            let waiver = reviewed.waive(&self.present.keys[*at].1, absent)?;
-            answer.waivers.push(waiver);
-        }
-        let progress = submit::submit(&self.args.socket, &answer)?;
-        let signers = self.present.shares.len();
-        self.steps
-            .done(steps::waiver(absent.index, &absent.name, signers));
-        Ok(progress)
-    }
-
     fn answer(&self) -> ReshareAnswer {
-        ReshareAnswer::to_session(self.request.session.session.session)
+        ReshareAnswer::to_session(self.proposed.request.session.session.session)
+    }
+
+    fn submit(&mut self, answer: &ReshareAnswer) -> Result {
+        if let Some(progress) = submit::submit(&self.args.socket, answer)? {
+            self.progress = progress;
+        }
+        Ok(())
     }
 }

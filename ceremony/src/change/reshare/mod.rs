@@ -11,6 +11,7 @@ mod in_person;
 mod model_tests;
 mod new_share;
 mod one_time_key;
+mod part;
 mod people;
 mod progress;
 #[cfg(test)]

@@ -110,7 +110,8 @@ impl World {
             signature: HolderSignature::from_bytes(signature.try_into().unwrap()),
         };
         let share = |number| Zeroizing::new(room.new_share(number).encoded().to_vec());
-        let signature = |number: &HolderSecrets| room.reviewed().sign(number).unwrap();
+        let signature =
+            |number: &HolderSecrets| room.reviewed().agreed(number).sign_successor().unwrap();
         Self {
             old,
             new,

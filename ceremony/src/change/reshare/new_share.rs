@@ -9,12 +9,12 @@ use control::confirmation::SetConfirmation;
 use control::plan::Plan;
 use quorum::SetKind;
 
-use super::{Reviewed, open_new_share};
+use super::open_new_share;
+use super::part::Part;
 use crate::cli::copy_args::{NewCopies, make_own};
-use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, NewCopy};
 use crate::keys::sharefile::{OpenedShare, ShareLabel};
-use crate::terminal::CopyName;
+use crate::terminal::{Agreed, CopyName};
 
 /// Whoever has a holder's key file can sign a one-time key, without the hardware. Only the holder can notice that.
 pub(super) const KEY_CAME_BEFORE: &str = "The share was sent under a one-time key that your key file signed. If you have \
@@ -23,8 +23,7 @@ pub(super) const KEY_CAME_BEFORE: &str = "The share was sent under a one-time ke
 /// A new holder, and where the new share goes.
 #[derive(Clone, Copy)]
 pub(super) struct NewHolder<'a> {
-    pub(super) key: &'a HolderSecrets,
-    pub(super) reviewed: &'a Reviewed<'a>,
+    pub(super) agreed: &'a Agreed<'a, Part<'a>>,
     pub(super) plan: &'a Plan,
     pub(super) out: &'a Path,
     pub(super) copies: &'a NewCopies,
@@ -37,15 +36,10 @@ pub(super) enum Word {
 }
 
 impl Word {
-    fn sign(
-        kind: SetKind,
-        reviewed: &Reviewed<'_>,
-        key: &HolderSecrets,
-        opened: &OpenedShare,
-    ) -> Result<Self> {
+    fn sign(kind: SetKind, agreed: &Agreed<'_, Part<'_>>, opened: &OpenedShare) -> Result<Self> {
         Ok(match kind {
-            SetKind::Domain => Self::Domain(reviewed.confirm_domain(key, opened)?),
-            SetKind::Unlock | SetKind::Admin => Self::Unlock(reviewed.confirm(key, opened)?),
+            SetKind::Domain => Self::Domain(agreed.confirm_domain(opened)?),
+            SetKind::Unlock | SetKind::Admin => Self::Unlock(agreed.confirm(opened)?),
         })
     }
 
@@ -66,9 +60,9 @@ pub(super) fn take_share(
     sealed: &str,
     files: &mut Vec<PathBuf>,
 ) -> Result<Word> {
-    let NewHolder { key, reviewed, .. } = holder;
+    let (agreed, key) = (holder.agreed, holder.agreed.key());
     let opened = open_new_share(sealed, key)?;
-    let word = Word::sign(kind, reviewed, key, &opened)?;
+    let word = Word::sign(kind, agreed, &opened)?;
     let copies = holder.plan.set(kind).map_or(1, |set| set.copies);
     for number in 1..=copies {
         let copy = CopyName {
@@ -93,7 +87,15 @@ pub(super) fn take_share(
         };
         let read_back = make_own(&new, files, |printed| Ok(papers.read_back(&copy, printed)?))?;
         // Confirm the share as it was read back.
-        Word::sign(kind, reviewed, key, &read_back)?;
+        Word::sign(kind, agreed, &read_back)?;
     }
     Ok(word)
+}
+
+/// Tells a holder about one file of the new share.
+pub(super) fn keep_it(file: &Path) -> String {
+    format!(
+        "{} is your new share. It was read back and opens; keep it",
+        file.display()
+    )
 }

@@ -49,7 +49,9 @@ fn waiver_for_dora(room: &Room) -> Waiver {
         index: dora.index,
         holder: dora.name.clone(),
         signer: room.old.shares[0].index(),
-        signature: room.old.holders[0].sign(WAIVER, &slot_of(&manifest.hash(), dora.index)),
+        signature: room.old.holders[0]
+            .signing_key()
+            .sign(WAIVER, &slot_of(&manifest.hash(), dora.index)),
     }
 }
 
@@ -72,7 +74,11 @@ fn the_share_leaves_only_after_the_key_came_and_only_the_hardware_opens_it() {
     let error = open_new_share(&entry, &room.new[0]).unwrap_err();
     assert_eq!(error.verdict(), Some("wrong-holder"), "{error}");
     let opened = open_new_share(&entry, &hardware).unwrap();
-    let confirmation = room.reviewed().confirm(&room.new[1], &opened).unwrap();
+    let confirmation = room
+        .reviewed()
+        .agreed(&room.new[1])
+        .confirm(&opened)
+        .unwrap();
     room.reshare.confirm(&confirmation).unwrap();
     for number in [1, 3] {
         room.reshare.confirm(&room.confirmation_of(number)).unwrap();
@@ -190,7 +196,7 @@ fn a_share_that_nobody_has_is_neither_confirmed_nor_waived() {
         manifest,
         index: dora.index,
         holder: dora.name.clone(),
-        signature: room.new[1].sign(CONFIRMATION, &message),
+        signature: room.new[1].signing_key().sign(CONFIRMATION, &message),
     };
     let error = room.reshare.confirm(&confirmation).unwrap_err().to_string();
     assert!(
@@ -198,7 +204,12 @@ fn a_share_that_nobody_has_is_neither_confirmed_nor_waived() {
         "{error}"
     );
 
-    let by_the_tool = room.reviewed().waive(old, &dora).unwrap_err().to_string();
+    let by_the_tool = room
+        .reviewed()
+        .agreed(old)
+        .waive(&dora)
+        .unwrap_err()
+        .to_string();
     assert!(
         by_the_tool.starts_with("dora cannot be waived"),
         "{by_the_tool}"

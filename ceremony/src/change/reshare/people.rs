@@ -99,7 +99,7 @@ impl Gathered {
     }
 
     /// Whether this key's holder is present.
-    pub(super) fn has(&self, key: &HolderKey) -> bool {
+    fn has(&self, key: &HolderKey) -> bool {
         let mut keys = self.keys.iter();
         keys.any(|(_, here)| here.public().sign_key == *key)
     }

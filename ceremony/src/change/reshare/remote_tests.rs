@@ -47,7 +47,7 @@ fn holders_elsewhere_get_all_they_need_and_their_answers_finish_it() {
     // A new holder can open their own share in the request, and nobody else's.
     let shares: Vec<_> = request.sealed().collect();
     let mine = sharefile::open_text(shares[0].2, "new share", &room.new[0]).unwrap();
-    reviewed.confirm(&room.new[0], &mine).unwrap();
+    reviewed.agreed(&room.new[0]).confirm(&mine).unwrap();
     let error = sharefile::open_text(shares[1].2, "new share", &room.new[0]).unwrap_err();
     assert!(error.to_string().contains("new share"), "{error}");
 

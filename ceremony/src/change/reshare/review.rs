@@ -15,6 +15,7 @@ use quorum::{Holder, Manifest, ManifestSignature, NotAHolder, SetDescription, Se
 use super::one_time_key;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{OpenedShare, ShareFileError};
+use crate::terminal::Agreed;
 
 /// A reshare's proposal that matches the plan. Holders can sign for no other kind.
 #[derive(Debug)]
@@ -41,67 +42,10 @@ impl<'a> Reviewed<'a> {
         SetChange::between(self.0.chain().current(), self.manifest())
     }
 
-    /// Signs the proposed manifest as an old holder's consent.
-    pub fn sign(&self, holder: &HolderSecrets) -> Result<ManifestSignature, ExamineError> {
-        self.0.sign(holder.signing_key())
-    }
-
     /// The sets whose holders must confirm: the unlock set, and the domain set if a new one is dealt.
     #[must_use]
     pub fn dealt(&self) -> Vec<(SetKind, &'a SetDescription)> {
         dealt(self.manifest(), self.0.chain().current())
-    }
-
-    /// Makes and signs the key that a new holder with a plugin's key brings for their shares.
-    ///
-    /// # Errors
-    /// When the plugin is missing, or the hardware key does not open what the plugin sealed. Nothing is signed.
-    pub fn one_time_key(&self, holder: &HolderSecrets) -> Result<SignedOneTimeKey, ShareFileError> {
-        Ok(one_time_key::make(self.manifest().hash(), holder)?.sign(holder.signing_key()))
-    }
-
-    /// Signs a new holder's confirmation of the share they opened.
-    ///
-    /// # Errors
-    /// [`NotMyShare`]: nothing is signed.
-    pub fn confirm(
-        &self,
-        holder: &HolderSecrets,
-        opened: &OpenedShare,
-    ) -> Result<Confirmation, NotMyShare> {
-        let set = &self.manifest().unlock;
-        let slot = self.check_share(set, holder, opened)?;
-        let hash = self.manifest().hash();
-        Ok(Confirmation {
-            v: Version1,
-            manifest: hash,
-            index: slot.index,
-            holder: slot.name.clone(),
-            signature: holder.sign(CONFIRMATION, &slot_of(&hash, slot.index)),
-        })
-    }
-
-    /// The same for a holder of the new domain set.
-    ///
-    /// # Errors
-    /// [`NotMyShare`]: nothing is signed.
-    pub fn confirm_domain(
-        &self,
-        holder: &HolderSecrets,
-        opened: &OpenedShare,
-    ) -> Result<SetConfirmation, NotMyShare> {
-        let not_mine = |what| NotMyShare {
-            holder: holder.name().to_string(),
-            what,
-        };
-        let mut sets = self.dealt().into_iter();
-        let (_, set) = sets
-            .find(|(kind, _)| *kind == SetKind::Domain)
-            .ok_or_else(|| not_mine("set"))?;
-        self.check_share(set, holder, opened)?;
-        let hash = self.manifest().hash();
-        SetConfirmation::sign(hash, (SetKind::Domain, set), holder.signing_key())
-            .ok_or_else(|| not_mine("holder"))
     }
 
     /// Whether `opened` is the share of `set` that the manifest describes for this holder.
@@ -144,22 +88,80 @@ impl<'a> Reviewed<'a> {
             None => Ok(slot),
         }
     }
+}
+
+/// What a holder signs who has agreed to a reviewed proposal.
+impl<'a, M: AsRef<Reviewed<'a>>> Agreed<'_, M> {
+    /// Signs the proposed manifest as an old holder's consent.
+    pub(super) fn sign_successor(&self) -> Result<ManifestSignature, ExamineError> {
+        self.matter().as_ref().0.sign(self.signing_key())
+    }
+
+    /// Makes and signs the key that a new holder with a plugin's key brings for their shares.
+    ///
+    /// # Errors
+    /// When the plugin is missing, or the hardware key does not open what the plugin sealed. Nothing is signed.
+    pub(super) fn one_time_key(&self) -> Result<SignedOneTimeKey, ShareFileError> {
+        let manifest = self.matter().as_ref().manifest().hash();
+        Ok(one_time_key::make(manifest, self.key())?.sign(self.signing_key()))
+    }
+
+    /// Signs a new holder's confirmation of the share they opened.
+    ///
+    /// # Errors
+    /// [`NotMyShare`]: nothing is signed.
+    pub(super) fn confirm(&self, opened: &OpenedShare) -> Result<Confirmation, NotMyShare> {
+        let reviewed = self.matter().as_ref();
+        let slot = reviewed.check_share(&reviewed.manifest().unlock, self.key(), opened)?;
+        let hash = reviewed.manifest().hash();
+        Ok(Confirmation {
+            v: Version1,
+            manifest: hash,
+            index: slot.index,
+            holder: slot.name.clone(),
+            signature: self
+                .signing_key()
+                .sign(CONFIRMATION, &slot_of(&hash, slot.index)),
+        })
+    }
+
+    /// Signs the confirmation of a holder of the new domain set.
+    ///
+    /// # Errors
+    /// [`NotMyShare`]: nothing is signed.
+    pub(super) fn confirm_domain(
+        &self,
+        opened: &OpenedShare,
+    ) -> Result<SetConfirmation, NotMyShare> {
+        let not_mine = |what| NotMyShare {
+            holder: self.key().name().to_string(),
+            what,
+        };
+        let reviewed = self.matter().as_ref();
+        let mut sets = reviewed.dealt().into_iter();
+        let (_, set) = sets
+            .find(|(kind, _)| *kind == SetKind::Domain)
+            .ok_or_else(|| not_mine("set"))?;
+        reviewed.check_share(set, self.key(), opened)?;
+        let hash = reviewed.manifest().hash();
+        SetConfirmation::sign(hash, (SetKind::Domain, set), self.signing_key())
+            .ok_or_else(|| not_mine("holder"))
+    }
 
     /// Signs an old holder's waiver, so that the new holder `absent` need not confirm.
-    pub fn waive(&self, holder: &HolderSecrets, absent: &Holder) -> Result<Waiver, ExamineError> {
-        check_waivable(self.0.plan(), absent.name.as_str())?;
-        let signers = &self.0.chain().current().unlock;
-        let signer = signers
-            .holder_by_key(&holder.public().sign_key)
-            .ok_or(NotAHolder)?;
-        let hash = self.manifest().hash();
+    pub(super) fn waive(&self, absent: &Holder) -> Result<Waiver, ExamineError> {
+        let (Reviewed(examined), key) = (self.matter().as_ref(), self.signing_key());
+        check_waivable(examined.plan(), absent.name.as_str())?;
+        let signers = &examined.chain().current().unlock;
+        let signer = signers.holder_by_key(&key.public()).ok_or(NotAHolder)?;
+        let hash = examined.manifest().hash();
         Ok(Waiver {
             v: Version1,
             manifest: hash,
             index: absent.index,
             holder: absent.name.clone(),
             signer: signer.index,
-            signature: holder.sign(WAIVER, &slot_of(&hash, absent.index)),
+            signature: key.sign(WAIVER, &slot_of(&hash, absent.index)),
         })
     }
 }

@@ -6,10 +6,12 @@ use control::plan::{Plan, PlannedHolder};
 use quorum::{Manifest, SetKind};
 
 use super::steps;
+use crate::cli::copy_args::NewSlot;
 use crate::script::Script;
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{
-    self, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered, people, taken, whoever_comes,
+    self, AGREES, DOES_NOT_AGREE, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered,
+    people, taken, whoever_comes,
 };
 
 impl Script {
@@ -95,37 +97,36 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
         "command: dta ceremony reshare plan.toml --out DIR{approvals}"
     ))];
     let need = in_force.unlock.threshold().m();
-    for number in 1..=need {
-        entries.push(to_do(format!(
-            "current holder {number} of {need} comes to the keyboard alone, reads what the plan changes, enters \
-             their key file, share file and passphrase, and chooses a PIN for their own new share, or none; name \
-             ...................."
-        )));
-    }
-    for (_, set) in plan.sets() {
-        entries.extend(
-            set.holders
-                .iter()
-                .map(|holder| new_holder(holder, in_force)),
-        );
-    }
-    let sequence = steps::sequence(plan, in_force);
-    entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
+    let old = (1..=need).map(|number| {
+        to_do(format!(
+            "current holder {number} of {need} comes to the keyboard alone and enters their key file, passphrase and \
+             share file; {AGREES}; chooses a PIN for their own new share, or none; name ...................."
+        ))
+    });
+    let new = plan.sets().flat_map(|(_, set)| &set.holders);
+    let mut turns = old.chain(new.map(|holder| new_holder(holder, plan, in_force)));
+    entries.extend(numbered(steps::sequence(plan, in_force).into_iter().map(
+        |step| {
+            let turn = steps::is_of_a_holder(&step).then(|| turns.next());
+            (turn.flatten(), step.line)
+        },
+    )));
     Section {
         title: "The reshare: each line as the screen shows it",
         entries,
     }
 }
 
-/// A new holder's turn. Somebody who already had a turn as a current holder skips it.
-fn new_holder(holder: &PlannedHolder, in_force: &Manifest) -> Entry {
+/// A new holder's turn. Somebody who has had a turn for another share skips it.
+fn new_holder(holder: &PlannedHolder, plan: &Plan, in_force: &Manifest) -> Entry {
     let name = &holder.name;
-    let been_here = match in_force.unlock.holder_by_key(&holder.sign_key) {
-        Some(_) => ", unless they already have",
-        None => "",
+    let holds_two = NewSlot::of(plan, &holder.sign_key).len() > 1;
+    let been_here = match holds_two || in_force.unlock.holder_by_key(&holder.sign_key).is_some() {
+        true => ", unless they already have",
+        false => "",
     };
     to_do(format!(
-        "{name} comes to the keyboard alone{been_here}, enters their key file and passphrase, and chooses a PIN for \
+        "{name} comes to the keyboard alone{been_here}, enters their key file and passphrase; {AGREES}; chooses a PIN for \
          each copy of the new share, or none"
     ))
 }
@@ -155,6 +156,7 @@ fn exceptions() -> Section {
             "Start section 4 again with --waive NAME. The current holders then sign a waiver, so that the share need \
              not be confirmed. A domain holder cannot be waived.".to_owned(),
         ),
+        ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
             "The command fails before everything is sealed under the new set",
             "The old set is still valid. Write down the error, destroy the new shares and start section 4 again.".to_owned(),

@@ -13,6 +13,8 @@ use crate::words::BLANK;
 
 pub(super) use control::change::reshare::steps::consent;
 
+const SHARE: &str = "share";
+
 /// Every step if all holders attend, in order, with blanks for values known only during the ceremony.
 pub(crate) fn sequence(plan: &Plan, in_force: &Manifest) -> Vec<Step> {
     let mut steps = vec![proposal(plan, BLANK, BLANK)];
@@ -26,6 +28,11 @@ pub(crate) fn sequence(plan: &Plan, in_force: &Manifest) -> Vec<Step> {
     let keys = in_force.hsm_keys.iter();
     steps.extend(keys.map(|key| destroy(in_force, &key.key_label, &key.hsm)));
     steps
+}
+
+/// Whether a holder comes to the keyboard for this step.
+pub(super) fn is_of_a_holder(step: &Step) -> bool {
+    [consent(BLANK).name, SHARE].contains(&step.name)
 }
 
 pub(super) fn proposal(plan: &Plan, set_id: impl Display, epoch: impl Display) -> Step {
@@ -45,7 +52,7 @@ pub(super) fn share(plan: &Plan, set: SetKind, index: ShareIndex, name: impl Dis
     );
     let line =
         format!("{of}share {index} of {n} written, read back and opened; {name} confirmed it");
-    Step::new("share", line)
+    Step::new(SHARE, line)
 }
 
 pub(super) fn waiver(index: ShareIndex, name: &Name, signers: usize) -> Step {

@@ -155,7 +155,7 @@ pub(super) fn announce(
 
 /// A label such as "unlock share 2 of bob", if the file is a copy of a dealt share.
 fn whose(manifest: &Manifest, file: &Path) -> Option<String> {
-    let name = paper::copy_of(file.file_name()?.to_str()?)?;
+    let name = paper::place_of(file)?;
     let (kind, set) = manifest
         .sets()
         .find(|(_, set)| set.set_id() == name.set_id)?;

@@ -18,6 +18,7 @@ use quorum::{CheckValue, HsmKey, ManifestSignature, Timestamp};
 use super::*;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{self, OpenedShare};
+use crate::terminal::Agreed;
 use crate::testing::{Dealt, node_key, node_sign};
 use crate::unlock::{Answerable, Question, Seen};
 
@@ -134,10 +135,13 @@ impl Room {
             share: &share,
         })
         .unwrap();
-        let envelope = answerable.answer().unwrap();
+        let envelope = answerable.seal(self.old.holders[at].signing_key()).unwrap();
         (
             envelope,
-            self.reviewed().sign(&self.old.holders[at]).unwrap(),
+            self.reviewed()
+                .agreed(&self.old.holders[at])
+                .sign_successor()
+                .unwrap(),
         )
     }
 
@@ -160,7 +164,8 @@ impl Room {
     pub(crate) fn confirmation_of(&self, number: u8) -> Confirmation {
         let holder = &self.new[usize::from(number) - 1];
         self.reviewed()
-            .confirm(holder, &self.new_share(number))
+            .agreed(holder)
+            .confirm(&self.new_share(number))
             .unwrap()
     }
 
@@ -168,7 +173,20 @@ impl Room {
         let reviewed = self.reviewed();
         let absent = &reviewed.manifest().unlock.roster()[usize::from(absent) - 1];
         let signer = &self.old.holders[usize::from(signer) - 1];
-        reviewed.waive(signer, absent).unwrap()
+        reviewed.agreed(signer).waive(absent).unwrap()
+    }
+}
+
+impl Reviewed<'_> {
+    /// This holder's agreement to the proposal, without a turn.
+    pub(crate) fn agreed<'a>(&'a self, holder: &'a HolderSecrets) -> Agreed<'a, Self> {
+        Agreed::assumed(holder, self)
+    }
+}
+
+impl AsRef<Self> for Reviewed<'_> {
+    fn as_ref(&self) -> &Self {
+        self
     }
 }
 

@@ -219,7 +219,8 @@ fn a_share_that_is_not_the_own_new_one_is_not_confirmed() {
     let room = Room::new((2, 3), (2, 3));
     let error = room
         .reviewed()
-        .confirm(&room.new[0], &room.new_share(2))
+        .agreed(&room.new[0])
+        .confirm(&room.new_share(2))
         .unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -229,7 +230,11 @@ fn a_share_that_is_not_the_own_new_one_is_not_confirmed() {
     let path = room.directory.path().join("other.share");
     std::fs::write(&path, &other.sealed_shares().unwrap()[0]).unwrap();
     let foreign = open_share(&path, &room.new[0]);
-    let error = room.reviewed().confirm(&room.new[0], &foreign).unwrap_err();
+    let error = room
+        .reviewed()
+        .agreed(&room.new[0])
+        .confirm(&foreign)
+        .unwrap_err();
     assert!(error.to_string().ends_with("its set differs"), "{error}");
 }
 
@@ -255,11 +260,14 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
         assert_eq!(sealed.len(), 3);
         let word = |(at, key): (usize, &HolderSecrets)| {
             let share = crate::keys::sharefile::open_text(sealed[at + 1].2, "share", key).unwrap();
-            reviewed.confirm_domain(key, &share).unwrap()
+            reviewed.agreed(key).confirm_domain(&share).unwrap()
         };
         // A share of one set does not pass for a share of the other.
         let unlock = crate::keys::sharefile::open_text(sealed[0].2, "share", &room.new[0]).unwrap();
-        let error = reviewed.confirm_domain(&people[0], &unlock).unwrap_err();
+        let error = reviewed
+            .agreed(&people[0])
+            .confirm_domain(&unlock)
+            .unwrap_err();
         assert!(error.to_string().ends_with("its set differs"), "{error}");
         people.iter().enumerate().map(word).collect()
     };

@@ -17,7 +17,7 @@ use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
 use crate::cli::share_args::{Given, ShareArgs};
 use crate::join::answer::Signer;
 use crate::keys::HolderSecrets;
-use crate::terminal::{Needed, console, screens};
+use crate::terminal::{Echo, Needed, Turn, console, screens};
 use crate::unlock::answering::{Answering, Outbox};
 use crate::unlock::asking::{read_text, tell};
 use crate::unlock::command::{Asker, Giver};
@@ -251,9 +251,9 @@ impl AnswerArgs {
         )?)
     }
 
-    /// Whether to prompt. Passing a passphrase file answers all questions.
-    fn asks(&self) -> bool {
-        self.passphrase_file.is_none() && console::can_ask()
+    /// How the holder agrees. Standard output may carry the answer.
+    fn turn(&self) -> Turn {
+        self.given().turn(Echo::Stderr)
     }
 
     fn giver<'a>(
@@ -277,7 +277,7 @@ impl AnswerArgs {
             key,
             key_file: &self.holder_key,
             seen: self.seen.as_deref(),
-            asks: self.asks(),
+            turn: self.turn(),
         }
     }
 

@@ -19,7 +19,7 @@ use crate::cli::share_args::ShareArgs;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{OpenedShare, Unsealed};
 use crate::terminal::console::{self, Quiet};
-use crate::terminal::{AskError, PrompterError, print_json, screens};
+use crate::terminal::{AskError, PrompterError, Turn, print_json, screens};
 use crate::unlock::answering::Outbox;
 use crate::unlock::asking::{read_text, tell, tell_lines};
 use crate::unlock::{Asked, Seen, SeenFile, recognise};
@@ -104,7 +104,7 @@ impl<'a> Visit<'a> {
         if waiting.is_empty() {
             return Ok(());
         }
-        let _quiet = args.asks().then(Quiet::begin);
+        let _quiet = (args.turn() == Turn::AtTerminal).then(Quiet::begin);
         let key = args.open_key()?;
         let shares = self.open_shares(&key, &waiting)?;
         for one in &waiting {

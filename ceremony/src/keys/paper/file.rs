@@ -22,6 +22,12 @@ pub fn copy_of(file_name: &str) -> Option<ShareFileName> {
     }
 }
 
+/// Like [`copy_of`], for the path of a share file or page.
+#[must_use]
+pub fn place_of(path: &Path) -> Option<ShareFileName> {
+    copy_of(path.file_name()?.to_str()?)
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageFiles {
     /// `LABEL-SETID-EPOCH-INDEX-COPY.paper.txt`

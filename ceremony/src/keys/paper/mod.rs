@@ -37,7 +37,7 @@ use super::sharefile::{OpenedShare, UnderPin, Unsealed};
 use crate::words;
 
 pub use error::PaperError;
-pub use file::{PAGE_ENDINGS, PageFiles, copy_of, read};
+pub use file::{PAGE_ENDINGS, PageFiles, copy_of, place_of, read};
 pub use page::{html, text};
 
 const INFO: &[u8] = b"dta share paper v1";

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::HolderSecrets;
 use ceremony::keys::sharefile::{self, OpenedShare};
-use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
+use ceremony::terminal::{Echo, KeysAtHand, Turn};
 use ceremony::unlock::{Question, Seen, examine};
 use control::approval::Approved;
 use control::operator::{Answer, Op};
@@ -221,7 +221,9 @@ impl Site {
             holder: &self.holder,
             share: &self.share,
         };
-        let envelope = examine(question).unwrap().answer().unwrap();
+        let answerable = examine(question).unwrap();
+        let agreed = Turn::Scripted(Echo::Nowhere).take(question.holder, &answerable);
+        let envelope = agreed.unwrap().give_share().unwrap();
         perform(Op::ShareSubmit {
             session: Box::new(opened.session),
             envelope,

@@ -1,0 +1,170 @@
+//! What admin holders see before they give a share or sign.
+
+use control::holder::HolderPublic;
+use control::plan::Plan;
+use quorum::{AdminRecord, AdminSignature, Name, NotAHolder, SetDescription, confirm_admin_share};
+
+use crate::terminal::console::wrapped;
+use crate::terminal::{Agreed, Matter, screens};
+
+/// One use of the SO PIN, and the record of the set that holds the next SO PIN.
+pub(super) struct Renewal<'a> {
+    pub(super) authority: &'a Name,
+    /// Whether the first HSM gets a new user PIN.
+    pub(super) resets_user_pin: bool,
+    /// The set that holds the SO PIN now.
+    pub(super) current: &'a SetDescription,
+    pub(super) record: AdminRecord,
+    pub(super) left_behind: &'a [String],
+    pub(super) plan: Option<&'a Plan>,
+}
+
+/// A renewal, as it is put to a current holder who brings a share.
+pub(super) struct Authorising<'a>(pub(super) &'a Renewal<'a>);
+
+/// The end of an interrupted change, for which the holders of a set give their shares and sign nothing.
+pub(super) struct Finishing<'a> {
+    pub(super) authority: &'a Name,
+    pub(super) asked: &'a SetDescription,
+    pub(super) newest: &'a SetDescription,
+    /// The serial numbers of the HSMs.
+    pub(super) hsms: Vec<String>,
+}
+
+impl Renewal<'_> {
+    /// Whether this holder takes a share of the new set today.
+    pub(super) fn is_for(&self, holder: &HolderPublic) -> bool {
+        let own = self.record.set.holder_by_key(&holder.sign_key);
+        own.is_some_and(|own| !self.record.waived.contains(&own.index))
+    }
+}
+
+impl Matter for Renewal<'_> {
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        let AdminRecord {
+            set, hsms, waived, ..
+        } = &self.record;
+        let serials: Vec<_> = hsms.iter().map(Name::as_str).collect();
+        let what = match serials.first().filter(|_| self.resets_user_pin) {
+            Some(first) => format!("a new user PIN on HSM {first}, and a new admin set"),
+            None => "a new admin set".to_owned(),
+        };
+        let mut lines = wrapped(
+            "",
+            &format!("{} uses its SO PIN for: {what}", self.authority),
+        );
+        lines.extend(wrapped("  HSM       ", &serials.join(", ")));
+        lines.push(format!("  record    {}", self.record.hash()));
+        lines.extend(holders_of(set, holder));
+        let old = self.current.roster().iter();
+        let leaving = old.filter(|old| set.holder_by_key(&old.sign_key).is_none());
+        let mut notes: Vec<_> = leaving
+            .map(|old| format!("The key of {} leaves the set.", old.name))
+            .collect();
+        notes.extend(screens::new_recipients(self.current.roster(), set.roster()));
+        if set.threshold() != self.current.threshold() {
+            notes.push(format!("Until now it was {}.", self.current.threshold()));
+        }
+        let absent = waived.iter().filter_map(|index| set.holder(*index));
+        notes.extend(absent.map(|absent| {
+            format!(
+                "{} is absent, and gets a share without confirming it.",
+                absent.name
+            )
+        }));
+        notes.extend(
+            self.left_behind
+                .iter()
+                .map(|serial| format!("HSM {serial} keeps the old SO PIN.")),
+        );
+        if let Some(plan) = self.plan {
+            lines.extend(screens::hash_lines("plan     ", plan.hash.as_bytes()));
+        }
+        lines.extend(screens::note_lines(&notes));
+        let own = set
+            .holder_by_key(&holder.sign_key)
+            .filter(|_| self.is_for(holder));
+        lines.extend(
+            own.map(|own| format!("You take new admin share {} and confirm it.", own.index)),
+        );
+        lines
+    }
+}
+
+impl Matter for Authorising<'_> {
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        let Renewal { current, .. } = self.0;
+        let mut lines = vec![format!(
+            "Any {} holders of admin set {} hold the SO PIN now:",
+            current.threshold(),
+            current.epoch()
+        )];
+        lines.extend(screens::roster_lines(current.roster(), holder));
+        lines.extend(self.0.lines(holder));
+        lines.push("You give your old share and sign this record.".to_owned());
+        lines
+    }
+}
+
+impl Matter for Finishing<'_> {
+    fn question(&self) -> &'static str {
+        "Give your share?"
+    }
+
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        let what = format!(
+            "{} uses its SO PIN to finish a change of the admin set",
+            self.authority
+        );
+        let mut lines = wrapped("", &what);
+        lines.extend(wrapped("  HSM       ", &self.hsms.join(", ")));
+        lines.extend(holders_of(self.newest, holder));
+        lines.push(format!(
+            "You give your share of admin set {}, and sign nothing.",
+            self.asked.epoch()
+        ));
+        lines
+    }
+}
+
+impl<'a> AsRef<Renewal<'a>> for Renewal<'a> {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
+impl<'a> AsRef<Renewal<'a>> for Authorising<'a> {
+    fn as_ref(&self) -> &Renewal<'a> {
+        self.0
+    }
+}
+
+impl Agreed<'_, Authorising<'_>> {
+    /// Signs the record as a holder of the current set.
+    pub(super) fn sign_record(&self) -> Result<AdminSignature, NotAHolder> {
+        let Renewal {
+            record, current, ..
+        } = self.matter().0;
+        record.sign(current, self.signing_key())
+    }
+}
+
+impl<M> Agreed<'_, M> {
+    /// Confirms the holder's share of the record's set.
+    pub(super) fn confirm_admin_share<'a>(&self) -> Result<AdminSignature, NotAHolder>
+    where
+        M: AsRef<Renewal<'a>>,
+    {
+        let record = &self.matter().as_ref().record;
+        confirm_admin_share(&record.authority, &record.set, self.signing_key())
+    }
+}
+
+fn holders_of(set: &SetDescription, reader: &HolderPublic) -> Vec<String> {
+    let (number, threshold) = (set.epoch(), set.threshold());
+    let mut lines = vec![format!(
+        "Any {threshold} holders of admin set {number} then hold the SO PIN:"
+    )];
+    lines.extend(screens::roster_lines(set.roster(), reader));
+    lines
+}

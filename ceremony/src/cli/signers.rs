@@ -1,0 +1,64 @@
+//! The holders who sign for a split or a change of HSMs at the operator's terminal. Each needs a key, but no share.
+
+use std::path::Path;
+
+use base::Result;
+use control::operator::AcceptedShare;
+use quorum::{HolderKey, SetDescription};
+
+use super::share_args::{Arrival, Arrivals};
+use crate::keys::HolderSecrets;
+use crate::terminal::console::Quiet;
+use crate::terminal::forgive_no;
+use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
+
+/// Gives each holder on the command line a turn, in which they do what `sign` does. A "no" ends the command.
+pub(crate) fn in_order(
+    mut arrivals: Arrivals<'_>,
+    mut sign: impl FnMut(&Path, &HolderSecrets) -> Result,
+) -> Result {
+    let mut keyboard = Keyboard::default();
+    while let Some(Arrival { key_file, key, .. }) = arrivals.next(&mut keyboard)? {
+        sign(&key_file, &key)?;
+    }
+    Ok(())
+}
+
+/// Calls holders of `set` to the keyboard until M have signed for `what`, with those who had `signed` before. After a
+/// "no", another holder may come.
+///
+/// If the request `stays_open` for remote holders, an empty answer says that nobody else is here.
+pub(crate) fn call(
+    (set, signed): (&SetDescription, &[AcceptedShare]),
+    (what, stays_open): (&str, bool),
+    mut sign: impl FnMut(&Path, &HolderSecrets) -> Result,
+) -> Result {
+    let _quiet = Quiet::begin();
+    let mut keyboard = Keyboard::default();
+    let mut signed: Vec<u8> = signed.iter().map(|signed| signed.index).collect();
+    let need = usize::from(set.threshold().m());
+    let index_of = |key: &HolderKey| set.holder_by_key(key).map(|holder| holder.index.get());
+    let prompt = if stays_open {
+        "Key file (Enter: not here): "
+    } else {
+        "Key file: "
+    };
+    while signed.len() < need {
+        let number = signed.len() + 1;
+        keyboard.call(&format!(
+            "Signature {number} of the {need} needed for {what}. A current holder, please."
+        ))?;
+        let fits = |key: &HolderKey| index_of(key).is_some_and(|index| !signed.contains(&index));
+        match ask_for_key_that(prompt, fits, "that holder is not expected now")? {
+            Some((key_file, key)) => {
+                keyboard.take();
+                if forgive_no(&key, sign(&key_file, &key))?.is_some() {
+                    signed.extend(index_of(&key.public().sign_key));
+                }
+            }
+            None if stays_open => break,
+            None => {}
+        }
+    }
+    Ok(())
+}
