@@ -10,6 +10,7 @@ mod reshare;
 mod reshare_domain;
 mod reshare_slips;
 mod slips;
+mod turns;
 mod unlock;
 mod widths;
 

@@ -1,0 +1,630 @@
+//! Every ceremony that holders or approvers attend, at a real terminal, in the life of one D-TA.
+//!
+//! Each person sees what is asked, agrees, and signs, before the next one comes. The first person says no at first. Every
+//! set needs all its holders, so a ceremony that counted that "no" would end without asking that person again.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use hsm::harness::SoftHsm;
+
+use super::*;
+use crate::common::customer::Customer;
+use crate::reshare_two_hsms::started_hsm;
+
+/// The commands that take a holder's key for no ceremony of their own.
+const NO_CEREMONIES: [&str; 5] = [
+    // It runs `dta ceremony run` and `dta unlock`.
+    "found",
+    // A holder's own files. They sign nothing for anybody else.
+    "holder duplicate",
+    "holder forget-log",
+    "holder inspect",
+    "holder passphrase",
+];
+
+const LEAVE: &str = "leave the keyboard. ";
+const PASSPHRASE_FOR: &str = "Passphrase for ";
+const QUESTION: &str = "[y/N] ";
+const PRACTISED_SHARE: &str = "[your first copy]: ";
+/// Every prompt, by its beginning or its end.
+const PROMPTS: [&str; 9] = [
+    LEAVE,
+    PASSPHRASE_FOR,
+    QUESTION,
+    PRACTISED_SHARE,
+    "Key file",
+    "Share file, or paper:",
+    "no more holders): ",
+    "[file]: ",
+    "\nPIN: ",
+];
+
+/// One ceremony.
+struct Case<'a> {
+    /// The arguments of `dta`. `{alice}` stands for her share in `out`.
+    line: &'a str,
+    /// The types that implement `Matter` for it.
+    matters: &'a [&'a str],
+    /// Who attends, in the order in which they are called.
+    people: &'a [&'a str],
+    /// What each of them must have seen before the question.
+    sees: &'a [&'a str],
+}
+
+/// A D-TA with the unlock holders alice and bob, the admin holders ann and bea, the domain holders bea and fred, and the
+/// approvers xena and yves. Dave joins in a reshare.
+struct Room {
+    dta: Dta,
+    /// The token on which the D-TA is recovered.
+    spare: SoftHsm,
+    commands: BTreeSet<String>,
+    matters: BTreeSet<String>,
+}
+
+/// How far the people of one ceremony are.
+#[derive(Default)]
+struct Turns<'a> {
+    has_declined: bool,
+    agreed: Vec<&'a str>,
+}
+
+#[test]
+fn in_every_ceremony_each_holder_sees_agrees_and_signs_in_one_turn_and_a_no_signs_nothing() {
+    let mut room = Room::planned();
+    room.found();
+    room.unlock_and_drill();
+    room.split_and_order();
+    room.change_hsms();
+    room.reshare();
+    room.use_the_so_pin();
+    room.recover();
+
+    let known = room
+        .commands
+        .iter()
+        .map(String::as_str)
+        .chain(NO_CEREMONIES);
+    let known: BTreeSet<_> = known
+        .map(|command| format!("dta-{}", command.replace(' ', "-")))
+        .collect();
+    let unknown: Vec<_> = room
+        .commands_with_keys()
+        .difference(&known)
+        .cloned()
+        .collect();
+    assert!(
+        unknown.is_empty(),
+        "give these commands a case: {unknown:?}"
+    );
+    assert_eq!(
+        matters_in_the_source(),
+        room.matters,
+        "give each matter a case"
+    );
+}
+
+impl Room {
+    fn planned() -> Self {
+        let dta = Dta::before_the_ceremony("east", 1, 1);
+        dta.sh(r#"
+            for name in alice bob ann bea fred xena yves dave; do dta holder new $name --passphrase-file passphrase; done
+            dta ceremony plan --authority east --hsm-config $HSM --m 2 --holder-pub alice.holder.pub --holder-pub bob.holder.pub \
+              --admin-m 2 --admin-pub ann.holder.pub --admin-pub bea.holder.pub \
+              --domain-m 2 --domain-pub dave.holder.pub --domain-pub fred.holder.pub \
+              --approver-pub xena.holder.pub --approver-pub yves.holder.pub > plan.toml"#)
+        .ok();
+        // The command writes no plan in which somebody holds two shares, so Bea takes Dave's place by hand.
+        let public = |name: &str| {
+            control::holder::HolderPublic::parse(
+                &std::fs::read(dta.path(&format!("{name}.holder.pub"))).unwrap(),
+            )
+            .unwrap()
+        };
+        let (dave, bea) = (public("dave"), public("bea"));
+        let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
+        let plan = plan
+            .replace("\"dave\"", "\"bea\"")
+            .replace(&dave.sign_key.to_string(), &bea.sign_key.to_string())
+            .replace(&dave.recipient.to_string(), &bea.recipient.to_string())
+            .replacen(
+                "plan = 1\n",
+                "plan = 1\nsome_hold_two = \"some people hold shares of two sets\"\n",
+                1,
+            );
+        std::fs::write(dta.path("plan.toml"), plan).unwrap();
+        Self {
+            dta,
+            spare: SoftHsm::new().unwrap(),
+            commands: BTreeSet::new(),
+            matters: BTreeSet::new(),
+        }
+    }
+
+    fn found(&mut self) {
+        self.attend(Case {
+            line: "ceremony approve plan.toml --holder-key xena.holder --json",
+            matters: &["Approving"],
+            people: &["xena"],
+            sees: &[
+                "east: 2 of 2 holders unlock",
+                "are sealed to",
+                "age1",
+                "sha256",
+            ],
+        });
+        self.dta.sh("dta ceremony approve plan.toml --holder-key yves.holder --passphrase-file passphrase").ok();
+        let (hsm, so_pin) = (self.dta.hsm.config_path(), self.dta.hsm.so_pin_path());
+        let (hsm, so_pin) = (hsm.display(), so_pin.display());
+        let run = format!(
+            "ceremony run plan.toml --approval . --state-dir state --hsm-config {hsm} --out out --so-pin-file {so_pin}"
+        );
+        for line in ["ceremony rehearse plan.toml", &run] {
+            self.attend(Case {
+                line,
+                matters: &["Offer"],
+                people: &["alice", "bob", "ann", "bea", "fred"],
+                sees: &[
+                    "east is founded with this manifest",
+                    "2 of xena, yves",
+                    "You take",
+                ],
+            });
+        }
+        self.dta.start();
+    }
+
+    fn unlock_and_drill(&mut self) {
+        self.attend(Case {
+            line: "unlock --share {alice} --holder-key alice.holder --no-wait",
+            matters: &["Answerable"],
+            people: &["alice"],
+            sees: &["east asks for: unlock"],
+        });
+        self.dta.sh("dta session request --out unlock.txt").ok();
+        self.attend(Case {
+            line: "answer unlock.txt --purpose unlock --share {bob} --holder-key bob.holder --out bob.txt",
+            matters: &["Answerable"],
+            people: &["bob"],
+            sees: &["east asks for: unlock"],
+        });
+        self.dta
+            .sh("dta session submit bob.txt; dta backup --out one.backup")
+            .ok();
+        self.attend(Case {
+            line: "ceremony drill --backup one.backup --share {bob} --share {alice} --holder-key alice.holder --holder-key bob.holder",
+            matters: &["Answerable"],
+            people: &["alice", "bob"],
+            sees: &["east asks for: drill"],
+        });
+        self.attend(Case {
+            line: "ceremony drill --domain --backup one.backup --out report.json",
+            matters: &["Claim"],
+            people: &["bea", "fred"],
+            sees: &["A drill of the domain set of east", "sign a report"],
+        });
+        self.dta.sh("dta ceremony drill --record report.json").ok();
+    }
+
+    fn split_and_order(&mut self) {
+        self.dta.wait_for_the_proxy();
+        let mut west = Dta::found("west", 1, 1);
+        west.start();
+        west.unlock(&[1]);
+        let acme = Customer::of(&[&self.dta, &west], "acme");
+        let words = acme.order_split(&["--new"]);
+        acme.join(&self.dta, &[&self.dta, &west], &words, &[]).ok();
+        self.dta
+            .sh("dta customer join acme --request --out split.txt")
+            .ok();
+        for (line, people) in [
+            (
+                "answer split.txt --purpose split --holder-key bob.holder --out bob-split.txt",
+                &["bob"][..],
+            ),
+            ("customer join acme", &["alice", "bob"]),
+        ] {
+            self.attend(Case {
+                line,
+                matters: &["Dealing"],
+                people,
+                sees: &["east asks for: split", "any 2 of these 2 parties", &words],
+            });
+        }
+        self.dta.sh("dta customer join acme --abort").ok();
+
+        let next = Customer::of(&[], "next");
+        let order = acme.sign_key(&self.dta, &next.arg("customer.pub"), &[]);
+        self.dta
+            .sh(&format!(
+                "head -n 11 {order} > acme.key-order; mkdir orders"
+            ))
+            .ok();
+        self.attend(Case {
+            line: "ceremony approve acme.key-order --of plan.toml --holder-key xena.holder --out orders",
+            matters: &["Approving"],
+            people: &["xena"],
+            sees: &["customer acme", &next.key.verifying_key().keyid()],
+        });
+    }
+
+    fn change_hsms(&mut self) {
+        let second = started_hsm();
+        let socket = second.socket().display().to_string();
+        self.dta
+            .sh(&format!(
+                "dta hsm plan --add --hsm-socket {socket} > add.toml"
+            ))
+            .ok();
+        self.attend(Case {
+            line: &format!("hsm add add.toml --hsm-socket {socket} --out added"),
+            matters: &["Proposed"],
+            people: &["alice", "bob"],
+            sees: &["east asks for: hsm-add", "comes: HSM"],
+        });
+        let serial = self.dta.hsms()[1]["serial"].clone();
+        self.dta.sh(&format!(
+            "dta hsm plan --remove {serial} > remove.toml; dta hsm remove remove.toml --open --hsm-socket {socket}
+             dta hsm remove --request --out hsm.txt"
+        )).ok();
+        for (line, people) in [
+            (
+                "answer hsm.txt --purpose hsm-remove --plan remove.toml --holder-key bob.holder --out bob-hsm.txt",
+                &["bob"][..],
+            ),
+            (
+                "hsm remove remove.toml --out removed --holder-key alice.holder --holder-key bob.holder",
+                &["alice", "bob"],
+            ),
+        ] {
+            self.attend(Case {
+                line,
+                matters: &["Proposed"],
+                people,
+                sees: &["goes: HSM", "are then destroyed"],
+            });
+        }
+        assert_eq!(self.dta.hsms().len(), 1);
+    }
+
+    fn reshare(&mut self) {
+        self.dta.sh(r#"
+            dta ceremony plan --authority east --hsm-config $HSM --m 2 --succeeds $(dta ceremony reshare --hash) \
+              --holder-pub alice.holder.pub --holder-pub dave.holder.pub > reshare.toml
+            dta ceremony reshare reshare.toml --open; dta ceremony reshare --request --out reshare.txt
+            dta ceremony reshare --abort"#)
+        .ok();
+        for (line, people) in [
+            (
+                "answer reshare.txt --purpose reshare --plan reshare.toml --share {alice} --holder-key alice.holder --dir far --out far.txt",
+                &["alice"][..],
+            ),
+            (
+                "ceremony reshare reshare.toml --out reshared",
+                &["alice", "bob", "dave"],
+            ),
+        ] {
+            self.attend(Case {
+                line,
+                matters: &["Part"],
+                people,
+                sees: &["east asks for: reshare", "joining: dave; leaving: bob"],
+            });
+        }
+        assert_eq!(self.dta.status()["set"]["epoch"], 2);
+    }
+
+    fn use_the_so_pin(&mut self) {
+        (self.dta.proxy, self.dta.authority) = (None, None);
+        self.dta.hsm.stop();
+        let machine = format!(
+            "--state-dir state --hsm-config {}",
+            self.dta.hsm.config_path().display()
+        );
+        self.dta.sh(&format!(
+            "dta ceremony plan --authority east --hsm-config $HSM --m 1 --holder-pub alice.holder.pub --admin-m 2 \
+               --admin-pub ann.holder.pub --admin-pub bob.holder.pub \
+               --follows $(dta ceremony admin status {machine} | awk -F '[ ,]' 'NR == 1 {{ print $3 }}') > renew.toml"
+        )).ok();
+        self.attend(Case {
+            line: &format!("ceremony admin renew {machine} --plan renew.toml --out admin-2"),
+            matters: &["Authorising", "Renewal"],
+            people: &["ann", "bea", "bob"],
+            sees: &[
+                "east uses its SO PIN for: a new admin set",
+                "bea leaves the set",
+            ],
+        });
+        let [ann, bob] = ["ann", "bob"].map(|name| self.share("admin-2", &format!("admin-{name}")));
+        self.attend(Case {
+            line: &format!(
+                "ceremony admin reset-pin {machine} --user-pin-out new-pin --out admin-3 --share {ann} --share {bob} \
+                 --holder-key ann.holder --holder-key bob.holder"
+            ),
+            matters: &["Authorising"],
+            people: &["ann", "bob"],
+            sees: &["a new user PIN on HSM", "sign this record"],
+        });
+    }
+
+    /// Recovers the D-TA as it was founded, and hands the new token's SO PIN to the first admin set.
+    fn recover(&mut self) {
+        let (hsm, so_pin) = (self.spare.config_path(), self.spare.so_pin_path());
+        let (hsm, so_pin) = (hsm.display(), so_pin.display());
+        let (name, value) = self.spare.environment();
+        self.dta.sh(&format!(
+            "{}={} dta ceremony plan --authority east --hsm-config {hsm} --m 1 --holder-pub dave.holder.pub \
+               --succeeds out/manifest.json > recover.toml",
+            name.display(),
+            value.display()
+        )).ok();
+        let machine = format!("--state-dir recovered/state --hsm-config {hsm}");
+        self.attend(Case {
+            line: &format!("ceremony recover recover.toml --backup one.backup --without-pins {machine} --out recovery"),
+            matters: &["Authorisation", "Offer"],
+            people: &["bea", "fred", "dave"],
+            sees: &["east is recovered with this manifest", "joining: dave; leaving: alice, bob"],
+        });
+        self.attend(Case {
+            line: &format!("ceremony admin finish {machine} --so-pin-file {so_pin}"),
+            matters: &["Finishing"],
+            people: &["ann", "bea"],
+            sees: &["to finish a change of the admin set"],
+        });
+    }
+
+    /// Takes the people through a ceremony. If the first "no" ends the command, they begin again.
+    fn attend(&mut self, case: Case<'_>) {
+        let mut turns = Turns::default();
+        let mut ran = self.run(&case, &mut turns);
+        if ran.code == 4 && turns.has_declined && turns.agreed.is_empty() {
+            assert!(ran.stdout.contains("you did not agree"), "{}", ran.stdout);
+            ran = self.run(&case, &mut turns);
+        }
+        assert_eq!(ran.code, 0, "{}: {}", case.line, ran.stdout);
+        turns.agreed.sort_unstable();
+        let everybody = Vec::from_iter(BTreeSet::from_iter(case.people.iter().copied()));
+        assert_eq!(turns.agreed, everybody, "{}: {}", case.line, ran.stdout);
+
+        let words = case
+            .line
+            .split(' ')
+            .take_while(|word| !word.contains('.') && !word.starts_with('-') && *word != "acme");
+        self.commands.insert(Vec::from_iter(words).join(" "));
+        self.matters
+            .extend(case.matters.iter().map(|matter| (*matter).to_owned()));
+    }
+
+    /// Runs the command once. Everybody does as the screen says, and so leaves when told to.
+    fn run<'a>(&self, case: &Case<'a>, turns: &mut Turns<'a>) -> Ran {
+        let mut terminal = self.start(case.line);
+        let is_rehearsal = case.line.contains("rehearse");
+        // Who has typed a passphrase and has not been asked yet, and the traces from before that passphrase.
+        let mut unasked: Option<(&str, Traces)> = None;
+        // Who has said no since the last prompt.
+        let mut declined: Option<(&str, Traces)> = None;
+        // Whether somebody has answered the question, and has not left yet.
+        let mut is_taken = false;
+        loop {
+            let prompt = terminal.expect_any(&PROMPTS);
+            let context = format!("{}:\n{}", case.line, terminal.screen());
+            if let Some((name, before)) = declined.take() {
+                self.assert_no_new_traces(name, &before, &context);
+            }
+            let Some((prompt, shown)) = prompt else {
+                assert!(
+                    unasked.is_none(),
+                    "a key was opened, and its holder not asked; {context}"
+                );
+                return terminal.end();
+            };
+            let next = || {
+                let waiting = case
+                    .people
+                    .iter()
+                    .copied()
+                    .filter(|name| !turns.agreed.contains(name));
+                let is_called = |name: &&str| shown.contains(&format!("{name}'s turn"));
+                waiting
+                    .clone()
+                    .find(is_called)
+                    .or(waiting.clone().next())
+                    .unwrap_or_else(|| panic!("a second turn; {context}"))
+            };
+            let answer = match prompt {
+                "Key file" => match terminal.expect_any(&[": "]) {
+                    Some((_, offered)) if offered.contains('[') => String::new(),
+                    _ => format!("{}.holder", next()),
+                },
+                "Share file, or paper:" => {
+                    self.share("out", &format!("unlock-{}", unasked.as_ref().unwrap().0))
+                }
+                "no more holders): " => {
+                    let set = if shown.contains("domain set") {
+                        "domain"
+                    } else {
+                        "admin"
+                    };
+                    let label = format!("{set}-{}", next());
+                    let named = case.line.split(' ').find(|word| word.contains(&label));
+                    named.map_or_else(|| self.share("out", &label), str::to_owned)
+                }
+                PASSPHRASE_FOR => {
+                    assert!(
+                        unasked.is_none() && !is_taken,
+                        "a second key is opened in one turn; {context}"
+                    );
+                    let (_, file) = terminal.expect_any(&[".holder: "]).unwrap();
+                    let name = *case.people.iter().find(|name| **name == file).unwrap();
+                    unasked = Some((name, self.traces(name)));
+                    if is_rehearsal {
+                        "rehearsal"
+                    } else {
+                        PASSPHRASE
+                    }
+                    .to_owned()
+                }
+                QUESTION => match unasked.take() {
+                    Some((name, before)) => {
+                        assert_seen(case, name, &shown);
+                        self.assert_no_new_traces(name, &before, &context);
+                        is_taken = true;
+                        if std::mem::replace(&mut turns.has_declined, true) {
+                            turns.agreed.push(name);
+                            "y".to_owned()
+                        } else {
+                            declined = Some((name, before));
+                            "n".to_owned()
+                        }
+                    }
+                    None => {
+                        assert!(shown.contains(" here"), "a question for nobody; {context}");
+                        "y".to_owned()
+                    }
+                },
+                // The drill of a rehearsal opens throw-away shares, and signs nothing.
+                PRACTISED_SHARE => {
+                    terminal.type_line("").expect(PASSPHRASE_FOR);
+                    "rehearsal".to_owned()
+                }
+                _ => {
+                    assert!(
+                        unasked.is_none(),
+                        "a holder goes on without being asked; {context}"
+                    );
+                    is_taken &= prompt != LEAVE;
+                    String::new()
+                }
+            };
+            terminal.type_line(&answer);
+        }
+    }
+
+    fn start(&self, line: &str) -> Pty {
+        let argument = |word: &str| match word.strip_prefix('{') {
+            Some(name) => self.share("out", &format!("unlock-{}", name.trim_end_matches('}'))),
+            None => word.to_owned(),
+        };
+        let arguments: Vec<_> = line.split(' ').map(argument).collect();
+        let is_on_spare = line.contains("recovered/state");
+        let (name, value) = if is_on_spare {
+            &self.spare
+        } else {
+            &self.dta.hsm
+        }
+        .environment();
+        let socket = self.dta.arg("operator.sock");
+        let environment = [
+            (name.to_str().unwrap(), value.to_str().unwrap()),
+            ("DTA_SOCKET", &socket),
+        ];
+        self.dta
+            .on_terminal_with("vt100", &crate::admin::words(&arguments), &environment)
+    }
+
+    /// The share in `directory` whose name has this set and holder, as in `unlock-alice`.
+    fn share(&self, directory: &str, label: &str) -> String {
+        let files = files_in(&self.dta.path(directory));
+        let mut names = files
+            .iter()
+            .map(|file| file.file_name().unwrap().to_str().unwrap());
+        format!(
+            "{directory}/{}",
+            names.find(|name| name.contains(label)).unwrap()
+        )
+    }
+
+    fn traces(&self, holder: &str) -> Traces {
+        let mut files = files_in(&self.dta.path(""));
+        files.retain(|file| {
+            !file.starts_with(self.dta.path("state")) && !file.starts_with(self.dta.path("anchor"))
+        });
+        let entries = match self.dta.authority {
+            Some(_) => self.dta.audit_entries(),
+            None => Vec::new(),
+        };
+        let names =
+            |entry: &&serde_json::Value| entry.to_string().contains(&format!("\"{holder}\""));
+        Traces {
+            files,
+            entries: entries.iter().filter(names).count(),
+        }
+    }
+
+    #[track_caller]
+    fn assert_no_new_traces(&self, holder: &str, before: &Traces, context: &str) {
+        let now = self.traces(holder);
+        let new: Vec<_> = now.files.difference(&before.files).collect();
+        assert!(new.is_empty(), "{new:?} without a yes; {context}");
+        assert_eq!(
+            now.entries, before.entries,
+            "the log names {holder} without a yes; {context}"
+        );
+    }
+
+    /// The commands that have the flag `--holder-key`, as their manual pages are called.
+    fn commands_with_keys(&self) -> BTreeSet<String> {
+        let script = r"dta manual --out manual; cd manual/man/man1; grep -lF '\fB\-\-holder\-key' * | sed 's/\.1$//'";
+        self.dta
+            .sh(script)
+            .ok()
+            .lines()
+            .map(str::to_owned)
+            .collect()
+    }
+}
+
+/// What a holder's signature would leave behind: a file, or an entry of the running authority that names the holder.
+struct Traces {
+    files: BTreeSet<PathBuf>,
+    entries: usize,
+}
+
+/// Asserts that these lines, between a person's passphrase and the question, say what is asked, and of whom.
+#[track_caller]
+fn assert_seen(case: &Case<'_>, name: &str, shown: &str) {
+    let flat = Vec::from_iter(shown.split_whitespace()).join(" ");
+    let you = format!("{name} <- you");
+    let is_holder = !case.matters.contains(&"Approving");
+    for part in case.sees.iter().copied().chain(is_holder.then_some(&*you)) {
+        assert!(
+            flat.contains(part),
+            "{}: {name} does not see {part:?} in:\n{shown}",
+            case.line
+        );
+    }
+}
+
+/// The types that implement `Matter`. A holder's key signs only for one of them.
+fn matters_in_the_source() -> BTreeSet<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let files = ["ceremony/src", "src"]
+        .into_iter()
+        .flat_map(|directory| files_in(&root.join(directory)));
+    let texts = Vec::from_iter(files.filter_map(|file| std::fs::read_to_string(file).ok()));
+    let named = texts
+        .iter()
+        .flat_map(|text| text.split("Matter for ").skip(1));
+    named
+        .map(|rest| {
+            rest.chars()
+                .take_while(char::is_ascii_alphanumeric)
+                .collect()
+        })
+        .collect()
+}
+
+fn files_in(directory: &Path) -> BTreeSet<PathBuf> {
+    let paths = directory
+        .read_dir()
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let below = |path: PathBuf| {
+        if path.is_dir() {
+            files_in(&path)
+        } else {
+            [path].into()
+        }
+    };
+    paths.flat_map(below).collect()
+}
