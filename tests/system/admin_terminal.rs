@@ -86,20 +86,23 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
         assert_eq!(settled(&dta), (serial.clone(), 1));
     };
 
-    // If too few of the new holders are here, the SO PIN is not put together.
+    // For absent holders, the shares are written but nobody opens them.
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
     let (plan, out) = (dta.arg("strangers.toml"), dta.arg("admin-2"));
     let flags = ["--plan", &plan, "--out", &out];
     let said = admin(&dta, "renew", &[&flags[..], &words(&people)].concat()).failed(4);
-    assert!(
-        said.starts_with("error: only 0 holders of the new admin set are here; 2 are needed"),
-        "{said}"
+    assert_said(
+        &said,
+        "only 0 holders of the new admin set opened their shares; 2 are needed",
     );
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
 
     // A use for another purpose, aborted when the last new holder is called.
     let reset = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &reset);
+    // While too few of the new holders are here, nobody is asked for a share.
+    call_the_roll(&mut terminal, &["y", "n", "n"]);
+    terminal.expect("error: only 1 holders of the new set are here; 2 are needed");
     call_the_roll(&mut terminal, &["y"; 3]);
     come_with_shares(&mut terminal, &dta, &["ann", "bea"], ("admin-1", true));
     terminal.answer("Press Enter, then leave", "");

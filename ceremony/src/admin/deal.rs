@@ -103,48 +103,45 @@ impl<'a> Deal<'a> {
         prompter: &mut dyn Prompter,
     ) -> Result<(Self, AdminRecord)> {
         let (set, values) = split_anew(chain, plan)?;
-        let (mut seats, mut waived) = (Vec::new(), Vec::new());
-        for ((holder, planned), value) in set.roster().iter().zip(&plan.holders).zip(values) {
-            let seat = Seat {
-                set: SetKind::Admin,
-                index: holder.index,
-                threshold: set.threshold(),
-                holder: planned,
-            };
-            if !prompter.is_here(seat)? {
-                // A page counts only once its holder has read it back.
-                if prompter
-                    .papers_ordered()
-                    .iter()
-                    .any(|copy| copy.holder == planned.name)
-                {
-                    return Err(PrompterError::Absent(planned.name.clone()).into());
-                }
-                waived.push(holder.index);
+        let seat = |(index, holder)| Seat {
+            set: SetKind::Admin,
+            index,
+            threshold: plan.threshold,
+            holder,
+        };
+        let seats: Vec<_> = plan
+            .threshold
+            .indexes()
+            .zip(&plan.holders)
+            .map(seat)
+            .collect();
+        let waived = prompter.absent(&seats)?;
+        for Seat { holder, .. } in seats.iter().filter(|seat| waived.contains(&seat.index)) {
+            // A page counts only once its holder has read it back.
+            if prompter
+                .papers_ordered()
+                .iter()
+                .any(|copy| copy.holder == holder.name)
+            {
+                return Err(PrompterError::Absent(holder.name.clone()).into());
             }
+        }
+        let with_share = |(seat, value): (Seat<'a>, ShareValue)| {
             let share = Share {
                 genesis: chain.authority(),
                 set_id: set.set_id(),
                 epoch: set.epoch(),
                 threshold: set.threshold(),
-                holder: holder.name.clone(),
+                holder: seat.holder.name.to_name(),
                 value,
             };
-            seats.push((seat, share));
-        }
-        let (have, need) = (seats.len() - waived.len(), set.threshold().m());
-        if have < need.into() {
-            let message =
-                format!("only {have} holders of the new admin set are here; {need} are needed");
-            return Err(
-                refused(message).remedy_is("have M holders of the new set bring their keys")
-            );
-        }
+            (seat, share)
+        };
         let deal = Self {
             authority,
             plan,
             out_dir,
-            seats,
+            seats: seats.into_iter().zip(values).map(with_share).collect(),
             collector: Collector::for_set(chain.authority(), (SetKind::Admin, &set), []),
             signatures: Vec::new(),
             confirmations: BTreeMap::new(),
@@ -203,6 +200,15 @@ impl<'a> Deal<'a> {
                 continue;
             }
             stage.done(steps::share(seat.index, n, &seat.holder.name));
+        }
+        if !self.collector.is_complete() {
+            let (have, need) = (self.collector.have(), set.threshold().m());
+            let message = format!(
+                "only {have} holders of the new admin set opened their shares; {need} are needed"
+            );
+            return Err(
+                refused(message).remedy_is("have M holders of the new set bring their keys")
+            );
         }
         Ok(Fresh {
             secret: self.collector.combine().map_err(failed)?,

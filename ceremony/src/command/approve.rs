@@ -65,9 +65,21 @@ pub struct WordsArgs {
     json: bool,
 }
 
+impl ApproveArgs {
+    fn turn(&self) -> Turn {
+        let echo = if self.json {
+            Echo::Nowhere
+        } else {
+            Echo::Stdout
+        };
+        Turn::of(self.passphrase_file.is_some(), echo)
+    }
+}
+
 /// What an approver is asked to sign.
 pub(crate) enum Approving<'a> {
-    Plan(&'a Plan),
+    /// A plan. A script gets its summary, and a person also gets the details.
+    Plan(&'a Plan, Turn),
     Hsms(&'a HsmPlan),
     /// An order for a customer's key, with the paper that has its text.
     Order(&'a KeyOrder, Paper<'a>),
@@ -76,9 +88,13 @@ pub(crate) enum Approving<'a> {
 impl Matter for Approving<'_> {
     fn lines(&self, _: &HolderPublic) -> Vec<String> {
         match self {
-            Self::Plan(plan) => [
+            Self::Plan(plan, turn) => [
                 screens::note_lines(&plan.notices()),
-                details(plan),
+                if *turn == Turn::AtTerminal {
+                    details(plan)
+                } else {
+                    Vec::new()
+                },
                 summary(plan),
             ]
             .concat(),
@@ -96,7 +112,7 @@ impl Matter for Approving<'_> {
 
     fn question(&self) -> &'static str {
         match self {
-            Self::Plan(_) | Self::Hsms(_) => "Approve this plan?",
+            Self::Plan(..) | Self::Hsms(_) => "Approve this plan?",
             Self::Order(..) => "Approve this order?",
         }
     }
@@ -106,7 +122,7 @@ impl Agreed<'_, Approving<'_>> {
     pub(crate) fn approve(&self) -> Result<SignedApproval, CannotApprove> {
         let (name, key, now) = (self.key().name(), self.signing_key(), screens::wall_clock());
         match self.matter() {
-            Approving::Plan(plan) => SignedApproval::sign(*plan, name, key, now),
+            Approving::Plan(plan, _) => SignedApproval::sign(*plan, name, key, now),
             Approving::Hsms(plan) => SignedApproval::sign(*plan, name, key, now),
             Approving::Order(_, paper) => SignedApproval::sign(paper, name, key, now),
         }
@@ -154,7 +170,7 @@ pub(crate) fn run_approve(args: ApproveArgs) -> Result {
         print_notices(file.notice().as_slice());
     }
     let approving = match &plan {
-        AnyPlan::Ceremony(plan) => Approving::Plan(plan),
+        AnyPlan::Ceremony(plan) => Approving::Plan(plan, args.turn()),
         AnyPlan::Hsm(plan) => Approving::Hsms(plan),
     };
     sign(&args, &approving, ("this plan", plan.hash()))
@@ -186,13 +202,7 @@ fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, Plan
     // Report an unusable directory before anybody types a passphrase.
     files::try_out(&args.out.join("approval"), 0)?;
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
-    let echo = if args.json {
-        Echo::Nowhere
-    } else {
-        Echo::Stdout
-    };
-    let turn = Turn::of(args.passphrase_file.is_some(), echo);
-    let signed = turn.take(&key, approving)?.approve()?;
+    let signed = args.turn().take(&key, approving)?.approve()?;
     let path = args.out.join(signed.file_name());
     files::create(&path, &signed.to_bytes(), Privacy::Public)?;
     if args.json {

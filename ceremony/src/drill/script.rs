@@ -102,8 +102,8 @@ fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
     for number in 1..=m {
         entries.push(to_do(format!(
             "holder {number} of {m} comes to the keyboard alone and runs: dta ceremony drill --share FILE \
-             --holder-key FILE; compares the authority id and the roster with their own paper, and answers y only if they agree; name \
-             ...................."
+             --holder-key FILE; compares the authority id and the roster with their own paper, and answers y \
+             only if they agree; name ...................."
         )));
         entries.push(screen(format!("{} asks for: drill", in_force.authority)));
         entries.push(screen(judged((&BLANK, &BLANK, &"accepted"), (number, m))));

@@ -146,8 +146,8 @@ fn exceptions() -> Section {
         ("A holder does not agree", DOES_NOT_AGREE.to_owned()),
         (
             "The backup lacks what a customer has pinned, or the log does not match",
-            "Stop. The backup may be forged or too old. The command removes what it created. Use another backup, and find out who \
-             had access to the node key.".to_owned(),
+            "Stop. The backup may be forged or too old. The command removes what it created. Use another backup, \
+             and find out who had access to the node key.".to_owned(),
         ),
         (
             "The command fails",

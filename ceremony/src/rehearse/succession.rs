@@ -181,7 +181,8 @@ impl Succession<'_> {
         let text = stand_ins.turned(self.text, &twin.manifest.hash(), &chosen(token)?);
         self.write(PLAN, text.as_bytes())?;
         let plan = plan::check(&text).map_err(failed)?;
-        let approving = Approving::Plan(&plan);
+        let turn = Turn::Scripted(Echo::Nowhere);
+        let approving = Approving::Plan(&plan, turn);
         let mut words = Vec::new();
         let approval = plan.approval.iter();
         let needed = approval.flat_map(|it| it.approvers.iter().take(it.m.into()));
@@ -189,9 +190,7 @@ impl Succession<'_> {
             let mut keys = stand_ins.keys();
             let key = keys.find(|key| key.public().sign_key == approver.sign_key);
             let key = key.ok_or_else(|| failed("an approver has no stand-in"))?;
-            let signed = Turn::Scripted(Echo::Nowhere)
-                .take(key, &approving)?
-                .approve()?;
+            let signed = turn.take(key, &approving)?.approve()?;
             let file = signed.file_name();
             self.write(&file, &signed.to_bytes())?;
             words.extend(["--approval".to_owned(), file]);

@@ -206,8 +206,8 @@ pub(crate) fn to_the_keyboard(name: &str) -> Entry {
         "",
         format!(
             "{name} comes to the keyboard alone, plugs in their own medium, and enters their key file and \
-             passphrase; {AGREES}; for each copy, chooses file or paper, and a PIN or none; a paper copy is printed and read \
-             back from the printout"
+             passphrase; {AGREES}; for each copy, chooses file or paper, and a PIN or none; a paper copy is \
+             printed and read back from the printout"
         ),
     )
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use control::holder::HolderName;
 use control::transcript::StepRecord;
-use quorum::Timestamp;
+use quorum::{ShareIndex, Timestamp};
 
 use super::bring::{Asked, Brought, Judgement};
 use super::console::{self, Quiet};
@@ -69,8 +69,8 @@ impl Prompter for AdminTerminal {
         self.keyboard.turn()
     }
 
-    fn is_here(&mut self, seat: Seat<'_>) -> Result<bool, PrompterError> {
-        self.keyboard.is_here(seat)
+    fn absent(&mut self, seats: &[Seat<'_>]) -> Result<Vec<ShareIndex>, PrompterError> {
+        self.keyboard.call_the_roll(seats)
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use control::holder::HolderName;
 use control::plan::{PlannedHolder, SetPlan};
 use control::transcript::StepRecord;
-use quorum::{SetKind, Timestamp};
+use quorum::{SetKind, ShareIndex, Timestamp};
 
 use super::bring::{Asked, Brought, Judgement};
 use super::console::Quiet;
@@ -136,11 +136,14 @@ impl<C: Fn() -> Timestamp> Prompter for KeysAtHand<C> {
         }
     }
 
-    fn is_here(&mut self, seat: Seat<'_>) -> Result<bool, PrompterError> {
-        match &self.keyboard {
-            Some((keyboard, _)) => keyboard.is_here(seat),
-            None => Ok(self.key_of(seat.holder).is_some()),
+    fn absent(&mut self, seats: &[Seat<'_>]) -> Result<Vec<ShareIndex>, PrompterError> {
+        if let Some((keyboard, _)) = &self.keyboard {
+            return keyboard.call_the_roll(seats);
         }
+        let absent = seats
+            .iter()
+            .filter(|seat| self.key_of(seat.holder).is_none());
+        Ok(absent.map(|seat| seat.index).collect())
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {

@@ -6,7 +6,7 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
-use quorum::HolderKey;
+use quorum::{HolderKey, ShareIndex};
 
 use super::bring::{Asked, Brought};
 use super::error::AskError;
@@ -81,16 +81,35 @@ impl Keyboard {
         opened.map(|(_, key)| key).ok_or(PrompterError::Later)
     }
 
-    /// Asks whether this holder attends, unless the operator has named the holder's key.
-    pub(super) fn is_here(&self, seat: Seat<'_>) -> Result<bool, PrompterError> {
-        let Seat {
-            set, index, holder, ..
-        } = seat;
-        let name = &holder.name;
-        Ok(self.named.key_of(name.as_str()).is_some()
-            || console::ask_yes(&format!(
-                "Is {name} here, holder {index} of the new {set} set?"
-            ))?)
+    /// Asks which holders of a new set attend, until at least M do. Returns the indexes of the others. A holder whose key
+    /// the operator has named is here.
+    pub(super) fn call_the_roll(
+        &self,
+        seats: &[Seat<'_>],
+    ) -> Result<Vec<ShareIndex>, PrompterError> {
+        let need = seats.first().map_or(0, |seat| seat.threshold.m());
+        loop {
+            let mut absent = Vec::new();
+            for Seat {
+                set, index, holder, ..
+            } in seats
+            {
+                let name = holder.name.as_str();
+                let question = format!("Is {name} here, holder {index} of the new {set} set?");
+                if self.named.key_of(name).is_none() && !console::ask_yes(&question)? {
+                    absent.push(*index);
+                }
+            }
+            let have = seats.len() - absent.len();
+            if have >= need.into() {
+                return Ok(absent);
+            }
+            let too_few = format!("only {have} holders of the new set are here; {need} are needed");
+            console::complain(
+                &too_few,
+                Some("answer again when they have come, or end with Ctrl-C"),
+            );
+        }
     }
 
     /// The next holder with key and share, or `None` when no more come. A holder whose share was refused may try again.

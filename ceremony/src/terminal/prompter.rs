@@ -33,12 +33,12 @@ pub trait Prompter {
     /// How the holder who has just opened a key agrees. Whoever is called next finds a cleared screen.
     fn turn(&mut self) -> Turn;
 
-    /// Whether this holder attends, where a ceremony can do without some.
+    /// The indexes of those holders of a new set who do not attend, where a ceremony can do without some.
     ///
     /// # Errors
     /// When nobody answers.
-    fn is_here(&mut self, _seat: Seat<'_>) -> Result<bool, PrompterError> {
-        Ok(true)
+    fn absent(&mut self, _seats: &[Seat<'_>]) -> Result<Vec<ShareIndex>, PrompterError> {
+        Ok(Vec::new())
     }
 
     /// Tells the holder at the keyboard that the next questions are about their share of another set.

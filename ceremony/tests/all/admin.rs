@@ -166,10 +166,15 @@ fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
     assert_is(
         &error,
         Exit::Refused,
-        "only 0 holders of the new admin set are here; 2 are needed",
+        "the SO PIN of admin set 1 was reconstructed, but no new set was dealt",
+    );
+    let source = std::error::Error::source(&error).unwrap();
+    assert_eq!(
+        source.to_string(),
+        "only 0 holders of the new admin set opened their shares; 2 are needed"
     );
     let left = std::fs::read_dir(room.path("two")).unwrap().count();
-    assert_eq!(left, 0, "no share is written");
+    assert_eq!(left, 0, "the shares that were written are removed");
     assert_eq!(room.in_force(), 1);
     drop(
         room.machine

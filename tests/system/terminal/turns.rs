@@ -358,7 +358,7 @@ impl Room {
             name.display(),
             value.display()
         )).ok();
-        let machine = format!("--state-dir recovered/state --hsm-config {hsm}");
+        let machine = format!("--state-dir recovered --hsm-config {hsm}");
         self.attend(Case {
             line: &format!("ceremony recover recover.toml --backup one.backup --without-pins {machine} --out recovery"),
             matters: &["Authorisation", "Offer"],
@@ -506,7 +506,7 @@ impl Room {
             None => word.to_owned(),
         };
         let arguments: Vec<_> = line.split(' ').map(argument).collect();
-        let is_on_spare = line.contains("recovered/state");
+        let is_on_spare = line.contains("--state-dir recovered");
         let (name, value) = if is_on_spare {
             &self.spare
         } else {

@@ -13,7 +13,7 @@ use control::plan::Plan;
 use serde_json::{Value, json};
 
 use super::new_share::keep_it;
-use super::part::Proposed;
+use super::part::{Proposed, vet};
 use super::{Reviewed, examine};
 use crate::change::driver::candidate;
 use crate::cli::copy_args::NewCopies;
@@ -80,12 +80,13 @@ impl Checked {
         let Self { plan, mut copies } = self;
         let memory = SeenFile::of(args.key_file()?, args.seen);
         let seen = memory.load()?;
+        let vetted = vet(request, (holder, share), &seen)?;
         let proposed = Proposed {
             request,
             plan: &plan,
             reviewed: &examine(candidate(request, &plan))?,
         };
-        let mut part = proposed.part_of((holder, share), &seen, args.waived)?;
+        let mut part = proposed.part_of(vetted, args.waived)?;
         if part.brings_key {
             part.new.clear();
         }

@@ -21,7 +21,7 @@ use serde_json::json;
 use super::command::ReshareArgs;
 use super::ending::{Failed, Opened};
 use super::new_share::{KEY_CAME_BEFORE, keep_it};
-use super::part::{Part, Proposed};
+use super::part::{Part, Proposed, vet};
 use super::people::has_confirmed;
 use super::progress::say_progress;
 use super::{examine, steps, submit};
@@ -260,7 +260,8 @@ impl Ceremony<'_> {
         } else {
             Vec::new()
         };
-        let mut part = self.proposed.part_of((key, share), &seen, &waived)?;
+        let vetted = vet(self.proposed.request, (key, share), &seen)?;
+        let mut part = self.proposed.part_of(vetted, &waived)?;
         part.new.retain(|(kind, holder)| self.awaits(*kind, holder));
         part.brings_key &= !part.new.is_empty();
         if part.is_empty() {
@@ -366,7 +367,8 @@ impl Ceremony<'_> {
         }
     }
 
-    /// Shows the remaining steps after the last turn. A share that nobody has taken is waived, or waits for a remote holder.
+    /// Shows the remaining steps after the last turn. A share that nobody has taken is waived, or waits for a remote
+    /// holder.
     fn report_rest(&mut self) -> Result {
         self.report_taken();
         while let Some((kind, holder, sealed)) = self.unreported.pop_front() {

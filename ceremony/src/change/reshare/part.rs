@@ -43,39 +43,59 @@ pub(super) struct Part<'a> {
     waives: Vec<&'a Holder>,
 }
 
+/// A reshare's session that has passed one holder's checks.
+pub(super) struct Vetted<'a> {
+    holder: &'a HolderSecrets,
+    recognised: Recognised<'a>,
+    old: Option<Answerable<'a>>,
+}
+
+/// Checks the session against what this holder has seen, and against the old share if there is one. Without a share, the
+/// plan identifies the D-TA by naming its manifest.
+pub(super) fn vet<'a>(
+    request: &'a ChangeRequest,
+    (holder, share): (&'a HolderSecrets, Option<&'a OpenedShare>),
+    seen: &'a Seen,
+) -> Result<Vetted<'a>> {
+    let ChangeRequest { session, chain, .. } = request;
+    let (purpose, now) = (SessionPurpose::Reshare, screens::wall_clock());
+    let examine = |share| {
+        crate::unlock::examine(Question {
+            session,
+            chain,
+            purpose,
+            now,
+            seen,
+            holder,
+            share,
+        })
+    };
+    let old = share.map(examine).transpose()?;
+    let recognised = match &old {
+        Some(old) => *old.recognised(),
+        None => recognise(Asked {
+            session,
+            chain,
+            purpose,
+            now,
+            seen,
+        })?,
+    };
+    Ok(Vetted {
+        holder,
+        recognised,
+        old,
+    })
+}
+
 impl<'a> Proposed<'a> {
-    /// Checks the session against what this holder has seen, and against the old share if there is one. Without a
-    /// share, the plan identifies the D-TA by naming its manifest.
-    pub(super) fn part_of(
-        self,
-        (holder, share): (&'a HolderSecrets, Option<&'a OpenedShare>),
-        seen: &'a Seen,
-        waived: &[String],
-    ) -> Result<Part<'a>> {
-        let ChangeRequest { session, chain, .. } = self.request;
-        let (purpose, now) = (SessionPurpose::Reshare, screens::wall_clock());
-        let examine = |share| {
-            crate::unlock::examine(Question {
-                session,
-                chain,
-                purpose,
-                now,
-                seen,
-                holder,
-                share,
-            })
-        };
-        let old = share.map(examine).transpose()?;
-        let recognised = match &old {
-            Some(old) => *old.recognised(),
-            None => recognise(Asked {
-                session,
-                chain,
-                purpose,
-                now,
-                seen,
-            })?,
-        };
+    /// The part of this holder, who is also asked to waive the new holders with these names.
+    pub(super) fn part_of(self, vetted: Vetted<'a>, waived: &[String]) -> Result<Part<'a>> {
+        let Vetted {
+            holder,
+            recognised,
+            old,
+        } = vetted;
         let slots = self.request.sealed();
         let own: Vec<_> = slots
             .filter(|(_, to, _)| to.sign_key == holder.public().sign_key)
