@@ -26,6 +26,8 @@ pub(crate) enum Asked {
     App {
         id: String,
         order: AppOrder,
+        /// The version of the application that the form's page showed.
+        seen: Option<String>,
     },
 }
 
@@ -40,9 +42,10 @@ impl Asked {
             change,
         };
         let user = |name, order, seen| Self::User { name, order, seen };
-        let app = |order| Self::App {
+        let app = |order, seen| Self::App {
             id: field("id"),
             order,
+            seen,
         };
         let newcomer = || Newcomer {
             name: field("name"),
@@ -69,24 +72,38 @@ impl Asked {
             "/join" => user(field("name"), UserOrder::Join(field("group")), None),
             "/leave" => user(field("name"), UserOrder::Leave(field("group")), None),
             "/remove" => user(field("name"), UserOrder::Remove, seen()),
-            "/app/add" => app(AppOrder::Add {
-                public: is_ticked("public"),
-                terms: terms::of(form),
-            }),
-            "/app" => app(AppOrder::Change {
-                seen: field("seen"),
-                terms: terms::of(form),
-            }),
-            "/app/secret" => app(AppOrder::NewSecret),
-            "/app/remove" => app(AppOrder::Remove),
+            "/app/add" => app(
+                AppOrder::Add {
+                    public: is_ticked("public"),
+                    terms: terms::of(form),
+                },
+                None,
+            ),
+            "/app" => app(
+                AppOrder::Change {
+                    seen: field("seen"),
+                    terms: terms::of(form),
+                },
+                None,
+            ),
+            "/app/secret" => app(AppOrder::NewSecret, seen()),
+            "/app/remove" => app(AppOrder::Remove, seen()),
             _ => return None,
         })
     }
 
-    /// After a review that showed this `version` of the user. The version of the form's own page counts first, since
+    /// The name of the user whom the order concerns, unless it adds one.
+    pub(crate) fn user(&self) -> Option<&str> {
+        match self {
+            Self::Change { name, .. } | Self::User { name, .. } => Some(name),
+            Self::Add { .. } | Self::App { .. } => None,
+        }
+    }
+
+    /// After a review that showed this `version` of the user or the application. The version of the form's own page counts first, since
     /// its fields would undo a later change.
     pub(crate) fn reviewed(mut self, version: Option<&str>) -> Self {
-        if let Self::User { seen, .. } = &mut self {
+        if let Self::User { seen, .. } | Self::App { seen, .. } = &mut self {
             *seen = seen.take().or(version.map(str::to_owned));
         }
         self

@@ -13,7 +13,7 @@ use login::help_desk::Newcomer;
 use login::ids::UserId;
 use login::mail::moment;
 use login::names::visible;
-use login::{Event, Secret, State, Tally};
+use login::{Event, Secret, State, Tally, User};
 use login_server::link::HTML;
 use login_server::portal::files::FILES;
 use login_server::verifier::Status;
@@ -232,8 +232,7 @@ impl Frame<'_> {
 
     fn actions_on(&self, owner: &Owner) -> Markup {
         let user = &owner.user;
-        let form =
-            |path, fields: Markup| self.form(path, html! { (hidden("name", &user.name)) (fields) });
+        let form = |path, fields: Markup| self.form(path, html! { (naming(user)) (fields) });
         if user.is_disabled() {
             return form("/enable", html! { button.main { "Enable" } });
         }
@@ -524,6 +523,11 @@ fn tick(name: &str, label: &str, is_set: bool) -> Markup {
 
 fn alert(mistake: Option<&str>) -> Markup {
     html! { @if let Some(mistake) = mistake { p id="message" role="alert" { (sentence(mistake)) } } }
+}
+
+/// The fields by which a form names this very user.
+fn naming(user: &User) -> Markup {
+    html! { (hidden("name", &user.name)) (hidden("sub", &user.id.to_string())) }
 }
 
 fn hidden(name: &str, value: &str) -> Markup {

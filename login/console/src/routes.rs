@@ -106,7 +106,7 @@ impl Visit<'_> {
                 Asked::User { name, order, .. } => {
                     pages::review::of_user(&self.owner(name).await?, order, self.desk)
                 }
-                Asked::App { id, order } => self.review_app(id, order).await?,
+                Asked::App { id, order, .. } => self.review_app(id, order).await?,
             };
             Ok(self.frame.review(review, ticket))
         };
@@ -115,6 +115,9 @@ impl Visit<'_> {
 
     /// `form` is what `asked` was read from. It fills the page again after a mistake.
     pub(crate) async fn act(&self, asked: Asked, form: &Form) -> Acted {
+        if let Err(declined) = self.expect_the_same_user(&asked, form).await {
+            return Acted::Settled(self.explained(Err(declined)));
+        }
         let page = match asked {
             Asked::Add { user, by_mail } => match self.order(Order::Add { user, by_mail }).await {
                 Err(Declined::Other(error)) if error.exit() == Exit::Refused => {
@@ -124,12 +127,22 @@ impl Visit<'_> {
             },
             Asked::Change { name, change } => self.change(name, change).await,
             Asked::User { name, order, seen } => self.change_user(name, order, seen, form).await,
-            Asked::App { id, order } => self.change_app(&id, order, form).await,
+            Asked::App { id, order, seen } => self.change_app(&id, order, seen, form).await,
         };
         match page {
             Err(Declined::NeedsPin) => Acted::Waits(self.frame.asking_for_pin()),
             Err(Declined::NeedsReview) => Acted::Waits(see_other(pages::review::REVIEW)),
             page => Acted::Settled(self.explained(page)),
+        }
+    }
+
+    /// An order names its user, and that name may have passed to somebody else while the user's page was open.
+    async fn expect_the_same_user(&self, asked: &Asked, form: &Form) -> Result<(), Declined> {
+        match asked.user().zip(form.get("sub")) {
+            Some((name, sub)) if self.owner(name).await?.user.id.to_string() != sub => Err(
+                Declined::Other(refused(format!("{name} is now the name of another user"))),
+            ),
+            _ => Ok(()),
         }
     }
 

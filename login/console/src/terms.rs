@@ -17,10 +17,21 @@ pub(crate) struct Field {
     pub(crate) key: &'static str,
     pub(crate) kind: Kind,
     pub(crate) label: &'static str,
+    /// What only the form says after the label.
+    pub(crate) hint: &'static str,
 }
 
 const fn field(key: &'static str, kind: Kind, label: &'static str) -> Field {
-    Field { key, kind, label }
+    let hint = match kind {
+        Kind::List => ", one in each line",
+        Kind::Text | Kind::Switch => "",
+    };
+    Field {
+        key,
+        kind,
+        label,
+        hint,
+    }
 }
 
 /// The keys that are not here keep what an operator has given them.
@@ -29,23 +40,22 @@ pub(crate) const FIELDS: &[Field] = &[
     field(
         "redirect",
         Kind::List,
-        "Addresses to return to after signing in, one in each line",
+        "Addresses to return to after signing in",
     ),
     field(
         "logout_redirect",
         Kind::List,
-        "Addresses to return to after signing out, one in each line",
+        "Addresses to return to after signing out",
     ),
     field(
         "backchannel_logout",
         Kind::Text,
         "Address at which it hears of a logout",
     ),
-    field(
-        "groups",
-        Kind::List,
-        "Groups that may enter, one in each line. Without any, everybody may",
-    ),
+    Field {
+        hint: ", one in each line. Without any, everybody may",
+        ..field("groups", Kind::List, "Groups that may enter")
+    },
     field(
         "refresh_tokens",
         Kind::Switch,
@@ -64,7 +74,7 @@ pub(crate) const FIELDS: &[Field] = &[
     field(
         "may_call",
         Kind::List,
-        "Resources of the APIs that it may call, one in each line",
+        "Resources of the APIs that it may call",
     ),
     field(
         "client_credentials",

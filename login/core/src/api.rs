@@ -273,6 +273,9 @@ pub struct Terminal {
     pub days: Option<Seconds>,
     /// The scopes by which it learns about the person.
     pub scopes: Vec<String>,
+    /// Its application has claim rules, which need no scope.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub roles: bool,
     /// It can get tokens for each of these.
     pub apis: Vec<Api>,
 }

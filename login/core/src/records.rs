@@ -252,12 +252,13 @@ pub(crate) struct Authorization {
     pub(crate) offer: Option<Offer>,
 }
 
-/// What a terminal's application could have when the terminal asked. The person sees no more than this, so the terminal
+/// What a terminal's application could have when the terminal asked. The person sees all of this, and the terminal
 /// gets no more, whatever its application is given later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Offer {
     pub(crate) resources: Vec<String>,
-    pub(crate) refresh_tokens: bool,
+    /// For how long refresh tokens work. `None` if the terminal gets none.
+    pub(crate) refresh_life: Option<Seconds>,
 }
 
 impl Authorization {
@@ -266,7 +267,15 @@ impl Authorization {
     }
 
     pub(crate) fn covers_refreshes(&self) -> bool {
-        self.offer.as_ref().is_none_or(|offer| offer.refresh_tokens)
+        self.offer
+            .as_ref()
+            .is_none_or(|offer| offer.refresh_life.is_some())
+    }
+
+    /// For how long its refresh tokens work, if the site allows `longest` now.
+    pub(crate) fn refresh_life(&self, longest: Seconds) -> Seconds {
+        let offered = self.offer.as_ref().and_then(|offer| offer.refresh_life);
+        offered.map_or(longest, |offered| offered.min(longest))
     }
 
     pub(crate) fn covers(&self, resource: &str) -> bool {

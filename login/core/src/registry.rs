@@ -120,7 +120,7 @@ impl Login<'_> {
     ) -> Result<Vec<Difference>> {
         let decide = || {
             let stored: Registry = self.store.site_value(REGISTRY)?.unwrap_or_default();
-            let next = known.after(&stored, change, self.store.is_shared())?;
+            let next = known.after(&stored, change)?;
             Ok::<_, Error>((stored, next))
         };
         let (next, differences) = match decide()? {
@@ -197,13 +197,13 @@ impl KnownApps {
         known
     }
 
-    fn after(&self, stored: &Registry, change: AppChange<'_>, is_shared: bool) -> Result<Self> {
+    fn after(&self, stored: &Registry, change: AppChange<'_>) -> Result<Self> {
         let mut next = self.with(stored);
         let before = next.registry.clone();
         if before.revision == 0 {
             next.registry.apps.clone_from(&self.read);
         }
-        next.make(change, is_shared)?;
+        next.make(change)?;
         if next.registry.apps != before.apps {
             App::check_all(&next.apps()).map_err(Error::Mistake)?;
         }
@@ -218,12 +218,11 @@ impl KnownApps {
         Ok(next)
     }
 
-    fn make(&mut self, change: AppChange<'_>, is_shared: bool) -> Result<()> {
+    fn make(&mut self, change: AppChange<'_>) -> Result<()> {
         match change {
             AppChange::None => {}
             AppChange::Command(command) | AppChange::Order(command, _) => {
-                // The only verifier's file has every command that was given on its machine.
-                self.registry.obey(command, is_shared || !command.in_file)?;
+                self.registry.obey(command)?;
                 if command.in_file {
                     let new = command.new.as_ref().map(table_of);
                     for tables in self.taken.iter_mut().chain([&mut self.read]) {
@@ -259,7 +258,7 @@ impl KnownApps {
             AppChange::ApplyAsSeen { tables, seen } => {
                 self.compare(tables).expect_as(seen)?;
                 self.read = tables_of(tables);
-                self.make(AppChange::Apply, is_shared)?;
+                self.make(AppChange::Apply)?;
             }
         }
         Ok(())
@@ -277,7 +276,7 @@ impl KnownApps {
 }
 
 impl Registry {
-    fn obey(&mut self, command: &AppCommand, files_may_lag: bool) -> Result<()> {
+    fn obey(&mut self, command: &AppCommand) -> Result<()> {
         let AppCommand { id, old, new, .. } = command;
         let [old, new] = [old, new].map(|app| app.as_ref().map(table_of));
         let mistake = match (&old, &new, find(&self.apps, id)) {
@@ -298,10 +297,10 @@ impl Registry {
                 digest(secret),
             );
         }
-        if files_may_lag && old != new {
+        if old != new {
             remember(self.overruled.entry(id.clone()).or_default(), digest(&old));
         }
-        if let Some(old) = old.as_ref().filter(|_| files_may_lag) {
+        if let Some(old) = &old {
             let new = new.unwrap_or_default();
             for key in old.keys().chain(new.keys()) {
                 if old.get(key) != new.get(key) {

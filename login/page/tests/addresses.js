@@ -41,7 +41,7 @@ async function promote(answer) {
   const [code] = await once(terminal, 'close');
   return [screen, code];
 }
-const DOUBTS = /Chrome on Linux[^]*console hana[^]*hana\+neo@example.org was given by hana/;
+const DOUBTS = /Chrome on Linux[^]*address\s+that\s+hana\s+gave[^]*hana\+neo@example.org was given by hana/;
 const [screen, code] = await promote('n');
 assert.match(screen, DOUBTS);
 assert.deepEqual([code, user('neo').groups], [4, []]);

@@ -157,6 +157,18 @@ const saves = await Promise.all(['a', 'b'].map((groups) => post('/app', { ...for
 const statuses = saves.map((reply) => reply.status());
 assert.deepEqual([statuses.toSorted(), app('site').groups], [[303, 409], [statuses[0] === 303 ? 'a' : 'b']]);
 
+// A click counts only for the application, and for the user, that its page showed.
+for (const [address, button, change, refusal] of [
+  ['/app/secret?id=site', 'Replace the secret', ['app new-secret site'], 'somebody has changed it'],
+  ['/app/remove?id=site', 'Remove for good', ['app set site --phone'], 'somebody has changed it'],
+  ['/user?name=hana', 'Disable', ['user rename hana hanna', 'user add hana'], 'is now the name of another user'],
+]) {
+  await ada.goto(DESK + address);
+  for (const line of change) dta(...line.split(' '));
+  await click(ada, button);
+  await sees(ada, refusal);
+}
+
 // This is what the console of 0.4.0 made of two groups. The doctor's remedy takes them apart.
 dta('app', 'set', 'site', '--group', "staff\ufffdkim's team");
 const doctor = () => spawnSync(DTA, ['doctor', '--root', '.', '--json'], { encoding: 'utf8' }).stdout;

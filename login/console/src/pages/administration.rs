@@ -18,7 +18,7 @@ use service::http::Reply;
 use super::powers::powers;
 use super::{
     Frame, Need, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query,
-    input, link, listed, person_fields, table, tick,
+    input, link, listed, naming, person_fields, table, tick,
 };
 use crate::terms::{self, FIELDS, Field, Kind};
 
@@ -77,7 +77,7 @@ impl Frame<'_> {
     pub(super) fn administration_of(&self, user: &User) -> Markup {
         let row = |group: &String| vec![group_link(group), self.leaving(user, group, "user")];
         let join = html! {
-            (hidden("name", &user.name))
+            (naming(user))
             (input("group", "Group", "", Need::Required))
             button { "Add to the group" }
         };
@@ -187,7 +187,7 @@ impl Frame<'_> {
     /// `from` is the kind of page to come back to.
     fn leaving(&self, user: &User, group: &str, from: &str) -> Markup {
         let fields = html! {
-            (hidden("name", &user.name))
+            (naming(user))
             (hidden("group", group))
             (hidden("from", from))
             button aria-label={ "Take out: " (user.name) " from " (group) } { "Take out" }
@@ -279,7 +279,7 @@ impl Frame<'_> {
 
     pub(crate) fn renewing_secret(&self, shown: &Application) -> Reply {
         let app = &shown.app;
-        let fields = html! { (hidden("id", &app.id)) button.main { "Replace the secret" } };
+        let fields = html! { (naming_app(shown)) button.main { "Replace the secret" } };
         let content = html! {
             p { "The old secret stops working at once. Nobody can sign in to " (app_link(app)) " until it has the new one." }
             h2 { "What it may do" }
@@ -293,8 +293,9 @@ impl Frame<'_> {
         )
     }
 
-    pub(crate) fn removing_app(&self, app: &App) -> Reply {
-        let fields = html! { (hidden("id", &app.id)) button.main { "Remove for good" } };
+    pub(crate) fn removing_app(&self, shown: &Application) -> Reply {
+        let app = &shown.app;
+        let fields = html! { (naming_app(shown)) button.main { "Remove for good" } };
         let content = html! {
             p { "Nobody can sign in to " (app_link(app)) " any more, and its tokens end." }
             (self.form("/app/remove", fields))
@@ -303,7 +304,12 @@ impl Frame<'_> {
     }
 
     fn fields_of(&self, form: &AppForm<'_>, mistake: Option<&str>) -> Markup {
-        let field = |Field { key, kind, label }: &Field| {
+        let field = |Field {
+                         key,
+                         kind,
+                         label,
+                         hint,
+                     }: &Field| {
             let value = form.terms.get(*key).unwrap_or(&Value::Null);
             match kind {
                 Kind::Text => input(
@@ -318,7 +324,7 @@ impl Frame<'_> {
                     let lines = Vec::from_iter(lines.filter_map(Value::as_str));
                     // The box has room for every line, so that nobody saves one that is scrolled out of sight.
                     let rows = (lines.len() + 1).max(2);
-                    html! { label { (label) textarea name=(key) rows=(rows) spellcheck="false" { (lines.join("\n")) } } }
+                    html! { label { (label) (hint) textarea name=(key) rows=(rows) spellcheck="false" { (lines.join("\n")) } } }
                 }
             }
         };
@@ -346,6 +352,11 @@ impl Frame<'_> {
             }
         }
     }
+}
+
+/// The fields by which a form names the application as its page has shown it.
+fn naming_app(shown: &Application) -> Markup {
+    html! { (hidden("id", &shown.app.id)) @if let Some(seen) = &shown.version { (hidden("seen", seen)) } }
 }
 
 fn name_of(app: &App) -> &str {

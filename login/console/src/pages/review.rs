@@ -24,7 +24,7 @@ pub(crate) const REVIEW: &str = "/confirmed";
 pub(crate) struct Review {
     sentence: String,
     details: Markup,
-    /// The version of the user whom the details describe.
+    /// The version of the user or the application that the details describe.
     version: Option<String>,
 }
 
@@ -124,10 +124,7 @@ pub(crate) fn of_adding_app(id: &str, public: bool, terms: &Terms) -> Review {
     } else {
         "and show its secret"
     };
-    let details = html! {
-        (settings(&App::default(), terms))
-        @if terms.get("groups").is_none_or(is_nothing) { p { "It has no group, so everybody may enter." } }
-    };
+    let details = settings(&App::default(), terms);
     Review::new(format!("Add the application {id}, {kind}."), details)
 }
 
@@ -143,14 +140,18 @@ pub(crate) fn of_new_secret(shown: &Application) -> Review {
         "Replace the secret of the application {}, and show the new one.",
         shown.app.id
     );
-    Review::new(sentence, powers(shown))
+    Review {
+        version: shown.version.clone(),
+        ..Review::new(sentence, powers(shown))
+    }
 }
 
-pub(crate) fn of_removing_app(app: &App) -> Review {
-    Review::new(
-        format!("Remove the application {} for good.", app.id),
-        html! {},
-    )
+pub(crate) fn of_removing_app(shown: &Application) -> Review {
+    let sentence = format!("Remove the application {} for good.", shown.app.id);
+    Review {
+        version: shown.version.clone(),
+        ..Review::new(sentence, html! {})
+    }
 }
 
 /// Enough to tell the user from another with a similar name.
@@ -186,14 +187,22 @@ fn doubts(owner: &Owner) -> Markup {
 
 fn settings(old: &App, terms: &Terms) -> Markup {
     let old = json!(old);
-    differences(FIELDS.iter().filter_map(|Field { key, kind, label }| {
-        // A switch that is off may be left out of an application's table.
-        let before = match kind {
-            Kind::Switch => json!(old[key] == true),
-            _ => old[key].clone(),
-        };
-        Some((*label, before, terms.get(*key)?.clone()))
-    }))
+    let changes = differences(FIELDS.iter().filter_map(
+        |Field {
+             key, kind, label, ..
+         }| {
+            // A switch that is off may be left out of an application's table.
+            let before = match kind {
+                Kind::Switch => json!(old[key] == true),
+                _ => old[key].clone(),
+            };
+            Some((*label, before, terms.get(*key)?.clone()))
+        },
+    ));
+    html! {
+        (changes)
+        @if terms.get("groups").is_some_and(is_nothing) { p { "Without a group, everybody may enter." } }
+    }
 }
 
 /// A table of the fields whose old and new values differ.

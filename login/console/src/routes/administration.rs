@@ -36,7 +36,7 @@ impl Visit<'_> {
                 match path {
                     "/app" => frame.app(&shown, field("id") == self.desk.application),
                     "/app/secret" => frame.renewing_secret(&shown),
-                    _ => frame.removing_app(&shown.app),
+                    _ => frame.removing_app(&shown),
                 }
             }
             "/app/add" if frame.administers => frame.app_form(&AppForm::typed(query, None), None),
@@ -61,7 +61,7 @@ impl Visit<'_> {
                 review::of_changing_app(&self.application(id).await?.app, terms)
             }
             AppOrder::NewSecret => review::of_new_secret(&self.application(id).await?),
-            AppOrder::Remove => review::of_removing_app(&self.application(id).await?.app),
+            AppOrder::Remove => review::of_removing_app(&self.application(id).await?),
         })
     }
 
@@ -106,7 +106,13 @@ impl Visit<'_> {
         })
     }
 
-    pub(super) async fn change_app(&self, id: &str, order: AppOrder, form: &Form) -> Page {
+    pub(super) async fn change_app(
+        &self,
+        id: &str,
+        order: AppOrder,
+        seen: Option<String>,
+        form: &Form,
+    ) -> Page {
         let typed = match &order {
             AppOrder::Add { .. } => Some(AppForm::typed(form, None)),
             AppOrder::Change { seen, .. } => Some(AppForm::typed(form, Some(seen.clone()))),
@@ -120,6 +126,7 @@ impl Visit<'_> {
         let order = Order::App {
             id: id.to_owned(),
             order,
+            seen,
         };
         match (self.administer(order).await, typed) {
             (Err(Declined::Other(error)), Some(typed)) if error.exit() == Exit::Refused => {

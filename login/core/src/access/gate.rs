@@ -627,7 +627,18 @@ impl<'s> Login<'s> {
     pub(super) fn holds(&self, code: &SingleUse, user: &User) -> Result<bool> {
         Ok(code.expires > self.now
             && !user.is_disabled()
-            && self.may_make(&code.made_by, code.made_with.as_deref(), user)?)
+            && self.may_make(&code.made_by, code.made_with.as_deref(), user)?
+            && self.has_its_tenure(code)?)
+    }
+
+    /// A mail to a member's address is sent without that member's lock, so the end of their right may have missed it.
+    fn has_its_tenure(&self, code: &SingleUse) -> Result<bool> {
+        match (&code.made_by, &code.made_with) {
+            (Maker::Member { id, channel, .. }, Some(group)) if *channel != Channel::Console => {
+                Ok(self.store.tenures(*id)?.contains_key(group))
+            }
+            _ => Ok(true),
+        }
     }
 
     /// The invitation that this device has claimed and not used up, if it still holds.

@@ -356,7 +356,10 @@ impl Admitted<'_, '_> {
         if let Some(secret) = refresh {
             let (key, end) = (
                 &login.settings.key,
-                grant.began + login.settings.refresh_life,
+                grant.began
+                    + grant
+                        .authorization
+                        .refresh_life(login.settings.refresh_life),
             );
             let next = Secret(key.pack(Label::Refresh, &(&grant.hash, secret), end));
             grant.refresh_hash = Some(login.hash_of_token(&next.0));

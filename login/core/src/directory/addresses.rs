@@ -2,7 +2,7 @@
 //!
 //! Whoever reads a user's mail can get that user's invitations. So an address from the console counts as an invitation
 //! by the member who gave it: a device that comes by it names that member, and it invites nobody once the member has
-//! lost the right to invite. An operator or an import that states the address answers for it from then on.
+//! lost the right to invite. Whoever confirms the address answers for it from then on.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::devices::ancestors;
 use crate::access::Member;
 use crate::events::What;
-use crate::ids::{Maker, UserId};
+use crate::ids::{Channel, Maker, UserId};
 use crate::mail::moment;
 use crate::records::{Device, GivenAddress, State, User};
 use crate::{Error, Login, Result, random};
@@ -126,19 +126,29 @@ impl Login<'_> {
         let root = |identity| roots.iter().find(|root| root.identity == identity);
         let above = ancestors(&devices, |_| true, |one| root(one.identity).is_some());
         let sentence = |device: &Device| {
-            let (how, first) = match root(device.identity) {
-                Some(own) => ("was", own),
+            let (subject, first) = match root(device.identity) {
+                Some(own) => ("", own),
                 None => (
-                    "goes back to a device that was",
+                    "goes back to a device that ",
                     root(*above.get(&device.identity)?)?,
                 ),
             };
-            Some(format!(
-                "the device \"{}\" ({:.12}, set up {}) {how} invited by {}",
-                device.label,
+            let Maker::Member { name, channel, .. } = &first.added_by else {
+                return None;
+            };
+            let how = match channel {
+                Channel::Console => format!("was invited by {name}"),
+                Channel::Address | Channel::AskedMail => {
+                    format!("came by a mail address that {name} gave")
+                }
+            };
+            let (label, id, time) = (
+                &device.label,
                 device.identity.to_string(),
                 moment(device.enrolled_at),
-                first.added_by.for_people()
+            );
+            Some(format!(
+                "the device \"{label}\" ({id:.12}, set up {time}) {subject}{how}"
             ))
         };
         let works = |one: &&Device| one.state == State::Active && one.last_login.is_some();

@@ -3,6 +3,7 @@
 //! A person is the user with their stable id, or else the one with their name. Where that could hand an account to
 //! somebody else, the list is refused, or with `--keep-going` that person is skipped.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
@@ -119,7 +120,18 @@ impl Login<'_> {
         } else {
             HashSet::new()
         };
-        for (person, old) in known {
+        for (listed, old) in known {
+            // A list may be a copy of what the login has. So it does not confirm an address from the console, and only
+            // another address replaces that one.
+            let given = old.and_then(|old| {
+                let repeats = |address: &String| old.has_address(address);
+                let given = given_addresses.get(&old.id);
+                given.filter(|given| given.is_of(old) && listed.email.as_ref().is_none_or(repeats))
+            });
+            let mut person = Cow::Borrowed(listed);
+            if given.is_some() {
+                person.to_mut().email = None;
+            }
             let mut new = person.applied_to(
                 old.cloned()
                     .map_or_else(|| self.newcomer(&person.name), Ok)?,
@@ -127,7 +139,7 @@ impl Login<'_> {
             let mut what = Vec::new();
             match old {
                 None => {
-                    steps.push(Step::Add(person.clone()));
+                    steps.push(Step::Add(listed.clone()));
                     changes.added.push(new.name.clone());
                     what.push("add and invite".to_owned());
                 }
@@ -141,24 +153,15 @@ impl Login<'_> {
                             .push(format!("{} is now called {}", old.name, new.name));
                     }
                     what = old.changes_to(&new);
-                    let given = given_addresses
-                        .get(&old.id)
-                        .filter(|given| given.is_of(old));
-                    // A list that states the address answers for it from now on.
-                    let takes_over = given.is_some() && person.email.is_some();
-                    let given = given.filter(|_| !takes_over);
-                    if takes_over && new.email == old.email {
-                        what.push("confirm the mail address".to_owned());
-                    }
                     changes
                         .warnings
                         .extend(self.doubts_about_promoting(old, &new, given)?);
-                    if new != *old || takes_over {
+                    if new != *old {
                         steps.push(Step::Update(
                             old.id,
                             Person {
                                 name: new.name.clone(),
-                                ..person.clone()
+                                ..person.into_owned()
                             },
                         ));
                     }

@@ -17,6 +17,7 @@ use crate::{Error, Event, Login, Result, Secret};
 
 /// Only the verifier sets these keys of an application.
 const NOT_TERMS: [&str; 3] = ["id", "public", "secret_sha256"];
+const STALE: &str = "somebody has changed it since this form was opened; open it again";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -66,6 +67,11 @@ impl App {
     /// Changes with each setting but the secret.
     pub fn version(&self) -> String {
         digest(&self.without_secret())
+    }
+
+    /// Changes with the secret too. So of two orders for a new secret, only the first counts.
+    pub fn version_with_secret(&self) -> String {
+        digest(self)
     }
 
     fn with(&self, terms: &Terms) -> Result<Self> {
@@ -153,12 +159,15 @@ impl Login<'_> {
 
     /// Carries out an administrator's order about the application `id`. The check of the token, the check of the version,
     /// the change and its event are one transaction. `known` learns of the change by the next [`Self::sync_apps`].
+    ///
+    /// `seen` is the [`App::version_with_secret`] that the administrator was shown.
     pub fn order_app(
         &self,
         known: &KnownApps,
         badge: Badge<'_>,
         id: &str,
         order: &AppOrder,
+        seen: Option<&str>,
     ) -> Result<Ordered> {
         self.atomically(|| {
             let mut latest = known.clone();
@@ -167,6 +176,13 @@ impl Login<'_> {
             self.as_member(badge, None, |member| {
                 member.expect_to_administer()?;
                 let old = latest.apps().into_iter().find(|app| app.id == id);
+                if old
+                    .iter()
+                    .zip(seen)
+                    .any(|(old, seen)| old.version_with_secret() != seen)
+                {
+                    return Err(Error::Mistake(format!("application {id:?}: {STALE}")));
+                }
                 let ordered = self.decide_app_order(badge, id, old, order)?;
                 member.expect_to_grant()?;
                 self.sync_apps(
@@ -205,9 +221,7 @@ impl Login<'_> {
             }),
             (_, None) => return Err(mistake("there is none with this id")),
             (AppOrder::Change { seen, .. }, Some(old)) if *seen != old.version() => {
-                return Err(mistake(
-                    "somebody has changed it since this form was opened; open it again",
-                ));
+                return Err(mistake(STALE));
             }
             (AppOrder::Change { terms, .. }, Some(old)) => Some(old.with(terms)?),
             (AppOrder::NewSecret, Some(old)) if old.public => {

@@ -5,7 +5,6 @@
 use serde_json::{Value, json};
 
 use crate::access::{Admitted, ApiToken, Flow, Locked};
-use crate::api::Api;
 use crate::applications::Form;
 use crate::records::{Authorization, Grant};
 use crate::settings::App;
@@ -89,17 +88,6 @@ impl Login<'_> {
             .covers(resource)
             .then_some(Some(api))
             .ok_or(unseen)
-    }
-
-    /// The APIs that `app` may call.
-    pub(super) fn apis_of(&self, app: &App) -> impl Iterator<Item = Api> {
-        let describe = |resource: &String| {
-            Some(Api {
-                name: self.check_call(app, resource).ok()?.title().to_owned(),
-                resource: resource.clone(),
-            })
-        };
-        app.may_call.iter().filter_map(describe)
     }
 
     fn describe_api_token(&self, caller: &App, token: &ApiToken) -> Result<Option<Value>> {

@@ -134,7 +134,7 @@ impl Login<'_> {
                             user.name
                         )));
                     }
-                    // An address that an operator or an import answers for stays theirs.
+                    // An address that an operator or an import has given stays theirs.
                     if self.store.given_address(&user)?.is_some() {
                         self.take_over_address(&user, &user)?;
                         self.give_address(member, &user)?;

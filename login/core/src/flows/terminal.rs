@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::phone::Screen;
 use crate::access::{Admitted, Flow, Issued};
-use crate::api::Terminal;
+use crate::api::{Api, Terminal};
 use crate::applications::Form;
 use crate::records::{Authorization, Offer, Via, Waiting};
 use crate::secrets::Label;
@@ -31,10 +31,7 @@ impl Login<'_> {
             scopes: self.scopes_for(app, &asked),
             resource: self.checked_resource(app, form)?,
             via: Some(Via::Terminal),
-            offer: Some(Offer {
-                resources: self.apis_of(app).map(|api| api.resource).collect(),
-                refresh_tokens: Flow::Refresh.is_on_at(app, self),
-            }),
+            offer: Some(self.offer_of(app)),
             ..Authorization::default()
         };
         let screen = Screen::of_terminal(authorization, self.address);
@@ -49,25 +46,46 @@ impl Login<'_> {
         }))
     }
 
-    /// All that an approval would give the terminal.
+    /// All that `app` could have now.
+    fn offer_of(&self, app: &App) -> Offer {
+        let is_an_api = |resource: &&String| self.check_call(app, resource).is_ok();
+        Offer {
+            resources: app.may_call.iter().filter(is_an_api).cloned().collect(),
+            refresh_life: (Flow::Refresh.is_on_at(app, self)).then_some(self.settings.refresh_life),
+        }
+    }
+
+    /// All that an approval would give the terminal. That includes what its application has lost since it asked, because
+    /// the application may get that back.
     pub(super) fn terminal_to_approve(
         &self,
         code: &Secret,
         app: &App,
         asked: &Authorization,
     ) -> Terminal {
-        let stays = asked.covers_refreshes() && Flow::Refresh.is_on_at(app, self);
+        let offer = asked.offer.clone().unwrap_or_else(|| self.offer_of(app));
+        let describe = |resource: String| Api {
+            name: self
+                .check_call(app, &resource)
+                .map_or(resource.as_str(), App::title)
+                .to_owned(),
+            resource,
+        };
         let scopes = asked
             .scopes
             .iter()
             .filter(|scope| SCOPES.contains(&scope.as_str()) && *scope != "openid");
-        let apis = self.apis_of(app).filter(|api| asked.covers(&api.resource));
+        let apis = offer
+            .resources
+            .into_iter()
+            .filter(|resource| asked.covers(resource));
         Terminal {
             code: code.as_meant(),
-            stays,
-            days: stays.then_some(self.settings.refresh_life / DAY),
+            stays: offer.refresh_life.is_some(),
+            days: offer.refresh_life.map(|life| life / DAY),
             scopes: scopes.cloned().collect(),
-            apis: apis.collect(),
+            roles: !(app.claims.is_empty() && app.list_claims.is_empty()),
+            apis: apis.map(describe).collect(),
         }
     }
 

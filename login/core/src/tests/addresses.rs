@@ -169,8 +169,14 @@ fn the_address_of_a_dismissed_member_invites_nobody_even_after_her_return() {
             world.login().invite(neo(&world).id, HOUR, true),
             UNCONFIRMED,
         );
-        for by_mail in [true, false] {
-            let (changes, invitations) = import(&world, Person::named("neo"), by_mail);
+        // A list confirms nothing, since it may be a copy of what the login has.
+        let lists = [
+            Person::named("neo"),
+            with_address(PRIVATE),
+            with_address(&PRIVATE.to_uppercase()),
+        ];
+        for (listed, by_mail) in lists.into_iter().zip([false, true, true]) {
+            let (changes, invitations) = import(&world, listed, by_mail);
             assert!(
                 invitations.is_empty() && changes.warnings[0].contains(UNCONFIRMED),
                 "{at}"
@@ -199,13 +205,9 @@ fn an_address_stays_good_while_its_giver_only_gains_groups() {
 #[test]
 fn whoever_confirms_the_address_answers_for_it() {
     type Way = fn(&World);
-    let ways: [(Way, &str); 3] = [
+    let ways: [(Way, &str); 2] = [
         (
             |world| drop(world.login().save(&with_address(PRIVATE)).unwrap()),
-            "mail",
-        ),
-        (
-            |world| drop(import(world, with_address(PRIVATE), false)),
             "mail",
         ),
         (
@@ -238,6 +240,23 @@ fn whoever_confirms_the_address_answers_for_it() {
         let devices = world.login().devices(neo(&world).id).unwrap();
         assert_eq!(devices[0].added_by.for_people(), maker);
     }
+}
+
+#[test]
+fn another_address_in_a_list_replaces_the_one_from_the_console() {
+    let world = site();
+    let (hedy, _) = hedy_adds_neo(&world);
+    world.login().disable(hedy).unwrap();
+    let (_, invitations) = import(&world, with_address("neo@example.org"), true);
+    assert_eq!(invitations[0].maker, Maker::Operator);
+    assert!(
+        world
+            .login()
+            .provenance(&neo(&world))
+            .unwrap()
+            .address
+            .is_none()
+    );
 }
 
 #[test]
@@ -286,7 +305,7 @@ fn a_promotion_needs_the_version_that_showed_what_came_through_the_help_desk() {
         order("root", Some(&first.version)),
         "has changed since you looked",
     );
-    assert!(look().through_help_desk[0].ends_with(&format!(") was invited by {BY_MAIL}")));
+    assert!(look().through_help_desk[0].ends_with(") came by a mail address that hedy gave"));
     world.add(&phone);
     let first_device = [phone.name.id().to_string()];
     world
@@ -295,11 +314,11 @@ fn a_promotion_needs_the_version_that_showed_what_came_through_the_help_desk() {
         .unwrap();
     let second = look();
     assert_eq!(second.through_help_desk.len(), 2);
-    assert!(second.through_help_desk[0].contains("goes back to a device that was invited by"));
+    assert!(second.through_help_desk[0].contains("goes back to a device that came by"));
 
     let promoted = Person {
         groups: Some(vec!["root".to_owned()]),
-        ..Person::named("neo")
+        ..with_address(PRIVATE)
     };
     let people = [promoted, Person::named("ada"), Person::named("hedy")];
     let planned = world.login().changes_by(List {

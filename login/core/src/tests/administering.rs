@@ -46,7 +46,7 @@ fn order_app(world: &World, token: &Secret, id: &str, order: &AppOrder) -> Resul
     let known = known_apps(world);
     world
         .login()
-        .order_app(&known, world.badge(token), id, order)
+        .order_app(&known, world.badge(token), id, order, None)
 }
 
 pub(super) fn join(group: &str) -> UserOrder {
@@ -263,7 +263,7 @@ fn of_several_saves_of_one_version_exactly_one_counts() {
         };
         world
             .login()
-            .order_app(&known, world.badge(token), "shop", &order)
+            .order_app(&known, world.badge(token), "shop", &order, None)
     };
     let outcomes = std::thread::scope(|scope| {
         let saving = tokens.each_ref().map(|one| scope.spawn(|| save(one)));

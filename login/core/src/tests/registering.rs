@@ -404,6 +404,24 @@ fn neither_a_reload_nor_a_start_brings_back_a_secret_that_a_command_has_replaced
 }
 
 #[test]
+fn an_older_file_is_marked_where_it_undoes_a_command_that_this_machines_file_had() {
+    let (world, older) = (World::new(), [app("shop", &[])]);
+    let mut known = world.start_with(&older);
+    world.command(
+        &mut known,
+        Some(app("shop", &[])),
+        Some(app("shop", &["staff"])),
+    );
+    world.command(&mut known, None, Some(app("wiki", &[])));
+    let differences = known.compare(&older).differences;
+    let marks = differences.iter().map(|one| (&*one.id, one.undoes));
+    assert_eq!(Vec::from_iter(marks), [("shop", true), ("wiki", true)]);
+    // The only verifier still takes the file for an edit.
+    world.reload(&mut known, &older, false);
+    assert!(known.differing().is_empty());
+}
+
+#[test]
 fn each_way_of_an_operator_leaves_one_event_with_the_old_and_the_new_values() {
     let (world, open) = (World::new(), app("shop", &[]));
     let [mut one, mut two] = [(); 2].map(|()| world.start_with(std::slice::from_ref(&open)));

@@ -7,7 +7,8 @@ use super::site::{app, form, new_browser, part, site, text};
 use super::world::{Phone, RIGHT, World, refused, says};
 use crate::api::{Admission, Purpose, Wanted};
 use crate::flows::terminal::GRANT_TYPE;
-use crate::{Browser, MINUTE, Refusal, Secret};
+use crate::settings::ClaimRule;
+use crate::{Browser, DAY, MINUTE, Refusal, Secret};
 
 const WRONG: u32 = 1;
 
@@ -223,6 +224,40 @@ fn a_terminal_gets_what_the_page_has_shown_and_nothing_that_its_application_gain
         login.renew_for("shop", &tokens, &stock),
         "was not shown this resource",
     );
+}
+
+#[test]
+fn the_page_shows_what_the_application_may_get_back_and_the_days_that_it_shows_hold() {
+    let mut world = site();
+    make_apis(&mut world);
+    let phone = world.person("kim", &[]);
+    let (own, code) = world.terminal("shop", "offline_access").unwrap();
+    world.change_app("shop", |app| {
+        (app.may_call, app.refresh_tokens) = (Vec::new(), false);
+        let [name, group, value] = ["role", "staff", "Admin"].map(str::to_owned);
+        app.claims.push(ClaimRule { name, group, value });
+    });
+    let shown = world
+        .login()
+        .screen_to_approve(&code)
+        .unwrap()
+        .terminal
+        .unwrap();
+    assert_eq!(
+        (&shown.apis[0].resource, shown.days, shown.roles),
+        (&resource_of("wiki"), Some(30), true)
+    );
+
+    world.change_app("shop", |app| app.refresh_tokens = true);
+    world.settings.refresh_life = 90 * DAY;
+    world
+        .type_pin(&phone, RIGHT, Purpose::Approve { code })
+        .unwrap();
+    let tokens = world.login().buy_at_terminal("shop", &own).unwrap();
+    world.wait(30 * DAY - 1);
+    let tokens = world.login().renew("shop", &tokens, "").unwrap();
+    world.wait(1);
+    says(world.login().renew("shop", &tokens, ""), "invalid_grant");
 }
 
 /// A site whose API `wiki` is only for the group `staff`, with one user outside it and one in it.

@@ -37,7 +37,13 @@ pub enum Order {
     /// Returns an [`Application`].
     ShowApp(String),
     /// Returns the new [`Credentials`].
-    App { id: String, order: AppOrder },
+    App {
+        id: String,
+        order: AppOrder,
+        /// The [`Application::version`] that the administrator was shown.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seen: Option<String>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,6 +60,9 @@ pub struct Application {
     /// Whether MIRACL's client gets its tokens, which depends on the other applications too.
     #[serde(default)]
     pub takes_stock_clients: bool,
+    /// Changes with every setting, and with the secret. A verifier of 0.4.0 gives none.
+    #[serde(default)]
+    pub version: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -99,14 +108,16 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
             let app = settings.app(&id).ok_or_else(unknown)?;
             Ok(Answer::Application(Box::new(Application {
                 app: app.without_secret(),
+                version: Some(app.version_with_secret()),
                 warnings: login.doubts_about(&app.groups)?,
                 failed_calls: login.failed_calls(app, FAILED_CALLS)?,
                 takes_stock_clients: settings.stock.is_some()
                     && settings.stock_apps().any(|one| one.id == id),
             })))
         })?,
-        Order::App { id, order } => {
-            let Ordered { command, secret } = order_app(context, badge, &id, &order)?;
+        Order::App { id, order, seen } => {
+            let Ordered { command, secret } =
+                order_app(context, badge, &id, &order, seen.as_deref())?;
             let groups = command.new.map(|new| new.groups).unwrap_or_default();
             // The change is made, so its secret must be shown whatever happens now.
             let warnings = context.on_store(|login| login.doubts_about(&groups));
@@ -120,12 +131,18 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
 }
 
 /// Makes the change in the database, and puts it in force at this verifier.
-fn order_app(context: &Context, badge: Badge<'_>, id: &str, order: &AppOrder) -> Result<Ordered> {
+fn order_app(
+    context: &Context,
+    badge: Badge<'_>,
+    id: &str,
+    order: &AppOrder,
+    seen: Option<&str>,
+) -> Result<Ordered> {
     let made = Cell::new(None);
     let make = |known: &KnownApps| {
-        made.set(Some(
-            context.on_store(|login| login.order_app(known, badge, id, order))?,
-        ));
+        made.set(Some(context.on_store(|login| {
+            login.order_app(known, badge, id, order, seen)
+        })?));
         Ok(())
     };
     let stepped = context.noting(block_in_place(|| {
