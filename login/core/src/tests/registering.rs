@@ -372,8 +372,9 @@ fn nothing_is_applied_if_an_application_or_the_file_has_changed_since_the_compar
 
     // Two machines may apply the same tables at once.
     let seen = one.compare(&first).seen;
+    let before = world.events("app-changed");
     let made = [&mut one, &mut two].map(|known| apply(known, &first, seen).unwrap().len());
-    assert_eq!((made, world.events("app-changed")), ([1, 0], 1));
+    assert_eq!((made, world.events("app-changed")), ([1, 0], before + 1));
 }
 
 #[test]
