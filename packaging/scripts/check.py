@@ -20,6 +20,7 @@ from pathlib import Path
 # The test programs that are too slow to run whole: each one's folder, and its name in cargo-nextest. A test module is
 # written `NAME` for the first, and `ceremony/NAME` for the second.
 SUITES = {"": ("tests/system/", "dta::system"), "ceremony/": ("ceremony/tests/all/", "ceremony::all")}
+GOLDEN = "tests/golden/"
 
 LOGIN = "logins guided compat::logins odd_member memory brought::operators install"
 EVERY_CEREMONY = """terminal never_asks scripts hardware_keys any_hsm::whole_path brought::holders ceremony/exits
@@ -68,7 +69,7 @@ AREAS = [
     Area("src/login_cli/* src/install/* src/registration.rs", LOGIN + " compat tunnel", "rdeps(dta)"),
     # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
     ceremony("found", FOUNDING, "ceremony/found_faults ceremony/found_moments any_hsm tokens", RECOVERY, REHEARSALS),
-    ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS),
+    ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS, "guided"),
     ceremony("change", CHANGES, "reshare_faults hsm_change_faults tokens any_hsm::largest", JOINING, REHEARSALS),
     ceremony("join", JOINING, "odd_member logins::group compat::logins"),
     ceremony("admin", ADMIN, "admin_faults ceremony/admin_kills", FOUNDING, REHEARSALS),
@@ -85,6 +86,8 @@ AREAS = [
     Area("crates/tunnel/*", "tunnel odd_member logins::group brought::customers compat::logins", "rdeps(tunnel)"),
     Area("clients/python/* clients/javascript/*", "packages"),
     Area("tests/compat/*", "compat"),
+    # This module computes the names of its golden files. `golden_readers` finds the modules that spell a name out.
+    Area("tests/golden/script/*", "scripts"),
     Area("packaging/scripts/check.py", "check"),
     # These only list the test modules.
     Area("tests/system/main.rs ceremony/tests/all/main.rs"),
@@ -112,6 +115,8 @@ class Reach:
             self.crates.update(area.crates.split())
         if module := module_of(path):
             self.modules |= with_its_users(module)
+        elif readers := golden_readers(path):
+            self.modules |= readers
         elif not areas or path.endswith("Cargo.toml"):
             self.unknown.append(path)
         if path.startswith("docs/") and path.endswith(".md"):
@@ -238,11 +243,19 @@ def module_of(path: str) -> str | None:
     return None
 
 
+def golden_readers(path: str) -> set[str]:
+    """The test modules that compare their screens with this file, if it is a golden one."""
+    if not path.startswith(GOLDEN):
+        return set()
+    call = re.compile(rf'\bgolden\(\s*"{re.escape(path.removeprefix(GOLDEN))}"')
+    return {module for module in all_modules() if call.search(code_of(module))}
+
+
 def with_its_users(module: str) -> set[str]:
     """A test module, and all modules that call its helpers, directly or not."""
     prefix, name = split(module)
     others = {other for other in all_modules() if split(other)[0] == prefix}
-    code = {other: "".join(file.read_text(encoding="utf-8") for file in sources(other)) for other in others}
+    code = {other: code_of(other) for other in others}
     found, names = {module}, [name]
     while names:
         use = re.compile(rf"\b(crate|super)::(\{{[^;]*\b)?{names.pop()}\b")
@@ -250,6 +263,10 @@ def with_its_users(module: str) -> set[str]:
         found |= users
         names += [split(user)[1] for user in users]
     return found
+
+
+def code_of(module: str) -> str:
+    return "".join(file.read_text(encoding="utf-8") for file in sources(module))
 
 
 def sources(module: str) -> list[Path]:

@@ -271,7 +271,11 @@ fn the_set_goes_to_other_holders_by_a_plan() {
     );
     assert_eq!(status["hsms"][0]["settled"], true);
     let said = admin(&dta, "finish", &words(&people)).ok();
-    assert!(said.contains("Nothing to finish"), "{said}");
+    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    let set = status["set_id"].as_str().unwrap();
+    let wanted =
+        format!("Nothing to finish: every HSM you named follows admin set {set}, number 2.");
+    assert!(said.contains(&wanted), "{said}");
 
     let people = with_shares(&dta, &["ann", "bea"], "admin-2");
     let share = share_of(&dta, "ann", "admin-2");

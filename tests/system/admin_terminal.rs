@@ -73,45 +73,20 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
         "the SO PIN of admin set 1 was reconstructed, but no new set was dealt: HSM {serial} is unchanged and still has \
          that SO PIN"
     );
-    let remedy = "fix the cause, then run dta ceremony admin renew with M shares of that set before anything else";
-    let assert_said = |said: &str, cause: &str| {
-        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-        for wanted in [
-            state.clone(),
-            format!("caused by: {cause}"),
-            format!("try: {remedy}"),
-        ] {
-            assert!(said.contains(&wanted), "{wanted}: {said}");
-        }
-        assert_eq!(settled(&dta), (serial.clone(), 1));
-    };
+    let remedy = "try: fix the cause, then run dta ceremony admin renew with M shares of that set before anything else";
 
     // For absent holders, the shares are written but nobody opens them.
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
     let (plan, out) = (dta.arg("strangers.toml"), dta.arg("admin-2"));
     let flags = ["--plan", &plan, "--out", &out];
     let said = admin(&dta, "renew", &[&flags[..], &words(&people)].concat()).failed(4);
-    assert_said(
-        &said,
-        "only 0 holders of the new admin set opened their shares; 2 are needed",
-    );
+    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    let cause = "caused by: only 0 holders of the new admin set opened their shares; 2 are needed";
+    for wanted in [&state, cause, remedy] {
+        assert!(said.contains(wanted), "{wanted}: {said}");
+    }
+    assert_eq!(settled(&dta), (serial.clone(), 1));
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
-
-    // A use for another purpose, aborted when the last new holder is called.
-    let reset = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
-    let mut terminal = at_the_terminal(&dta, &reset);
-    // While too few of the new holders are here, nobody is asked for a share.
-    call_the_roll(&mut terminal, &["y", "n", "n"]);
-    terminal.expect("error: only 1 holders of the new set are here; 2 are needed");
-    call_the_roll(&mut terminal, &["y"; 3]);
-    come_with_shares(&mut terminal, &dta, &["ann", "bea"], ("admin-1", true));
-    terminal.answer("Press Enter, then leave", "");
-    terminal.expect("Key file [cleo.holder]: ").break_off();
-    let screen = terminal.end();
-    assert_eq!(screen.code, 1, "{}", screen.stdout);
-    assert_said(&screen.stdout, "interrupted at the keyboard");
-    assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
-    assert!(!dta.path("new-pin").exists(), "no HSM has this user PIN");
 
     let said = admin(
         &dta,
@@ -121,6 +96,61 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     .ok();
     assert!(said.contains("number 2, 2 of 3"), "{said}");
     assert_eq!(settled(&dta), (serial, 2));
+}
+
+#[test]
+fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
+    let dta = founded("declined");
+    let reset = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
+    let mut terminal = at_the_terminal(&dta, &reset);
+    // While too few of the new holders are here, nobody is asked for a share.
+    call_the_roll(&mut terminal, &["y", "n", "n"]);
+    terminal.expect("error: only 1 holders of the new set are here; 2 are needed");
+    call_the_roll(&mut terminal, &["y"; 3]);
+    let share = |holder| share_of(&dta, holder, "admin-1").display().to_string();
+    terminal.answer("no more holders):", &share("ann"));
+    terminal.answer("Key file:", "ann.holder");
+    terminal.answer("Passphrase for", PASSPHRASE);
+    terminal.answer("[y/N]", "n");
+    terminal.answer("Press Enter, then leave", "");
+    come_with_shares(&mut terminal, &dta, &["bea", "cleo"], ("admin-1", true));
+    terminal.answer("Press Enter, then leave", "");
+    terminal.expect("Key file [ann.holder]: ").break_off();
+    let screen = terminal.end();
+    assert_eq!(screen.code, 1, "{}", screen.stdout);
+    let said = Vec::from_iter(screen.stdout.split_whitespace()).join(" ");
+    for wanted in [
+        "ann has not taken a new share, so the SO PIN was not put together",
+        "answer that ann is not here",
+    ] {
+        assert!(said.contains(wanted), "{wanted}: {said}");
+    }
+    assert!(!said.contains("accepts the SO PIN"), "{said}");
+    assert_eq!(std::fs::read_dir(dta.path("admin-2")).unwrap().count(), 0);
+    assert!(!dta.path("new-pin").exists(), "no HSM has this user PIN");
+
+    // The others go on without her. Their key files are not called after them, and are offered in turn.
+    let (bea, cleo) = (share("bea"), share("cleo"));
+    let mut again = [&reset[..], &["--share", &bea, "--share", &cleo]].concat();
+    let keys = [("bea.holder", "one.age"), ("cleo.holder", "two.age")];
+    for (usual, other) in keys {
+        std::fs::rename(dta.path(usual), dta.path(other)).unwrap();
+        again.extend(["--holder-key", other]);
+    }
+    let mut terminal = at_the_terminal(&dta, &again);
+    call_the_roll(&mut terminal, &["n", "y", "y"]);
+    terminal.answer("Key file [one.age]: ", "");
+    terminal
+        .answer("Passphrase for one.age", PASSPHRASE)
+        .agree();
+    terminal.answer("Press Enter, then leave", "");
+    terminal.answer("Key file [two.age]: ", "");
+    terminal
+        .answer("Passphrase for two.age", PASSPHRASE)
+        .agree();
+    let screen = terminal.end();
+    assert_eq!(screen.code, 0, "{}", screen.stdout);
+    assert_eq!(settled(&dta).1, 2);
 }
 
 /// A D-TA's only HSM, and the number of the admin set that it follows.

@@ -78,10 +78,24 @@ fn a_change_selects_the_tests_of_its_subject_and_names_the_others() {
         &["recover", "recover_kills", "rehearsals", "terminal"],
         &["logins", "reshare_faults"],
     );
+    repository
+        .after("change ceremony/src/unlock/mod.rs")
+        .has(&["unlock", "guided"], &["logins"]);
     // The second module uses a helper of the first, and the third one of the second.
     repository
         .after("change tests/system/requests.rs")
         .has(&["requests", "tickets", "pages"], &["reshare"]);
+}
+
+#[test]
+fn a_change_to_a_golden_file_selects_the_tests_that_read_it() {
+    let repository = Repository::new();
+    repository
+        .after("change tests/golden/renew.txt; change tests/golden/init-at-the-terminal.txt")
+        .has(&["admin_terminal", "terminal"], &["hsm_screens", "logins"]);
+    let script = repository.after("change tests/golden/script/hsm-remove.txt");
+    script.has(&["hsm_screens"], &["terminal"]);
+    assert!(script.0.contains("|scripts)::"), "{}", script.0);
 }
 
 #[test]
@@ -104,6 +118,7 @@ fn a_path_that_the_check_does_not_know_selects_everything() {
         "change elsewhere/new.rs",
         "change ceremony/src/another/mod.rs",
         "change tests/system/common/mod.rs",
+        "change tests/golden/unread.txt",
         "change login/core/Cargo.toml",
         "git mv tests/system/common/pki.rs login/core/src",
     ] {

@@ -397,7 +397,7 @@ fn a_start_that_was_interrupted_invites_the_first_administrator_and_a_finished_o
     // As if it had been killed before its last file. West stays, so nobody may be asked whether east is all.
     fs::remove_file(root.join("etc/dta/login/console.toml")).unwrap();
     let mut resumed = attended(root, &format!("login start east --single-dta {flags}"));
-    resumed.expect("Answers no longer change").expect("west at");
+    resumed.expect("already has its D-TAs").expect("west at");
     assert_eq!(resumed.end().code, WAITING);
 
     let _login = start(root, "login", ["verifier", "portal", "console"]);

@@ -37,10 +37,9 @@ impl Renewal<'_> {
         let own = self.record.set.holder_by_key(&holder.sign_key);
         own.is_some_and(|own| !self.record.waived.contains(&own.index))
     }
-}
 
-impl Matter for Renewal<'_> {
-    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+    /// What the SO PIN is used for, and who holds the next one.
+    fn describe(&self, holder: &HolderPublic) -> Vec<String> {
         let AdminRecord {
             set, hsms, waived, ..
         } = &self.record;
@@ -81,13 +80,26 @@ impl Matter for Renewal<'_> {
             lines.extend(screens::hash_lines("plan     ", plan.hash.as_bytes()));
         }
         lines.extend(screens::note_lines(&notes));
-        let own = set
-            .holder_by_key(&holder.sign_key)
-            .filter(|_| self.is_for(holder));
-        lines.extend(
-            own.map(|own| format!("You take new admin share {} and confirm it.", own.index)),
-        );
         lines
+    }
+
+    /// Which share this holder takes, and which to keep. The holder leaves before the new set takes effect.
+    fn shares_of(&self, holder: &HolderPublic) -> Vec<String> {
+        let new = self.record.set.holder_by_key(&holder.sign_key);
+        let take = new
+            .filter(|_| self.is_for(holder))
+            .map(|new| format!("You take new admin share {} and confirm it.", new.index));
+        let old = self.current.holder_by_key(&holder.sign_key);
+        let keep = old.map(|_| {
+            "Keep your old share until the operator says that the change is done.".to_owned()
+        });
+        take.into_iter().chain(keep).collect()
+    }
+}
+
+impl Matter for Renewal<'_> {
+    fn lines(&self, holder: &HolderPublic) -> Vec<String> {
+        [self.describe(holder), self.shares_of(holder)].concat()
     }
 }
 
@@ -100,8 +112,9 @@ impl Matter for Authorising<'_> {
             current.epoch()
         )];
         lines.extend(screens::roster_lines(current.roster(), holder));
-        lines.extend(self.0.lines(holder));
+        lines.extend(self.0.describe(holder));
         lines.push("You give your old share and sign this record.".to_owned());
+        lines.extend(self.0.shares_of(holder));
         lines
     }
 }

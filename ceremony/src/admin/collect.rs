@@ -5,7 +5,7 @@ use base::error::{failed, refused};
 use base::{Error, Result};
 use control::logbook::participant;
 use control::steps::{Step, Steps};
-use quorum::{AdminChain, QuorumSecret};
+use quorum::{AdminChain, Collector, QuorumSecret};
 
 use crate::terminal::{self, Agreed, Matter, Prompter};
 
@@ -13,6 +13,16 @@ use crate::terminal::{self, Agreed, Matter, Prompter};
 pub(super) struct Quorum {
     pub(super) secret: QuorumSecret,
     pub(super) holders: Vec<Participant>,
+}
+
+impl Quorum {
+    /// Puts the secret together from the M shares that [`Stage::collect`] returns.
+    pub(super) fn combine(collector: Collector) -> Result<Self> {
+        Ok(Self {
+            holders: collector.accepted().map(participant).collect(),
+            secret: collector.combine().map_err(failed)?,
+        })
+    }
 }
 
 /// The prompter, with the steps completed so far.
@@ -37,25 +47,21 @@ impl<'a> Stage<'a> {
         self.prompter.report(record, total.max(record.number));
     }
 
-    /// Gives M holders of the set with this number their turns, as [`terminal::collect`] does.
+    /// Gives M holders of the set with this number their turns, as [`terminal::collect`] does. Returns their shares.
     pub(super) fn collect<M: Matter>(
         &mut self,
         (chain, number): (&AdminChain, u32),
         wanted: Wanted,
         matter: &M,
         sign: impl FnMut(&mut dyn Prompter, &Agreed<'_, M>) -> Result,
-    ) -> Result<Quorum> {
+    ) -> Result<Collector> {
         let mut collector = chain.collector(number).ok_or_else(|| no_such_set(number))?;
         terminal::collect(self.prompter, &mut collector, matter, sign)?;
         if !collector.is_complete() {
             let need = collector.set().threshold().m();
             return Err(wanted.too_few(number, collector.have(), need));
         }
-        let holders = collector.accepted().map(participant).collect();
-        Ok(Quorum {
-            secret: collector.combine().map_err(failed)?,
-            holders,
-        })
+        Ok(collector)
     }
 }
 

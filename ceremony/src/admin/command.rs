@@ -9,7 +9,7 @@ use base::files::{self, Privacy};
 use control::approval::Approved;
 use control::plan::Plan;
 use hsm::{Pin, PinSource, PinState};
-use quorum::Name;
+use quorum::{AdminChain, Name};
 use serde_json::{Value, json};
 use service::owner::GiveBack;
 use zeroize::Zeroizing;
@@ -290,8 +290,12 @@ fn run_finish(args: &FinishArgs) -> Result {
     let mut prompter = match prompter(&args.people, ForCopies::default()) {
         Ok(prompter) => prompter,
         // Prompting is impossible, but may not be needed.
-        Err(_) if matches!(is_settled(&args.machine), Ok(true)) => return say_finished(args, &[]),
-        Err(error) => return Err(error),
+        Err(error) => {
+            return match settled_chain(&args.machine) {
+                Ok(Some(chain)) => say_finished(args, &chain, &[]),
+                _ => Err(error),
+            };
+        }
     };
     let mut state = open_state(&args.machine)?;
     let mut hsms = open_hsms(&args.machine, state.chain())?;
@@ -303,26 +307,32 @@ fn run_finish(args: &FinishArgs) -> Result {
         first_pin,
         last_try: last_try(args.people.spend_last_try),
     };
-    let finished = finish(order, prompter.as_mut())?;
+    let (chain, finished) = finish(order, prompter.as_mut())?;
     sign_log(&args.machine, (&opened, state.chain()), &mut hsms);
-    say_finished(args, &finished)
+    say_finished(args, &chain, &finished)
 }
 
-/// Whether every HSM follows the newest set.
-fn is_settled(machine: &Machine) -> Result<bool> {
+/// The admin sets, if every HSM follows the newest.
+fn settled_chain(machine: &Machine) -> Result<Option<AdminChain>> {
     let state = open_state(machine)?;
     let mut hsms = open_hsms(machine, state.chain())?;
-    let (_, standings) = standing(&state, &mut hsms)?;
-    Ok(standings.iter().all(Standing::is_settled))
+    let (chain, standings) = standing(&state, &mut hsms)?;
+    Ok(standings.iter().all(Standing::is_settled).then_some(chain))
 }
 
 /// Reports the HSMs that are now confirmed to follow the newest set.
-fn say_finished(args: &FinishArgs, hsms: &[String]) -> Result {
+fn say_finished(args: &FinishArgs, chain: &AdminChain, hsms: &[String]) -> Result {
     if args.people.json {
         return print_json(&json!({ "settled": hsms }));
     }
     if hsms.is_empty() {
-        println!("Nothing to finish: every HSM you named follows the newest admin set.");
+        let text = format!(
+            "Nothing to finish: every HSM you named follows admin set {}, number {}. If you expected a later set, that \
+             set has not taken effect.",
+            chain.current().set_id(),
+            chain.number()
+        );
+        screens::print_wrapped("", &text);
     }
     Ok(())
 }

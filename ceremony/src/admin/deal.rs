@@ -174,32 +174,46 @@ impl<'a> Deal<'a> {
         }
     }
 
-    /// Calls the new holders who have had no turn yet, and writes the shares of those who are absent. Holders who are not
-    /// ready, or say no, go last.
+    /// Calls the new holders who are here and have not taken their shares yet. Holders who are not ready, or say no, go
+    /// last.
+    pub(super) fn call_the_rest(
+        &mut self,
+        prompter: &mut dyn Prompter,
+        renewal: &Renewal<'_>,
+        written: &mut Vec<PathBuf>,
+    ) -> Result {
+        let is_awaited = |seat: &Seat<'_>| {
+            !renewal.record.waived.contains(&seat.index)
+                && !self.confirmations.contains_key(&seat.index)
+        };
+        let seats = self.seats.iter().map(|(seat, _)| *seat);
+        let mut waiting: VecDeque<_> = seats.filter(is_awaited).collect();
+        while let Some(seat) = waiting.pop_front() {
+            let called = self.call(prompter, (seat, renewal), written);
+            if !called.map_err(|error| not_taken(seat, error))? {
+                waiting.push_back(seat);
+            }
+        }
+        Ok(())
+    }
+
+    /// After the last turn, writes the shares of the holders who are absent, and reports every share.
     pub(super) fn complete(
-        mut self,
+        self,
         stage: &mut Stage<'_>,
         renewal: &Renewal<'_>,
         written: &mut Vec<PathBuf>,
     ) -> Result<Fresh> {
         let AdminRecord { set, waived, .. } = &renewal.record;
         stage.done(steps::deal(set.threshold(), set.set_id(), set.epoch()));
-        let mut waiting: VecDeque<_> = (0..self.seats.len()).collect();
-        while let Some(at) = waiting.pop_front() {
-            let (seat, share) = &self.seats[at];
-            let (seat, n) = (*seat, set.threshold().n());
+        let n = set.threshold().n();
+        for (seat, share) in &self.seats {
             if waived.contains(&seat.index) {
-                self.leave(share, seat, written)?;
+                self.leave(share, *seat, written)?;
                 stage.done(steps::waived(seat.index, n, &seat.holder.name));
-                continue;
+            } else {
+                stage.done(steps::share(seat.index, n, &seat.holder.name));
             }
-            if !self.confirmations.contains_key(&seat.index)
-                && !self.call(stage.prompter, (seat, renewal), written)?
-            {
-                waiting.push_back(at);
-                continue;
-            }
-            stage.done(steps::share(seat.index, n, &seat.holder.name));
         }
         if !self.collector.is_complete() {
             let (have, need) = (self.collector.have(), set.threshold().m());
@@ -319,6 +333,21 @@ fn split_anew(chain: &AdminChain, plan: &SetPlan) -> Result<(SetDescription, Vec
     let set = plan.describe(SetId::random(rng), epoch, commitments);
     let set = set.map_err(|error| failed("the planned set is not valid").because(error))?;
     Ok((set, values))
+}
+
+/// For a command that is stopped while it waits for a holder who was said to be here. Other errors stay as they are.
+fn not_taken(seat: Seat<'_>, error: Error) -> Error {
+    if !matches!(error.downcast_ref(), Some(PrompterError::BrokenOff)) {
+        return error;
+    }
+    let name = &seat.holder.name;
+    let message = format!(
+        "{name} has not taken a new share, so the SO PIN was not put together; the old shares are still the valid ones"
+    );
+    error.context(message).remedy_is(format!(
+        "run this command again; to go on without {name}, pass no --holder-key for {name}, and answer that {name} is \
+         not here"
+    ))
 }
 
 fn cannot_sign(error: NotAHolder) -> Error {

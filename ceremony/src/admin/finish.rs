@@ -37,17 +37,18 @@ pub struct Finish<'a> {
     pub last_try: LastTry,
 }
 
-/// Moves every HSM to the newest set's PIN. Returns the serial numbers of those that were not known to use it.
+/// Moves every HSM to the newest set's PIN. Returns the admin sets, and the serial numbers of the HSMs that were not
+/// known to use that PIN.
 ///
 /// # Errors
 /// The PIN in force is then unchanged, and the caller can retry.
-pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<Vec<String>> {
+pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<(AdminChain, Vec<String>)> {
     let (chain, standings) = standing(order.state, order.hsms)?;
     // Store records that only an HSM has, as happens after an older disk is restored.
     order.state.keep_admin_records(&chain)?;
     let unsettled = standings.iter().filter(|it| !it.is_settled()).count();
     if unsettled == 0 {
-        return Ok(Vec::new());
+        return Ok((chain, Vec::new()));
     }
     let mut running = Running {
         stage: Stage::new(prompter, 1 + unsettled),
@@ -62,7 +63,7 @@ pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<Vec<Stri
             finished.push(running.settle(at, standing)?);
         }
     }
-    Ok(finished)
+    Ok((chain, finished))
 }
 
 struct Running<'a> {
@@ -168,6 +169,7 @@ impl Running<'_> {
         };
         self.stage
             .collect((self.chain, number), wanted, &finishing, |_, _| Ok(()))
+            .and_then(Quorum::combine)
     }
 
     fn serials(&self) -> Vec<String> {

@@ -175,12 +175,15 @@ impl Run<'_> {
             left_behind: self.order.left_behind,
             plan: paper,
         };
-        let old = self.stage.collect(
+        let old_shares = self.stage.collect(
             (&chain, chain.number()),
             Wanted::Newest,
             &Authorising(&renewal),
             |prompter, agreed| deal.authorise(prompter, agreed, written),
         )?;
+        // An SO PIN that was put together must be replaced. So it stays apart while a holder can still say no.
+        deal.call_the_rest(self.stage.prompter, &renewal, written)?;
+        let old = Quorum::combine(old_shares)?;
         self.announce(&chain, &old)?;
         self.check_pin(&chain, &old)?;
         let dealt = deal.complete(&mut self.stage, &renewal, written);

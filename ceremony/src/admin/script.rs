@@ -166,21 +166,14 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
     let mut entries = vec![to_do(format!(
         "command: dta ceremony admin {command} --out DIR{others}{approvals}"
     ))];
-    let mut holders = next.holders.iter().map(|holder| &holder.name);
     let sequence = steps::sequence((next, approval), in_force, user_pin);
     entries.extend(numbered(sequence.into_iter().map(|step| {
-        let keyboard = match step.name {
-            steps::SHARES => Some(to_do(format!(
-                "the operator answers which holders of the new set are here; then current holders come to the keyboard \
-                 one at a time, until the screen moves on; each enters their share file, key file and passphrase; \
-                 {AGREES}; chooses a PIN for their own new share, or none; names ...................."
-            ))),
-            steps::SHARE => holders.next().map(|name| to_do(format!(
-                "unless absent or done already, {name} enters their key file and passphrase; {AGREES}; chooses a PIN \
-                 for the new share, or none"
-            ))),
-            _ => None,
-        };
+        let keyboard = (step.name == steps::SHARES).then(|| to_do(format!(
+            "the operator answers which holders of the new set are here; then holders come to the keyboard one at a \
+             time, until the screen moves on: first current holders with their share files, then the other new \
+             holders; each enters their key file and passphrase; {AGREES}; chooses a PIN for their own new share, or \
+             none; names ...................."
+        )));
         (keyboard, step.line)
     })));
     Section {

@@ -9,10 +9,9 @@ use quorum::{AdminChain, Manifest, ShareIndex, Threshold};
 
 use crate::words::BLANK;
 
-/// The name of the step that the current holders come to the keyboard for.
+/// The name of the step that the holders come to the keyboard for.
 pub(super) const SHARES: &str = "shares";
-/// The name of the step that a new holder comes to the keyboard for.
-pub(super) const SHARE: &str = "share";
+const SHARE: &str = "share";
 
 /// What happened to an HSM's user PIN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use base::{Error, Exit, Result};
 use control::armour::Armoured;
 use control::change::{Candidate, ChangePlan, ChangeRequest};
-use control::operator::{ChangeReply, Op, Papers, StatusReport};
+use control::operator::{AcceptedShare, ChangeReply, Op, Papers, StatusReport};
 use control::transcript::{Account, Signed};
 use quorum::ManifestChain;
 use serde::Serialize;
@@ -17,6 +17,7 @@ use wire::ProblemType;
 
 use super::outputs::{self, PaperKind, make_directory};
 use crate::cli::plan_file::print_notices;
+use crate::cli::signers;
 use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
 use crate::terminal::{print_json, screens};
 use crate::unlock::asking::{read_text, write_request_file};
@@ -230,6 +231,15 @@ impl<Progress: DeserializeOwned> Start<Progress> {
 /// Aborts a change now instead of letting it expire. Returns whether one was open.
 pub(super) fn abandon<C: Change>(socket: &SocketArgs) -> bool {
     matches!(socket.ask::<StatusReport>(C::OPERATIONS.abort), Ok(Ok(_)))
+}
+
+/// After a failure at the terminal, says that a change which an earlier command opened is still open, if it is.
+/// `signed` picks the holders who have signed.
+pub(super) fn say_still_open<C: Change>(change: &C, signed: fn(C::Progress) -> Vec<AcceptedShare>) {
+    if let Ok(Some(Open { request, progress })) = find::<C>(change.socket()) {
+        let until = request.session.session.expires;
+        signers::say_still_open((C::NAME, &change.command()), &signed(progress), until);
+    }
 }
 
 /// What a holder's tool examines: the request, against the plan that the holder reviewed.

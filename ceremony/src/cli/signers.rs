@@ -1,14 +1,15 @@
 //! The holders who sign for a split or a change of HSMs at the operator's terminal. Each needs a key, but no share.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::Result;
 use control::operator::AcceptedShare;
-use quorum::{HolderKey, SetDescription};
+use quorum::{HolderKey, SetDescription, Timestamp};
 
 use super::share_args::{Arrival, Arrivals};
 use crate::keys::HolderSecrets;
-use crate::terminal::console::Quiet;
+use crate::terminal::console::{self, Quiet};
 use crate::terminal::forgive_no;
 use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
 
@@ -24,8 +25,8 @@ pub(crate) fn in_order(
     Ok(())
 }
 
-/// Calls holders of `set` to the keyboard until M have signed for `what`, with those who had `signed` before. After a
-/// "no", another holder may come.
+/// Calls holders of `set` to the keyboard until M of them have signed. The holders in `signed` have signed already, and
+/// count towards M. `what` names the request on the screen. After a "no", another holder may come.
 ///
 /// If the request `stays_open` for remote holders, an empty answer says that nobody else is here.
 pub(crate) fn call(
@@ -61,4 +62,22 @@ pub(crate) fn call(
         }
     }
     Ok(())
+}
+
+/// For a command that fails while its session stays open: says whose signatures still count, and how to withdraw them.
+/// `command` is the one that takes `--abort`.
+pub(crate) fn say_still_open(
+    (what, command): (&str, &str),
+    signed: &[AcceptedShare],
+    until: Timestamp,
+) {
+    let names: BTreeSet<_> = signed.iter().map(|signed| signed.holder.as_str()).collect();
+    let who = match Vec::from_iter(names).join(", ") {
+        names if names.is_empty() => "Nobody has signed yet".to_owned(),
+        names => format!("What {names} signed still counts"),
+    };
+    let text = format!(
+        "The {what} stays open until {until}. {who}. To withdraw the {what}, run `{command} --abort`."
+    );
+    console::print_complaint("note: ", &text);
 }

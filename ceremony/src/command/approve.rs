@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, Privacy};
 use base::time::unix_seconds;
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Hex, Result};
 use control::approval::{CannotApprove, Paper, SignedApproval};
 use control::holder::HolderPublic;
 use control::plan::{AnyPlan, Approvable, HsmPlan, Plan, PlanHash};
@@ -202,8 +202,11 @@ fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, Plan
     // Report an unusable directory before anybody types a passphrase.
     files::try_out(&args.out.join("approval"), 0)?;
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
+    // Only the opened key tells the approver's name.
+    let file = SignedApproval::file_name_of(Hex(*hash.as_bytes()), key.name().as_str());
+    let path = args.out.join(file);
+    files::refuse_existing(&path)?;
     let signed = args.turn().take(&key, approving)?.approve()?;
-    let path = args.out.join(signed.file_name());
     files::create(&path, &signed.to_bytes(), Privacy::Public)?;
     if args.json {
         return print_json(&json!({

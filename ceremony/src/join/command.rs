@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use base::error::{refused, usage};
 use base::{Error, Result};
 use control::consent::{Consent, ConsentRequest};
-use control::operator::{JoinedSplit, Op, SplitReport};
+use control::operator::{ConsentReport, JoinedSplit, Op, SplitReport};
 use split::Order;
 
 use super::answer::Signer;
@@ -120,15 +120,18 @@ impl JoinArgs {
             return Err(usage("--party is needed")
                 .remedy_is("pass --party with the .vkey files of each party"));
         }
-        let consent = report
-            .joined
-            .as_ref()
-            .and_then(|joined| joined.consent.as_ref());
-        let signed = match consent {
+        self.sign(&mut report)
+            .inspect_err(|_| self.say_still_open(&report))?;
+        Ok(report)
+    }
+
+    /// Gives the holders who are here their turns, if signatures are missing. Keeps `report` up to date.
+    fn sign(&self, report: &mut SplitReport) -> Result {
+        let signed = match consent_of(report) {
             Some(consent) if consent.progress.missing > 0 => consent.progress.signed.clone(),
-            _ => return Ok(report),
+            _ => return Ok(()),
         };
-        let request = self.request_of(&report)?;
+        let request = self.request_of(report)?;
         let given = Given {
             holder_keys: &self.holder_keys,
             passphrase_files: &self.passphrase_files,
@@ -142,7 +145,7 @@ impl JoinArgs {
                 seen: None,
                 turn,
             };
-            report = self.give(signer.sign(&request)?.0)?;
+            *report = self.give(signer.sign(&request)?.0)?;
             Ok(())
         };
         if !self.holder_keys.is_empty() {
@@ -154,7 +157,20 @@ impl JoinArgs {
                 sign,
             )?;
         }
-        Ok(report)
+        Ok(())
+    }
+
+    /// A failure does not take this D-TA out of the split. If the authority does not answer, its `last` report is shown.
+    fn say_still_open(&self, last: &SplitReport) {
+        let name = self.name.clone();
+        let now: Result<SplitReport> = self.socket.call(Op::SplitGet { name });
+        if let Some(consent) = consent_of(now.as_ref().unwrap_or(last)) {
+            signers::say_still_open(
+                ("split", &format!("dta customer join {}", self.name)),
+                &consent.progress.signed,
+                consent.session.session.expires,
+            );
+        }
     }
 
     fn join(&self, report: &SplitReport) -> Result<SplitReport> {
@@ -271,7 +287,7 @@ impl JoinArgs {
             };
         };
         let until = consent.session.session.expires;
-        match consent.progress.missing_in_words() {
+        let next = match consent.progress.missing_in_words() {
             Some(missing) => format!(
                 "Joined, but {missing} by {until}. Here: `dta customer join {0} --holder-key FILE`. Elsewhere: `dta \
                  customer join {0} --request --out FILE`.",
@@ -281,8 +297,17 @@ impl JoinArgs {
                 "Joined and signed. The key is dealt if all members have joined by {until}. Once the customer has its \
                  new file, run `dta backup`."
             ),
-        }
+        };
+        format!(
+            "{next} To withdraw the split, run `dta customer join {} --abort`.",
+            self.name
+        )
     }
+}
+
+/// The holders' session, while it is open.
+fn consent_of(report: &SplitReport) -> Option<&ConsentReport> {
+    report.joined.as_ref()?.consent.as_ref()
 }
 
 /// Accepts 12 words or more, whole or by their first four letters. Never tells which word differs.

@@ -166,6 +166,7 @@ impl Run<'_> {
         let (mut drafted, drafting) = self
             .ceremony
             .ahead(|ceremony| draft(ceremony, backup, &info))?;
+        self.name_keys(&drafted.token);
         let (domain_key, quorum) = self.collect(&mut drafted.draft)?;
         let opened = self.open_backup(&domain_key)?;
         // The key is no longer needed, and handing out shares may take hours.
@@ -283,6 +284,15 @@ impl Run<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// The steps that name the new keys are shown only after the domain holders' turns, which may take hours.
+    fn name_keys(&mut self, token: &Token) {
+        self.ceremony.prompter.tell(&format!(
+            "The token now has the keys {} and {}. Write these labels down: if this command is killed, the keys stay \
+             there.",
+            token.key.key_label, token.node.node
+        ));
     }
 
     /// M domain holders give their shares and sign the draft. Returns their key, and who they are.

@@ -14,7 +14,7 @@ use super::error::{AskError, PrompterError};
 use super::keyboard::{Keyboard, Named};
 use super::on_paper::OnPaper;
 use super::prompter::{CopyName, Prompter, Seat};
-use super::{Echo, Turn, prompts};
+use super::{Echo, Turn, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -118,6 +118,12 @@ impl<C: Fn() -> Timestamp> Prompter for KeysAtHand<C> {
 
     fn report(&mut self, step: &StepRecord, total: u32) {
         (self.report)(step, total);
+    }
+
+    fn tell(&mut self, text: &str) {
+        if self.keyboard.is_some() {
+            screens::print_wrapped("note: ", text);
+        }
     }
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {

@@ -107,7 +107,7 @@ pub fn ask_yes(question: &str) -> Result<bool, PrompterError> {
     }
 }
 
-/// Whether a holder has finished, so that aborting would undo somebody else's work.
+/// Whether a holder has finished, so that stopping may cost somebody else another turn.
 static OTHERS_HAVE_FINISHED: AtomicBool = AtomicBool::new(false);
 
 /// From now on the interrupt key needs confirmation before it ends the ceremony.
@@ -115,14 +115,16 @@ pub(super) fn guard_finished_work() {
     OTHERS_HAVE_FINISHED.store(true, Ordering::Relaxed);
 }
 
-/// Whether to end the ceremony. Once a holder has finished, the operator must type `end`.
+/// Whether to stop the command. Once a holder has finished, the operator must type `end`.
+///
+/// The question does not say that anything is undone, because some commands leave a session open with its signatures.
 pub(super) fn is_ended_on_purpose() -> Result<bool, PrompterError> {
     if !OTHERS_HAVE_FINISHED.load(Ordering::Relaxed) {
         return Ok(true);
     }
     // No echo: a person who mistyped a passphrase may still be typing it.
     let _modes = Modes::set(Echo::Off);
-    note("\nThat would end the ceremony for everybody and undo what others have done.\n");
+    note("\nThat would stop this command. Those who have finished may have to come again.\n");
     note("Press Enter to continue. To stop, the operator types end: ");
     let answer = read_line().map(Zeroizing::new);
     note("\n");

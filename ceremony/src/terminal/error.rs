@@ -54,7 +54,7 @@ pub enum PrompterError {
     #[error("the holder is not ready")]
     Later,
     /// The holder has answered "no".
-    #[error("you did not agree; nothing was signed, and no share was given")]
+    #[error("you did not agree; your key signed nothing, and you gave no share")]
     Declined,
     #[error("cannot show what is asked")]
     NotShown(#[source] std::io::Error),

@@ -56,6 +56,10 @@ impl Prompter for Terminal {
         screens::print_step(step, total);
     }
 
+    fn tell(&mut self, text: &str) {
+        screens::print_wrapped("note: ", text);
+    }
+
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
         self.keyboard.call_to(seat)
     }

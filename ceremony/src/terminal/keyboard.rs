@@ -4,8 +4,9 @@
 //! a dead terminal aborts it.
 
 use std::fmt::Display;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use control::holder::HolderName;
 use quorum::{HolderKey, ShareIndex};
 
 use super::bring::{Asked, Brought};
@@ -21,6 +22,8 @@ use crate::keys::sharefile::OpenedShare;
 pub(crate) struct Keyboard {
     is_taken: bool,
     named: Named,
+    /// The key files that were opened in earlier turns, each with the name of its holder.
+    opened: Vec<(PathBuf, HolderName)>,
 }
 
 /// The files that the operator has named for holders who come to the keyboard. None is opened before its holder's turn.
@@ -34,8 +37,8 @@ pub struct Named {
 impl Keyboard {
     pub(super) fn with(named: Named) -> Self {
         Self {
-            is_taken: false,
             named,
+            ..Self::default()
         }
     }
 
@@ -73,16 +76,17 @@ impl Keyboard {
         screens::offer_later();
         let name = seat.holder.name.as_str();
         let file = self
-            .named
-            .key_of(name)
+            .key_to_offer(Some(name))
             .unwrap_or_else(|| format!("{name}.holder"));
         let prompt = format!("Key file [{file}]: ");
         let opened = screens::ask_for_key(&prompt, Some(&file), |key| seat.check(key))?;
-        opened.map(|(_, key)| key).ok_or(PrompterError::Later)
+        let (path, key) = opened.ok_or(PrompterError::Later)?;
+        self.opened.push((path, key.name().clone()));
+        Ok(key)
     }
 
-    /// Asks which holders of a new set attend, until at least M do. Returns the indexes of the others. A holder whose key
-    /// the operator has named is here.
+    /// Asks which holders of a new set attend, until at least M do. Returns the indexes of the others. A holder counts as
+    /// here if one of the named key files is called after that holder.
     pub(super) fn call_the_roll(
         &self,
         seats: &[Seat<'_>],
@@ -122,12 +126,10 @@ impl Keyboard {
         self.call(&next_holder(set, &asked.have, asked.set.threshold().m()))?;
         if let Some((share, pin_file)) = self.named.share_for(asked) {
             console::say(&format!("Share file: {}", share.display()));
-            let owner = place_of(&share).and_then(|name| asked.set.holder(name.index));
-            let key = owner.and_then(|owner| self.named.key_of(owner.name.as_str()));
             let open_share = |key: &HolderSecrets| {
                 prompts::open_share(prompts::unseal(&share, key)?, pin_file.as_deref())
             };
-            if let Some(brought) = open(key, open_share)? {
+            if let Some(brought) = self.open(owner_of(&share, asked), open_share)? {
                 return Ok(Some(brought));
             }
         }
@@ -138,18 +140,59 @@ impl Keyboard {
                 if console::is_ended_on_purpose()? {
                     return Ok(None);
                 }
-            } else if let Some(brought) = open(None, |key| prompts::open_answer(&share, key))? {
+            } else if let Some(brought) = self.open(owner_of(share.as_ref(), asked), |key| {
+                prompts::open_answer(&share, key)
+            })? {
                 return Ok(Some(brought));
             }
         }
+    }
+
+    /// Asks for a key file, and opens a share of `owner` with it. `None` after a mistake. The holder can then try again,
+    /// or another can take over.
+    fn open(
+        &mut self,
+        owner: Option<&str>,
+        open_share: impl FnOnce(&HolderSecrets) -> Result<OpenedShare, AskError>,
+    ) -> Result<Option<Brought>, PrompterError> {
+        let default = self.key_to_offer(owner);
+        let offered = default.as_ref().map(|file| format!(" [{file}]"));
+        let prompt = format!("Key file{}: ", offered.unwrap_or_default());
+        let typed = console::ask_path(&prompt, Needed::KEY_FILE)?;
+        let path = PathBuf::from(default.filter(|_| typed.is_empty()).unwrap_or(typed));
+        let Some(key) = screens::open_named_key(&path)? else {
+            return Ok(None);
+        };
+        self.opened.push((path, key.name().clone()));
+        let share = screens::forgive(open_share(&key))?;
+        Ok(share.map(|share| Brought { key, share }))
+    }
+
+    /// Which of the named key files to offer to this holder: the one that the holder has opened before, or the one that
+    /// is called after the holder, or else the next that nobody has opened.
+    fn key_to_offer(&self, holder: Option<&str>) -> Option<String> {
+        let holder_of = |file: &PathBuf| {
+            let opened = self.opened.iter().find(|(path, _)| path == file);
+            opened.map(|(_, name)| name.as_str())
+        };
+        let files = || self.named.keys.iter();
+        let own = holder.and_then(|name| {
+            let before = files().find(|file| holder_of(file) == Some(name));
+            before.or(self.named.key_of(name))
+        });
+        // A file called NAME.holder is probably the key of NAME, so those files come last.
+        let next = files()
+            .filter(|file| holder_of(file).is_none())
+            .min_by_key(|file| file.extension().is_some_and(|it| it == "holder"));
+        Some(own.or(next)?.display().to_string())
     }
 }
 
 impl Named {
     /// The key file that is called after this holder. Only its passphrase can tell whose key it really is.
-    fn key_of(&self, holder: &str) -> Option<String> {
+    fn key_of(&self, holder: &str) -> Option<&PathBuf> {
         let is_it = |file: &&PathBuf| file.file_stem().is_some_and(|stem| stem == holder);
-        Some(self.keys.iter().find(is_it)?.display().to_string())
+        self.keys.iter().find(is_it)
     }
 
     /// Takes the next share, except one whose file is called after another set. A ceremony may ask for that set later.
@@ -158,6 +201,11 @@ impl Named {
         let at = self.shares.iter().position(|(share, _)| is_due(share))?;
         Some(self.shares.remove(at))
     }
+}
+
+/// The holder to whom a share belongs, if the name of its file tells.
+fn owner_of<'a>(share: &Path, asked: Asked<'a>) -> Option<&'a str> {
+    Some(asked.set.holder(place_of(share)?.index)?.name.as_str())
 }
 
 fn leave() -> Result<(), PrompterError> {
@@ -185,21 +233,4 @@ pub(crate) fn ask_for_key_that(
 /// The line that calls the next holder, once `have` shares are accepted.
 pub(crate) fn next_holder(set: &str, have: &dyn Display, m: u8) -> String {
     format!("{set}: {have} of {m} shares accepted. Next holder, please.")
-}
-
-/// Asks for a key file, and opens a share with it. `None` after a mistake. The holder can then try again, or another can
-/// take over.
-fn open(
-    default: Option<String>,
-    open_share: impl FnOnce(&HolderSecrets) -> Result<OpenedShare, AskError>,
-) -> Result<Option<Brought>, PrompterError> {
-    let offered = default.as_ref().map(|file| format!(" [{file}]"));
-    let prompt = format!("Key file{}: ", offered.unwrap_or_default());
-    let typed = console::ask_path(&prompt, Needed::KEY_FILE)?;
-    let path = default.filter(|_| typed.is_empty()).unwrap_or(typed);
-    let Some(key) = screens::open_named_key(path.as_ref())? else {
-        return Ok(None);
-    };
-    let share = screens::forgive(open_share(&key))?;
-    Ok(share.map(|share| Brought { key, share }))
 }

@@ -24,6 +24,9 @@ pub trait Prompter {
     /// Reports a completed step. `total` is the number of steps in the ceremony.
     fn report(&mut self, step: &StepRecord, total: u32);
 
+    /// Tells the people at the terminal something that is no step. A script is told nothing.
+    fn tell(&mut self, _text: &str) {}
+
     /// Calls this holder to open their key.
     ///
     /// # Errors

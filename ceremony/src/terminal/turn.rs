@@ -95,8 +95,8 @@ impl Turn {
     }
 }
 
-/// For a ceremony that goes on with the next holder after a "no": says that nothing was signed, and returns `None`.
-/// `outcome` is that of a turn of this key's holder.
+/// For a ceremony that goes on with the next holder after a "no": says that this key signed nothing, and returns
+/// `None`. `outcome` is that of a turn of this key's holder.
 pub(crate) fn forgive_no<T>(
     key: &HolderSecrets,
     outcome: Result<T, impl Into<Error>>,
@@ -104,7 +104,8 @@ pub(crate) fn forgive_no<T>(
     match outcome.map_err(Into::into) {
         Err(error) if matches!(error.downcast_ref(), Some(PrompterError::Declined)) => {
             let text = format!(
-                "{} has not agreed, and nothing was signed. The ceremony goes on, unless the operator ends it with Ctrl-C.",
+                "{0} has not agreed, and the key of {0} signed nothing. The ceremony goes on. The operator can stop \
+                 this command with Ctrl-C.",
                 key.name()
             );
             console::print_complaint("", &text);

@@ -286,7 +286,7 @@ impl Room {
             first_pin: Some(hsm.so_pin()),
             last_try: LastTry::Spare,
         };
-        finish(order, &mut self.prompter(people, &shares))
+        Ok(finish(order, &mut self.prompter(people, &shares))?.1)
     }
 
     pub fn renew_both(
@@ -384,7 +384,7 @@ impl Room {
             first_pin,
             last_try: LastTry::Spare,
         };
-        finish(order, &mut self.prompter(people, &shares))
+        Ok(finish(order, &mut self.prompter(people, &shares))?.1)
     }
 
     fn prompter(

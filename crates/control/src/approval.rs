@@ -232,7 +232,13 @@ impl SignedApproval {
     /// `PLANHASH-NAME.approval`.
     #[must_use]
     pub fn file_name(&self) -> String {
-        format!("{}-{}.approval", self.approval.plan, self.approval.name)
+        Self::file_name_of(self.approval.plan, self.approval.name.as_str())
+    }
+
+    /// The name of the file that this approver's approval of this plan gets.
+    #[must_use]
+    pub fn file_name_of(plan: Hex<32>, approver: &str) -> String {
+        format!("{plan}-{approver}.approval")
     }
 
     /// Why this is not a valid approval of `plan` by one of `approvers`. `None` if it is valid.

@@ -230,7 +230,7 @@ fn write_customer(site: &Site, answers: &[(Answer, DtaPins)]) -> Result {
     )?)
 }
 
-/// Shows the D-TAs that an earlier run has pinned. Answers no longer change them, so nobody is asked about the answers.
+/// Shows the D-TAs that an earlier run has pinned. This run keeps them, so it asks nothing about the D-TAs' answers.
 fn describe_pinned(site: &Site, answers: &[(Answer, DtaPins)]) -> Result {
     let path = site.etc("customer.toml");
     let pinned = client::Config::load(&path).map_err(failure::config)?;
@@ -243,7 +243,7 @@ fn describe_pinned(site: &Site, answers: &[(Answer, DtaPins)]) -> Result {
         .remedy_is("add a D-TA with `dta request split` (docs/availability.md)"));
     }
     let heading = format!(
-        "Answers no longer change this login's D-TAs. They are in {}:",
+        "This login already has its D-TAs, and keeps them. {} lists them:",
         path.display()
     );
     print_wrapped("", &heading);

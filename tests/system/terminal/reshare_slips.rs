@@ -250,6 +250,13 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("not confirmed by joined-new-3"), "{stdout}");
+    // Ctrl-C withdraws nothing, and the tool says so.
+    let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
+    terminal.expect("Key file (").press(CTRL_C);
+    let said = Vec::from_iter(terminal.end().stdout.split_whitespace()).join(" ");
+    let note = "What joined-holder-1, joined-holder-2, joined-new-2 signed still counts. To withdraw the reshare, run \
+                `dta ceremony reshare --abort`.";
+    assert!(said.contains(note), "{said}");
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     terminal.expect("It is joined-new-3's turn.");
     terminal.answer("Key file (", &near(&dta, &plan.key(3)));

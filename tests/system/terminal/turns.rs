@@ -153,6 +153,10 @@ impl Room {
                 "sha256",
             ],
         });
+        // An approval that exists is refused before the question.
+        let mut again = self.start("ceremony approve plan.toml --holder-key xena.holder");
+        again.answer(PASSPHRASE_FOR, PASSPHRASE);
+        assert_ends(again, 6, &["-xena.approval already exists"]);
         self.dta.sh("dta ceremony approve plan.toml --holder-key yves.holder --passphrase-file passphrase").ok();
         let (hsm, so_pin) = (self.dta.hsm.config_path(), self.dta.hsm.so_pin_path());
         let (hsm, so_pin) = (hsm.display(), so_pin.display());
@@ -214,6 +218,10 @@ impl Room {
         let acme = Customer::of(&[&self.dta, &west], "acme");
         let words = acme.order_split(&["--new"]);
         acme.join(&self.dta, &[&self.dta, &west], &words, &[]).ok();
+        self.stop_the_split_twice();
+        self.dta.sh("dta customer join acme --abort").ok();
+        acme.order_split(&[]);
+        acme.join(&self.dta, &[&self.dta, &west], &words, &[]).ok();
         self.dta
             .sh("dta customer join acme --request --out split.txt")
             .ok();
@@ -248,6 +256,42 @@ impl Room {
         });
     }
 
+    /// Bob signs. Neither Ctrl-C nor Alice's "no" withdraws his signature, and the tool says so.
+    fn stop_the_split_twice(&self) {
+        let assert_open = |terminal: Pty, code, error: &str| {
+            let note = [
+                "note: The split stays open until 2",
+                "What bob signed still counts. To withdraw the split, run `dta customer join acme --abort`.",
+                error,
+            ];
+            assert_ends(terminal, code, &note);
+        };
+        let mut terminal = self.start("customer join acme");
+        terminal.answer("Are the holders here to sign?", "y");
+        for (name, answer) in [("alice", "n"), ("bob", "y")] {
+            terminal.answer("Key file (", &format!("{name}.holder"));
+            terminal.answer(PASSPHRASE_FOR, PASSPHRASE);
+            terminal.answer(QUESTION, answer).answer(LEAVE, "");
+        }
+        terminal.expect("Key file (").break_off();
+        let screen = terminal.screen();
+        assert!(
+            screen.contains("the key of alice signed nothing") && !screen.contains("undo"),
+            "{screen}"
+        );
+        assert_open(terminal, 1, "error: interrupted at the keyboard");
+
+        let mut terminal = self.start("customer join acme --holder-key alice.holder");
+        terminal
+            .answer(PASSPHRASE_FOR, PASSPHRASE)
+            .answer(QUESTION, "n");
+        assert_open(
+            terminal,
+            4,
+            "error: you did not agree; your key signed nothing",
+        );
+    }
+
     fn change_hsms(&mut self) {
         let second = started_hsm();
         let socket = second.socket().display().to_string();
@@ -267,6 +311,13 @@ impl Room {
             "dta hsm plan --remove {serial} > remove.toml; dta hsm remove remove.toml --open --hsm-socket {socket}
              dta hsm remove --request --out hsm.txt"
         )).ok();
+        let mut nobody = self.start("hsm remove remove.toml --out removed");
+        nobody.answer("Key file (", "");
+        let note = [
+            "note: The change of HSMs stays open until 2",
+            "Nobody has signed yet. To withdraw the change of HSMs, run `dta hsm remove --abort`.",
+        ];
+        assert_ends(nobody, 2, &note);
         for (line, people) in [
             (
                 "answer hsm.txt --purpose hsm-remove --plan remove.toml --holder-key bob.holder --out bob-hsm.txt",
@@ -592,6 +643,17 @@ fn assert_seen(case: &Case<'_>, name: &str, shown: &str) {
             "{}: {name} does not see {part:?} in:\n{shown}",
             case.line
         );
+    }
+}
+
+/// Asserts that the command ends with this exit code, and has shown each of these texts.
+#[track_caller]
+fn assert_ends(terminal: Pty, code: i32, texts: &[&str]) {
+    let ran = terminal.end();
+    assert_eq!(ran.code, code, "{}", ran.stdout);
+    let flat = Vec::from_iter(ran.stdout.split_whitespace()).join(" ");
+    for text in texts {
+        assert!(flat.contains(text), "{text:?} is not in:\n{}", ran.stdout);
     }
 }
 

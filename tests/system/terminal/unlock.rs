@@ -125,7 +125,7 @@ fn who_says_no_at_the_terminal_gives_nothing() {
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 4, "{stdout}");
     assert!(
-        stdout.contains("error: you did not agree; nothing was signed, and no share was given"),
+        stdout.contains("error: you did not agree; your key signed nothing, and you gave no share"),
         "{stdout}"
     );
     assert!(!dta.path("answer.txt").exists());

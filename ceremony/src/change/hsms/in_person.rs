@@ -16,7 +16,7 @@ use super::command::{HsmChange, described, give, say_progress};
 use super::outputs::commit;
 use super::{answer, steps};
 use crate::change::board::StepPrinter;
-use crate::change::driver::{A_DAY, Change, Start, abandon, candidate};
+use crate::change::driver::{A_DAY, Change, Start, abandon, candidate, say_still_open};
 use crate::change::outputs::{PaperKind, make_directory};
 use crate::cli::plan_file::print_notices;
 use crate::cli::share_args::Arrivals;
@@ -75,7 +75,9 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
     };
     ceremony.perform(arrivals).inspect_err(|_| {
         // After a commit nothing is open.
-        if is_new && abandon::<HsmChange<'_>>(&args.socket) {
+        if !is_new {
+            say_still_open(change, |progress| progress.signed);
+        } else if abandon::<HsmChange<'_>>(&args.socket) {
             eprintln!("{}", HsmChange::ABORTED);
         }
     })

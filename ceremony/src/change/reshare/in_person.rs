@@ -27,7 +27,7 @@ use super::progress::say_progress;
 use super::{examine, steps, submit};
 use crate::change::board::StepPrinter;
 use crate::change::completion::Completion;
-use crate::change::driver::{A_DAY, Change, Open, Start, candidate};
+use crate::change::driver::{A_DAY, Change, Open, Start, candidate, say_still_open};
 use crate::change::outputs::{PaperKind, make_directory, remember};
 use crate::cli::copy_args::NewCopies;
 use crate::cli::plan_file::{PlanFile, print_notices};
@@ -105,6 +105,11 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         ceremony.perform(arrivals)
     };
     perform().map_err(|error| {
+        if opened == Opened::Before {
+            say_still_open(args, |it| {
+                [it.consented, it.confirmed, it.domain_confirmed].concat()
+            });
+        }
         let failed = Failed {
             socket: &args.socket,
             request: &request,
@@ -280,11 +285,8 @@ impl Ceremony<'_> {
         let mut answer = agreed.answer(request, (self.out, &self.copies), &mut self.made.files)?;
         self.waivers.append(&mut answer.waivers);
         self.submit(&answer)?;
-        for file in self.made.files[earlier..]
-            .iter()
-            .filter(|_| self.args.asks())
-        {
-            screens::print_wrapped("", &keep_it(file));
+        if self.args.asks() {
+            self.say_what_to_keep(key, &self.made.files[earlier..]);
         }
         self.taken.extend(
             part.new
@@ -299,6 +301,20 @@ impl Ceremony<'_> {
             self.report_taken();
         }
         Ok(())
+    }
+
+    /// The holder leaves before the commit, so the old share may remain the valid one.
+    fn say_what_to_keep(&self, key: &HolderSecrets, new_files: &[PathBuf]) {
+        for file in new_files {
+            screens::print_wrapped("", &keep_it(file));
+        }
+        let in_force = self.proposed.request.chain.current();
+        let dealt = self.proposed.reviewed.dealt();
+        let mut replaced = dealt.iter().filter_map(|(kind, _)| in_force.set(*kind));
+        if replaced.any(|set| set.holder_by_key(&key.public().sign_key).is_some()) {
+            let text = "Keep your old share until the operator says that the reshare is done.";
+            screens::print_wrapped("", text);
+        }
     }
 
     /// The names of the new holders whom the old holders are asked to waive.

@@ -140,7 +140,7 @@ impl Part<'_> {
         } else if in_force.holder_by_key(&holder.sign_key).is_some() {
             lines.extend(wrapped(
                 "note: ",
-                "You also hold a share of the current set; without --share you do not consent.",
+                "You also hold a share of the current set. You have not presented it, so you do not consent here.",
             ));
         }
         for (kind, slot) in &self.new {
