@@ -22,7 +22,11 @@ from pathlib import Path
 SUITES = {"": ("tests/system/", "dta::system"), "ceremony/": ("ceremony/tests/all/", "ceremony::all")}
 GOLDEN = "tests/golden/"
 
-LOGIN = "logins guided compat::logins odd_member memory brought::operators install"
+LOGIN = "logins guided odd_member memory brought::operators install"
+# The code that decides what a login stores, and how.
+STORAGE = """crates/sql/* login/core/src/store/* login/core/src/records.rs login/core/src/ids.rs
+    login/core/src/secrets.rs login/core/src/registry* login/server/src/verifier/database.rs
+    login/server/src/verifier/standing.rs"""
 EVERY_CEREMONY = """terminal never_asks scripts hardware_keys any_hsm::whole_path brought::holders ceremony/exits
     ceremony/verify"""
 FOUNDING = "ceremony_flow dry_pass three_sets share_objects guided ceremony/found ceremony/sets"
@@ -63,9 +67,11 @@ AREAS = [
     Area("docs/samples/*", "brought::operators tunnel", "rdeps(dta)"),
     Area("login/core/*", LOGIN, "rdeps(login)"),
     Area("login/server/*", LOGIN, "rdeps(login-server)"),
-    Area("login/console/*", "logins guided compat::logins", "rdeps(login-console)"),
+    Area("login/console/*", "logins::outside guided", "rdeps(login-console)"),
     Area("login/page/*", LOGIN, "rdeps(page)"),
     Area("crates/sql/*", LOGIN, "rdeps(sql)"),
+    Area(STORAGE, "compat::logins"),
+    Area("login/*/config.rs login/page/web/device.js login/page/web/wrapping.js", "compat"),
     Area("src/login_cli/* src/install/* src/registration.rs", LOGIN + " compat tunnel", "rdeps(dta)"),
     # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
     ceremony("found", FOUNDING, "ceremony/found_faults ceremony/found_moments any_hsm tokens", RECOVERY, REHEARSALS),
@@ -196,9 +202,12 @@ def plan(changed: list[str], reach: Reach) -> tuple[list[list[str]], dict[str, l
         "test-docs": has_rust,
         "program": "cheap_keys" in reach.modules,
     }
+    # The decisions' own tests always run on both databases. The system tests differ there only by what is stored.
+    reaches_storage = any(fnmatch(path, one) for path in changed for one in [*STORAGE.split(), "tests/system/logins/*"])
+    on_postgres = "all()" if reaches_storage else "package(login)"
     commands = [
         [*make, *(target for target in is_due if is_due[target])],
-        ["packaging/scripts/test.sh", "filter", reach.filterset()],
+        ["packaging/scripts/test.sh", "filter", reach.filterset(), on_postgres],
     ]
     in_part = {module.partition("::")[0] for module in reach.modules} - reach.modules
     return commands, {
@@ -206,6 +215,7 @@ def plan(changed: list[str], reach: Reach) -> tuple[list[list[str]], dict[str, l
         "the crates' own tests": ["all", *(f"except {crates}" for crates in sorted(reach.crates))],
         "test modules": sorted(all_modules() - reach.modules - in_part),
         "parts of test modules": sorted(in_part),
+        "on PostgreSQL": [] if reaches_storage else ["the system tests"],
     }
 
 

@@ -3,7 +3,7 @@
 #   test.sh              every test, and the login's once more on PostgreSQL
 #   test.sh login        only the login's, on both databases
 #   test.sh login-core   only those of its decisions, on both databases
-#   test.sh filter SET   those in a filterset of cargo-nextest, and the login's among them once more on PostgreSQL
+#   test.sh filter A B   those in cargo-nextest's filterset A, and on PostgreSQL the login's that are in B too
 #   test.sh ARGUMENT...  what `cargo nextest run` selects by these, such as a part of a test's name
 set -uo pipefail
 cd "$(dirname "$0")/../.."
@@ -53,7 +53,7 @@ chosen() {
     '') cargo test "${checked[@]}" --doc --quiet || status=1; run || status=1; on_postgres || status=1 ;;
     login) run --profile login || status=1; on_postgres || status=1 ;;
     login-core) run -E 'package(login)' || status=1; on_postgres -E 'package(login)' || status=1 ;;
-    filter\ *) run -E "$2" || status=1; on_postgres -E "$2" --no-tests pass || status=1 ;;
+    filter\ *) run -E "$2" || status=1; on_postgres -E "($2) & ($3)" --no-tests pass || status=1 ;;
     *) run "$@" || status=1 ;;
   esac
   return "$status"

@@ -72,8 +72,14 @@ impl Plan {
 fn a_change_selects_the_tests_of_its_subject_and_names_the_others() {
     let repository = Repository::new();
     let login = repository.after("change login/core/src/lib.rs");
-    login.has(&["clippy", "logins", "compat"], &["reshare", "links"]);
+    login.has(
+        &["clippy", "logins"],
+        &["reshare", "links", "compat", "PostgreSQL"],
+    );
     assert!(login.0.contains("rdeps(login)"), "{}", login.0);
+    let store = repository.after("change login/core/src/store/people.rs");
+    store.has(&["logins", "compat"], &["reshare"]);
+    assert!(store.0.contains(" 'all()'\n"), "{}", store.0);
     repository.after("change ceremony/src/recover/mod.rs").has(
         &["recover", "recover_kills", "rehearsals", "terminal"],
         &["logins", "reshare_faults"],

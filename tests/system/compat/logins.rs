@@ -1,4 +1,4 @@
-//! The fixtures that hold a login. `make check` opens only these after a change to the login.
+//! The fixtures that hold a login. `make check` opens only these after a change to what the login stores.
 
 use sql::harness::Cluster;
 
