@@ -67,7 +67,7 @@ AREAS = [
     Area("docs/samples/*", "brought::operators tunnel", "rdeps(dta)"),
     Area("login/core/*", LOGIN, "rdeps(login)"),
     Area("login/server/*", LOGIN, "rdeps(login-server)"),
-    Area("login/console/*", "logins::outside guided", "rdeps(login-console)"),
+    Area("login/console/*", "logins::outside guided compat::logins", "rdeps(login-console)"),
     Area("login/page/*", LOGIN, "rdeps(page)"),
     Area("crates/sql/*", LOGIN, "rdeps(sql)"),
     Area(STORAGE, "compat::logins"),
