@@ -7,6 +7,7 @@ It ends with the share, with a refusal of the configuration, or with a failed ca
 client must give up, the server would hold it for ever.
 """
 
+import errno
 import os
 import re
 import socket
@@ -409,6 +410,29 @@ class Listener:
 
 
 @contextmanager
+def listening() -> Iterator[socket.socket]:
+    """A server at 127.0.0.1 that also holds its port at the other addresses of two.test.
+
+    A port that is free at one address may be taken at another, by a test that runs beside this one.
+    """
+    while True:
+        with ExitStack() as stack:
+            server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+            port = server.getsockname()[1]
+            try:
+                # The first address takes connections and never answers. That of IPv6 refuses them.
+                stack.enter_context(socket.create_server(("127.0.0.2", port)))
+                stack.enter_context(socket.socket(socket.AF_INET6)).bind(("::1", port))
+            except OSError as error:
+                if error.errno == errno.EADDRINUSE:
+                    continue
+                if error.errno not in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
+                    raise
+            yield server
+            return
+
+
+@contextmanager
 def serving(answer: Answer, context: ssl.SSLContext | None) -> Iterator[Listener]:
     def serve(stream: socket.socket) -> None:
         with suppress(OSError), context.wrap_socket(stream, server_side=True) if context else stream as ready:
@@ -424,16 +448,11 @@ def serving(answer: Answer, context: ssl.SSLContext | None) -> Iterator[Listener
                 listener.connections += 1
                 Thread(target=serve, args=[stream], daemon=True).start()
 
-    with socket.create_server(("127.0.0.1", 0)) as server:
+    with listening() as server:
         listener = Listener(server.getsockname()[1])
         thread = Thread(target=accept, daemon=True)
         thread.start()
-        # The first address of two.test takes connections and never answers.
-        with socket.create_server(("127.0.0.2", listener.port)), ExitStack() as stack:
-            # Where there is IPv6, its loopback address refuses them.
-            with suppress(OSError):
-                stack.enter_context(socket.socket(socket.AF_INET6)).bind(("::1", listener.port))
-            yield listener
+        yield listener
         server.shutdown(socket.SHUT_RDWR)
         thread.join()
 
