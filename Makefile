@@ -21,7 +21,8 @@ release: ## build target/release/dta as the package has it
 program:
 	@packaging/scripts/prerequisites.sh
 	CARGO_PROFILE_RELEASE_LTO=off cargo build --release --locked \
-		--config profile.release.package.dta.opt-level=1 --config profile.release.package.login-console.opt-level=1
+		--config profile.release.package.dta.opt-level=1 --config profile.release.package.login-console.opt-level=1 \
+		--config profile.release.package.install.opt-level=1
 
 package: ## the Debian package, in target/deb
 	@packaging/scripts/prerequisites.sh package

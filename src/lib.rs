@@ -7,12 +7,12 @@
 
 mod audit_cli;
 mod customer_keys;
+mod demo;
 pub mod device;
 mod help;
-mod install;
 mod login_cli;
+mod manual;
 mod operator_cli;
-pub mod registration;
 pub mod request;
 mod term;
 mod version;
@@ -40,13 +40,17 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    Demo(install::DemoArgs),
+    Demo(demo::DemoArgs),
     Found(install::FoundArgs),
-    /// Set up a login: ask D-TAs to serve it, and start it with their answers.
+    /// Set up a login: ask D-TAs to serve it, start it with their answers, and change its D-TAs.
     #[command(subcommand)]
     Login(install::LoginCommand),
     Setup(install::SetupArgs),
     Doctor(install::DoctorArgs),
+    Restore(install::RestoreArgs),
+    /// Renew the certificate of a proxy, a portal or a console.
+    #[command(subcommand)]
+    Certificate(install::CertificateCommand),
     /// Run the process that loads the PKCS#11 module.
     Hsm(HsmArgs),
     /// Run the private authority process.
@@ -121,7 +125,7 @@ enum Command {
     /// Add, list and suspend customers and their keys.
     #[command(subcommand)]
     Customer(operator_cli::CustomerCommand),
-    /// Back up the whole state to one file, or inspect a backup.
+    /// Back up a D-TA to one file, complete a site's backup folder, or inspect a backup.
     Backup(operator_cli::BackupArgs),
     /// Request shares and permits from D-TAs, as a customer.
     #[command(subcommand)]
@@ -141,7 +145,7 @@ enum Command {
     #[command(subcommand)]
     Audit(audit_cli::AuditCommand),
     #[command(hide = true)]
-    Manual(install::ManualArgs),
+    Manual(manual::ManualArgs),
 }
 
 /// Run the process that loads the PKCS#11 module, check an HSM, or list, add and remove the HSMs of a running D-TA.
@@ -238,13 +242,15 @@ fn run(command: Command) -> Result {
             None => run_hsm(&args.config, ceremony::cli::last_try(args.spend_last_try)),
             Some(command) => ceremony::change::hsms::run_hsm(command),
         },
-        Command::Demo(args) => install::demo(&args),
+        Command::Demo(args) => demo::demo(&args),
         Command::Found(args) => install::found(args),
         Command::Login(command) => install::run_login(command),
         Command::Setup(args) => install::setup(args),
         Command::Doctor(args) => install::doctor(&args),
+        Command::Restore(args) => install::restore(&args),
+        Command::Certificate(command) => install::run_certificate(command),
         Command::Ping(args) => install::ping(&args),
-        Command::Manual(args) => install::manual(&args, Cli::command()),
+        Command::Manual(args) => manual::manual(&args, Cli::command()),
         Command::Clock(command) => operator_cli::run_clock(command),
         Command::Authority { config } => authority::run(config),
         Command::Proxy { config } => proxy::run(config),

@@ -114,6 +114,17 @@ impl Drop for HsmChild {
 /// Builds `exe hsm --config` to run as the service's user, with the variables from the `hsm.env` beside `config`.
 pub(crate) fn like_the_service(exe: &Path, config: &Path) -> Result<Command, HsmError> {
     let mut command = Command::new(exe);
+    if let Some((uid, gid)) = service_user(&Config::read(config)?) {
+        // A vendor's library often needs a group of its own. `Command::uid` would drop all groups.
+        let user = base::User::try_from(uid.to_string()).ok();
+        let groups = match user.and_then(|user| user.account()) {
+            Some(_) => "--init-groups",
+            None => "--clear-groups",
+        };
+        command = Command::new("/usr/bin/setpriv");
+        let ids = [format!("--reuid={uid}"), format!("--regid={gid}")];
+        command.args(ids).args([groups, "--"]).arg(exe);
+    }
     command.args(["hsm", "--config"]);
     let variables = fs::read_to_string(config.with_file_name("hsm.env")).unwrap_or_default();
     let lines = variables
@@ -122,9 +133,6 @@ pub(crate) fn like_the_service(exe: &Path, config: &Path) -> Result<Command, Hsm
         .filter(|line| !line.starts_with(['#', ';']));
     for (name, value) in lines.filter_map(|line| line.split_once('=')) {
         command.env(name.trim(), value.trim().trim_matches(['"', '\'']));
-    }
-    if let Some((uid, gid)) = service_user(&Config::read(config)?) {
-        command.uid(uid).gid(gid);
     }
     Ok(command)
 }

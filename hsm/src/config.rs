@@ -108,7 +108,7 @@ impl Config {
     }
 
     /// This configuration as TOML for a private process, with another socket, no other users, and absolute paths.
-    pub(crate) fn to_private_toml(&self, socket: &Path) -> String {
+    pub fn to_private_toml(&self, socket: &Path) -> String {
         let mut table = toml::Table::new();
         let mut set = |key: &str, value: String| table.insert(key.to_owned(), value.into());
         set("module", self.module.display().to_string());

@@ -82,22 +82,22 @@ groups:
         expr: dta_certificate_valid == 0
         labels: {severity: page}
         annotations:
-          summary: "A certificate has expired, is not valid yet, or is for another name."
-          remedy: "Replace the certificate."
+          summary: "A certificate or one of its issuers has expired, or callers refuse it for another reason."
+          remedy: "Run dta doctor, and renew it with dta certificate install."
 
       - alert: DtaCertificateEnding
         expr: dta_certificate_left_seconds / 86400 < 14
         labels: {severity: ticket}
         annotations:
-          summary: "A certificate expires within 14 days."
-          remedy: "Replace the certificate."
+          summary: "A certificate or one of its issuers expires within 14 days."
+          remedy: "Renew it with dta certificate install."
 
       - alert: DtaReloadFailed
         expr: dta_reload_failed == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A changed file was refused, and the next start will fail on it."
+          summary: "A changed file, such as a renewed certificate, was refused. The next start will fail on it, or serve it."
           remedy: "Run dta doctor."
 
       - alert: DtaRestarting
@@ -144,6 +144,22 @@ groups:
         annotations:
           summary: "No backup has been made for two days."
           remedy: "Run dta backup, and check its timer."
+
+      - alert: DtaBackupFolderOld
+        expr: dta_backup_folder_age_seconds > 2 * 86400
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "The backup folder of a D-TA or a login has not been completed for two days."
+          remedy: "Run dta doctor, and read the journal of dta-backup or dta-login-backup."
+
+      - alert: DtaBackupNotCopied
+        expr: dta_backup_copy_age_seconds > 2 * 86400
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "No backup has left the machine for two days."
+          remedy: "Run dta doctor, and read the journal of dta-copy."
 
       - alert: DtaDrillOverdue
         expr: dta_drill_overdue == 1

@@ -22,6 +22,8 @@ tests:
       - {series: 'dta_limit_too_low', values: '0x39 1x80'}
       - {series: 'dta_refused_total{problem="overloaded"}', values: '0x39 0+600x80'}
       - {series: 'dta_backup_age_seconds', values: '80000x39 200000x80'}
+      - {series: 'dta_backup_folder_age_seconds', values: '80000x39 200000x80'}
+      - {series: 'dta_backup_copy_age_seconds', values: '80000x39 200000x80'}
       - {series: 'dta_drill_overdue', values: '0x39 1x80'}
       - {series: 'dta_seal_keys_owed', values: '0x39 1x80'}
       - {series: 'dta_issuing{role="portal"}', values: '1x39 0x80'}
@@ -57,6 +59,8 @@ tests:
           - {labels: '{alertname="DtaLimitTooLow"}', value: 1}
           - {labels: '{alertname="DtaOverloaded"}', value: 1}
           - {labels: '{alertname="DtaBackupOld"}', value: 1}
+          - {labels: '{alertname="DtaBackupFolderOld"}', value: 1}
+          - {labels: '{alertname="DtaBackupNotCopied"}', value: 1}
           - {labels: '{alertname="DtaDrillOverdue"}', value: 1}
           - {labels: '{alertname="DtaSealKeyOwed"}', value: 1}
           - {labels: '{alertname="DtaLoginDown"}', value: 1}

@@ -22,7 +22,7 @@ from pathlib import Path
 SUITES = {"": ("tests/system/", "dta::system"), "ceremony/": ("ceremony/tests/all/", "ceremony::all")}
 GOLDEN = "tests/golden/"
 
-LOGIN = "logins guided odd_member memory brought::operators install"
+LOGIN = "logins guided second_day odd_member memory brought::operators install"
 # The code that decides what a login stores, and how.
 STORAGE = """crates/sql/* login/core/src/store/* login/core/src/records.rs login/core/src/ids.rs
     login/core/src/secrets.rs login/core/src/registry* login/server/src/verifier/database.rs
@@ -72,15 +72,15 @@ AREAS = [
     Area("crates/sql/*", LOGIN, "rdeps(sql)"),
     Area(STORAGE, "compat::logins"),
     Area("login/*/config.rs login/page/web/device.js login/page/web/wrapping.js", "compat"),
-    Area("src/login_cli/* src/install/* src/registration.rs", LOGIN + " compat tunnel", "rdeps(dta)"),
+    Area("src/login_cli/* install/*", LOGIN + " compat tunnel", "rdeps(install)"),
     # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
     ceremony("found", FOUNDING, "ceremony/found_faults ceremony/found_moments any_hsm tokens", RECOVERY, REHEARSALS),
     ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS, "guided"),
     ceremony("change", CHANGES, "reshare_faults hsm_change_faults tokens any_hsm::largest", JOINING, REHEARSALS),
-    ceremony("join", JOINING, "odd_member logins::group compat::logins"),
+    ceremony("join", JOINING, "odd_member logins::group compat::logins second_day"),
     ceremony("admin", ADMIN, "admin_faults ceremony/admin_kills", FOUNDING, REHEARSALS),
     ceremony("recover", RECOVERY, "ceremony/recover_kills", REHEARSALS),
-    ceremony("restore", "backup backup_hsms restore_faults forged revocations splits compat", RECOVERY),
+    ceremony("restore", "backup backup_hsms restore_faults forged revocations splits compat second_day", RECOVERY),
     ceremony("drill", DRILLS),
     ceremony("rehearse", REHEARSALS, "admin"),
     ceremony("holder", "share_objects seen_log", FOUNDING),

@@ -1,25 +1,15 @@
 //! Finds the verifier and sends it a command.
 
-use std::fs::File;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use base::error::failed;
 use base::{Error, Exit, Result};
 use ceremony::cli::installed::logins;
 use ceremony::terminal::print_json;
-use http::{Request, Response};
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use login_server::verifier::Config;
+pub(super) use login_server::verifier::ask;
 use login_server::verifier::operator::Order;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use service::http::exchange_with;
-use tokio::net::UnixStream;
-
-use crate::request::wait;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Common {
@@ -103,104 +93,4 @@ impl Common {
         for_people(result);
         Ok(())
     }
-}
-
-pub(crate) fn ask<T: DeserializeOwned>(config: &Config, order: &Order) -> Result<T> {
-    let mut body = Vec::new();
-    wait(ask_into(&config.operator_socket, order, &mut body))??.map_err(failed)?;
-    serde_json::from_slice(&body).map_err(|error| match error.is_eof() {
-        true => failed("the verifier's answer broke off").remedy_is("its log has the cause"),
-        false => failed(error),
-    })
-}
-
-/// Writes the result to `out` as it arrives. The inner error is one of writing.
-pub(super) async fn ask_into(
-    socket: &Path,
-    order: &Order,
-    out: &mut impl Write,
-) -> Result<io::Result<()>> {
-    let request = Request::post("/")
-        .body(serde_json::to_vec(order).map_err(failed)?.into())
-        .map_err(failed)?;
-    // An import has to wait for all its mails to be sent, and a backup or a list takes as long as the database is large.
-    let patience = match order {
-        Order::Import { .. } | Order::Backup | Order::List => Duration::MAX,
-        _ => Duration::from_secs(90),
-    };
-    let asking = async {
-        let stream = UnixStream::connect(socket).await?;
-        tokio::time::timeout(
-            patience,
-            exchange_with(stream, request, |reply| receive(reply, out)),
-        )
-        .await?
-    };
-    asking.await.map_err(|error| {
-        failed(format!(
-            "no verifier answers on {}: {error}",
-            socket.display()
-        ))
-        .remedy_is("start it (systemctl start dta-login@NAME.target), and run this as root")
-    })?
-}
-
-/// Syncs a file as it grows. One sync of a whole backup would keep the disk from the verifier's commits.
-pub(super) struct Paced<'f> {
-    file: &'f File,
-    unsynced: usize,
-}
-
-impl<'f> Paced<'f> {
-    const STEP: usize = 4 << 20;
-
-    pub(super) fn new(file: &'f File) -> Self {
-        Self { file, unsynced: 0 }
-    }
-}
-
-impl Write for Paced<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.unsynced >= Self::STEP {
-            self.flush()?;
-        }
-        self.file
-            .write(bytes)
-            .inspect(|written| self.unsynced += written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.unsynced = 0;
-        self.file.sync_data()
-    }
-}
-
-/// The errors are, from the outside in: the connection's, the verifier's, and that of `out`.
-async fn receive(
-    reply: Response<Incoming>,
-    out: &mut impl Write,
-) -> io::Result<Result<io::Result<()>>> {
-    let (head, mut body) = reply.into_parts();
-    if head.status != 200 {
-        let exit = if head.status == 409 {
-            Exit::Refused
-        } else {
-            Exit::Failed
-        };
-        let text = body.collect().await.map_err(io::Error::other)?.to_bytes();
-        return Ok(Err(Error::new(
-            exit,
-            String::from_utf8_lossy(&text).into_owned(),
-        )));
-    }
-    while let Some(frame) = body.frame().await {
-        let data = frame
-            .map_err(io::Error::other)?
-            .into_data()
-            .unwrap_or_default();
-        if let Err(error) = out.write_all(&data) {
-            return Ok(Ok(Err(error)));
-        }
-    }
-    Ok(Ok(Ok(())))
 }

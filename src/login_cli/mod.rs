@@ -10,5 +10,4 @@ mod report;
 mod user;
 
 pub(crate) use app::{AppCommand, run_app};
-pub(crate) use link::ask;
 pub(crate) use user::{UserCommand, run_user};

@@ -273,6 +273,7 @@ pub(super) fn status(
         health,
         counts,
         dtas,
+        remedies,
         spare,
         lacks_lists,
         unapplied,
@@ -336,6 +337,9 @@ pub(super) fn status(
         let unnamed = state.strip_prefix(&format!("D-TA {name}"));
         let state = unnamed.map_or(state, |rest| rest.trim_start_matches([':', ' ']));
         println!("D-TA      {name}: {state}");
+        if let Some(remedy) = remedies.get(name) {
+            println!("          try: {remedy}");
+        }
     }
     if !unapplied.is_empty() {
         println!("warning   {}", not_in_force(unapplied));

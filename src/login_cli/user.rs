@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::error::{failed, refused};
-use base::files::{self, Draft, Privacy};
+use base::files;
 use base::{Error, Exit, Result};
 use ceremony::terminal::console;
 use login::ids::Epoch;
@@ -14,12 +14,12 @@ use login::users::Person;
 use login::{HOUR, Seconds, Trust, roster};
 use login_server::portal::files::{FILES, POLICY, epoch_of, page};
 use login_server::verifier::operator::{Delivery, Order, Outcome, Owner};
-use login_server::verifier::{Loaded, database};
+use login_server::verifier::{Loaded, back_up, database};
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::link::{Common, Paced, ask, ask_into};
+use super::link::{Common, ask};
 use super::report;
 use crate::request::wait;
 use crate::term::is_watched;
@@ -391,16 +391,7 @@ fn carry_out(common: &Common, command: Command) -> Result {
             .map(drop),
         Command::Status => report::verdict(&common.order(&Order::Status, report::status)?),
         Command::Backup { out } => {
-            let config = common.config()?;
-            base::files::refuse_existing(&out)?;
-            let draft = Draft::of(&out, Privacy::Secret)?;
-            wait(ask_into(
-                &config.operator_socket,
-                &Order::Backup,
-                &mut Paced::new(draft.file()),
-            ))??
-            .map_err(|error| draft.not_written(error))?;
-            draft.create()?;
+            back_up(&common.config()?, &out)?;
             common.print(&json!({ "file": out }), |_| {
                 println!("wrote {}", out.display())
             })

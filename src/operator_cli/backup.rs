@@ -2,14 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::backup::{read_backup, refused};
+use ceremony::cli::backup::{make, read_backup, refused};
 use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::{print_json, screens};
 use ceremony::words;
-use control::operator::{BackupReply, Op};
-use quorum::canonical_json;
 use serde_json::{Value, json};
 use state::backup::Backup;
 use state::{CustomerStatus, KeyState, Registry};
@@ -43,6 +40,8 @@ enum BackupCommand {
     /// Show what a backup contains, and run every check that needs no secret. Works without an authority.
     #[command(after_help = "Example: dta backup inspect east-2026-11-20.backup")]
     Inspect(InspectArgs),
+    Folder(install::backup::FolderArgs),
+    Copied(install::backup::CopiedArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -59,32 +58,14 @@ pub(crate) fn run_backup(args: BackupArgs) -> Result {
         (Some(BackupCommand::Inspect(inspect)), _) => {
             describe(&read_backup(&inspect.file)?, &inspect.file, inspect.json)
         }
-        (None, Some(out)) => make(&args, out),
+        (Some(BackupCommand::Folder(args)), _) => install::backup::folder(args),
+        (Some(BackupCommand::Copied(args)), _) => install::backup::copied(args),
+        (None, Some(out)) => describe(&make(&args.socket, out)?, out, args.json),
         (None, None) => Err(Error::new(
             Exit::Usage,
             "pass --out to name the new backup file",
         )),
     }
-}
-
-/// More than a backup takes, unless there are thousands of customers or revocations.
-const USUAL_BYTES: usize = 1 << 20;
-
-fn make(args: &BackupArgs, out: &Path) -> Result {
-    files::refuse_existing(out)?;
-    // The authority counts every backup that it hands out, and a split wipes old keys on the strength of that.
-    files::try_out(out, USUAL_BYTES)?;
-    let reply: BackupReply = args.socket.call(Op::Backup {})?;
-    let line =
-        |value: &Value| canonical_json(value).map_err(|error| Error::new(Exit::Failed, error));
-    let bytes = Backup::join(&line(&reply.document)?, &line(&reply.trailer)?);
-    let backup = Backup::parse(&bytes).map_err(|error| refused(out, error))?;
-    if hex::encode(backup.sha256()) != reply.sha256 {
-        let message = "the backup that the authority sent differs from the one it logged";
-        return Err(Error::new(Exit::Refused, message));
-    }
-    files::create(out, backup.to_bytes(), Privacy::Secret)?;
-    describe(&backup, out, args.json)
 }
 
 fn describe(backup: &Backup, path: &Path, json: bool) -> Result {

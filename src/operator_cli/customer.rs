@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use ceremony::join::{JoinArgs, run_join};
 use ceremony::terminal::{Needed, console, print_json};
 use control::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
 use thiserror::Error;
@@ -13,7 +12,7 @@ use super::change::{Common, change, describe};
 use super::key::{self, KeyCommand};
 use super::policy::{self, PolicyCommand};
 use crate::customer_keys::read_public_key;
-use crate::install::{AcceptArgs, accept};
+use install::{AcceptArgs, accept};
 
 /// `dta customer ...`
 #[derive(Debug, clap::Subcommand)]
@@ -48,7 +47,7 @@ pub(crate) enum CustomerCommand {
     /// a terminal, pass the name with --yes.
     #[command(after_help = "Example: dta customer retire acme k1")]
     Retire(RetireArgs),
-    Join(JoinArgs),
+    Join(install::WaitingJoinArgs),
     /// List the identities that a customer has revoked.
     #[command(after_help = "Example: dta customer revocations acme")]
     Revocations(NameArgs),
@@ -144,7 +143,7 @@ pub(crate) fn run_customer(command: CustomerCommand) -> Result {
         CustomerCommand::Resume(args) => on_one(&args, |name| Op::CustomerResume { name }),
         CustomerCommand::Rotate(args) => rotate(args),
         CustomerCommand::Retire(args) => retire(args),
-        CustomerCommand::Join(args) => run_join(&args),
+        CustomerCommand::Join(args) => install::join(&args),
         CustomerCommand::Revocations(NameArgs { name, common }) => revocations(&common, &name),
         CustomerCommand::Policy(command) => policy::run(command),
         CustomerCommand::Key(command) => key::run(command),

@@ -5,7 +5,6 @@
 #![allow(clippy::print_stdout)]
 
 mod authority;
-pub(crate) mod failure;
 mod identity;
 mod key_pair;
 pub mod list;
@@ -20,10 +19,12 @@ mod ticket;
 use std::future::Future;
 use std::path::PathBuf;
 
-use base::{Error, Exit, Result};
+use base::Result;
 use ceremony::terminal::console;
+pub(crate) use client::failure;
 use client::{Client, Config, Source, Which};
 use mpin::Encoding;
+pub(crate) use service::process::wait;
 use wire::api::KeyVersion;
 
 /// `dta request ...`
@@ -84,6 +85,7 @@ pub(crate) enum RequestCommand {
     )]
     SignKey(sign_key::SignKeyArgs),
     Split(splitting::SplitArgs),
+    AcceptLog(install::CustomerLogArgs),
     /// Check each D-TA: whether it answers, its clock, your name there, and its keys against your pins.
     #[command(after_help = "Example: dta request key --config customer.toml --dta alpha")]
     Key(authority::KeyArgs),
@@ -103,6 +105,7 @@ pub(crate) fn run(command: RequestCommand) -> Result {
         RequestCommand::Ticket(args) => ticket::ticket(&args),
         RequestCommand::SignKey(args) => sign_key::run(&args),
         RequestCommand::Split(args) => splitting::run(&args),
+        RequestCommand::AcceptLog(args) => install::accept_log(&args),
         RequestCommand::Key(args) => authority::run(&args),
     }
 }
@@ -164,15 +167,6 @@ struct Form {
     /// Write to this new file (mode 0600) instead: hexadecimal digits, or JSON with --json.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-}
-
-/// Waits for an asynchronous call on this thread.
-pub(crate) fn wait<T>(call: impl Future<Output = T>) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Error::new(Exit::Failed, error))?;
-    Ok(runtime.block_on(call))
 }
 
 /// Waits for a call, and names on standard error each member of a group that it did without.

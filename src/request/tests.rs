@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+use base::Exit;
 use std::os::unix::fs::PermissionsExt as _;
 
 use clap::Parser as _;

@@ -15,11 +15,11 @@ use crate::common::pty::{Place, Pty};
 use crate::common::{PASSPHRASE, write_private};
 use crate::install::{command, typed};
 
-const WAITING: i32 = 6;
+pub const WAITING: i32 = 6;
 const SCRIPTED: &str = "--softhsm --self-signed --root . --yes --passphrase-file pass";
 
 /// Does what systemd would.
-fn start(root: &Path, name: &str, roles: [&str; 3]) -> [Server; 3] {
+pub fn start(root: &Path, name: &str, roles: [&str; 3]) -> [Server; 3] {
     roles.map(|role| {
         // Other tests have the usual ports.
         let file = root.join(format!("etc/dta/{name}/{role}.toml"));
@@ -70,7 +70,7 @@ fn trial(root: &Path, name: &str) -> [Server; 3] {
     servers
 }
 
-fn json(ran: Ran) -> Value {
+pub fn json(ran: Ran) -> Value {
     serde_json::from_str(&ran.ok()).unwrap()
 }
 
@@ -413,8 +413,9 @@ fn a_start_that_was_interrupted_invites_the_first_administrator_and_a_finished_o
         again.expect("The login is set up, so this command has invited nobody");
         again.expect("dta user add NAME --group admins");
         assert_eq!(again.end().code, 0);
-        let other = json(dta(&format!("{begin} --admin mallory --json")));
-        assert_eq!(other["invitation"], Value::Null);
+        let other = dta(&format!("{begin} --admin mallory --json"));
+        assert!(other.stdout.contains(r#""invitation":null"#), "{other:?}");
+        assert!(other.failed(6).contains("--admin cannot take effect"));
         assert_eq!(json(user("list --json")).as_array().unwrap().len(), 1);
     };
     invites_nobody();
@@ -455,6 +456,12 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
         .answer("unlock it [2]: ", "3")
         .expect("a number from 1 to 2");
     second.answer("unlock it [2]: ", "");
+    second
+        .expect("lost for good")
+        .answer("domain holder 1 (Enter: none): ", "");
+    second
+        .expect("Approvers sign")
+        .answer("approver 1 (Enter: none): ", "");
     second
         .expect("No domain set")
         .expect("2 of 2 holders unlock");

@@ -79,6 +79,7 @@ mod rotate;
 mod rotate_faults;
 mod scripts;
 mod sdk;
+mod second_day;
 mod secrets;
 mod seen_log;
 mod several_hsms;

@@ -1,14 +1,41 @@
-//! Reads a backup named on the command line, and says what a ceremony means for backups.
+//! Makes and reads a backup named on the command line, and says what a ceremony means for backups.
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result, files};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use control::operator::{BackupReply, Op};
+use quorum::canonical_json;
+use serde_json::Value;
 use state::backup::{Backup, BackupError, LONGEST_BACKUP};
+
+use super::socket::SocketArgs;
 
 /// Reads a backup and checks everything except its MAC, which needs a secret.
 pub fn read_backup(path: &Path) -> Result<Backup> {
     let bytes = files::read(path, LONGEST_BACKUP as u64)?;
     Backup::parse(&bytes).map_err(|error| refused(path, error))
+}
+
+/// More than a backup takes, unless there are thousands of customers or revocations.
+const USUAL_BYTES: usize = 1 << 20;
+
+/// Has the authority behind `socket` back up its state into the new file `out`.
+pub fn make(socket: &SocketArgs, out: &Path) -> Result<Backup> {
+    files::refuse_existing(out)?;
+    // The authority counts every backup that it hands out, and a split wipes old keys on the strength of that.
+    files::try_out(out, USUAL_BYTES)?;
+    let reply: BackupReply = socket.call(Op::Backup {})?;
+    let line =
+        |value: &Value| canonical_json(value).map_err(|error| Error::new(Exit::Failed, error));
+    let bytes = Backup::join(&line(&reply.document)?, &line(&reply.trailer)?);
+    let backup = Backup::parse(&bytes).map_err(|error| refused(out, error))?;
+    if hex::encode(backup.sha256()) != reply.sha256 {
+        let message = "the backup that the authority sent differs from the one it logged";
+        return Err(Error::new(Exit::Refused, message));
+    }
+    files::create(out, backup.to_bytes(), Privacy::Secret)?;
+    Ok(backup)
 }
 
 /// The error for an unusable backup, naming its file.

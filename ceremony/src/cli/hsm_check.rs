@@ -2,10 +2,12 @@
 #![allow(clippy::print_stdout)]
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{self, Path, PathBuf};
 
-use base::{Error, Exit, Result};
+use base::error::{failed, usage};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result, User};
 use control::plan::TokenChoice;
 use hsm::fitness::{Finding, Fitness, Level};
 use hsm::{Config, HsmChild, HsmError, LastTry, Pin, PinSource, TokenInfo};
@@ -14,6 +16,12 @@ use serde_json::json;
 
 use super::spawn::{last_try, spawn_for_trial, spawn_officer};
 use crate::terminal::{console, print_json, screens};
+
+/// The user of the package's HSM process.
+pub const SERVICE_USER: &str = "dta-hsm";
+/// The usual reason why an HSM works for root and not for that user.
+pub const LACKS_A_GROUP: &str = "if the HSM works for root, the service's user lacks the Unix group of the vendor's \
+    library or device; add it with `usermod -aG GROUP dta-hsm`";
 
 /// Check whether an HSM is suitable for a D-TA.
 ///
@@ -43,6 +51,9 @@ pub struct CheckArgs {
     /// values.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
+    /// Load the library as this user [default: for root, dta-hsm if that user exists; otherwise yourself].
+    #[arg(long, value_name = "NAME", value_parser = |name: &str| User::try_from(name.to_owned()))]
+    user: Option<User>,
     /// Try a PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
@@ -52,7 +63,6 @@ pub struct CheckArgs {
 }
 
 pub(crate) fn run(args: &CheckArgs) -> Result {
-    let failed = |error| Error::new(Exit::Failed, error);
     let so_pin = read_so_pin(args.so_pin_file.as_deref())?;
     let directory = tempfile::tempdir().map_err(failed)?;
     let config = match &args.config {
@@ -60,10 +70,20 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
         None => args.write_config(directory.path()).map_err(failed)?,
     };
     let module = Config::read(&config)?.module;
+    let stand_in = StandIn::for_user(args.user.as_ref(), &config)?;
+    let config = stand_in.as_ref().map_or(config, StandIn::config);
     let (mut fitness, verdict) = match Trial::begin(&config, last_try(args.spend_last_try)) {
         Ok(trial) => trial.in_full(so_pin.as_ref()),
         Err(error) => (unreached(&error), "No checks could be run on this HSM."),
     };
+    if let Some(StandIn { user, .. }) = &stand_in {
+        fitness.findings.push(Finding {
+            level: Level::Info,
+            topic: "user",
+            what: format!("the library was loaded as {}", user.name),
+            remedy: (!fitness.will_do()).then_some(LACKS_A_GROUP),
+        });
+    }
     if fitness.findings.iter().all(|one| one.topic != "module") {
         fitness.findings.insert(
             0,
@@ -122,6 +142,56 @@ impl CheckArgs {
         fs::set_permissions(&file, Permissions::from_mode(0o644))?;
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         Ok(file)
+    }
+}
+
+/// A copy of an hsm.toml with a copy of the PIN that belongs to `user`. Root loads a module as the PIN file's owner.
+struct StandIn {
+    user: User,
+    directory: tempfile::TempDir,
+}
+
+impl StandIn {
+    /// `None` if the module is loaded as the right user anyway.
+    fn for_user(named: Option<&User>, config: &Path) -> Result<Option<Self>> {
+        let caller = rustix::process::geteuid();
+        if !caller.is_root() {
+            return match named.filter(|user| user.uid != caller.as_raw()) {
+                Some(_) => Err(usage("only root can test as another user")),
+                None => Ok(None),
+            };
+        }
+        let mut copy = Config::read(config)?;
+        let PinSource::File(pin) = &copy.pin_file else {
+            return Ok(None);
+        };
+        let is_roots = pin.metadata().is_ok_and(|file| file.uid() == 0);
+        let usual = || {
+            User::try_from(SERVICE_USER.to_owned())
+                .ok()
+                .filter(|_| is_roots)
+        };
+        // The trial itself reports a PIN file that cannot be used.
+        let (Some(user), Ok(_)) = (named.cloned().or_else(usual), copy.pin_file.read()) else {
+            return Ok(None);
+        };
+        let gid = user.account().map_or(user.uid, |(_, gid)| gid);
+        // In memory, so that no disk gets the PIN.
+        let directory = tempfile::tempdir_in("/dev/shm").map_err(failed)?;
+        let file = |name| directory.path().join(name);
+        files::create(&file("pin"), &files::read(pin, 1_024)?, Privacy::Secret)?;
+        chown(file("pin"), Some(user.uid), Some(gid)).map_err(failed)?;
+        copy.pin_file = PinSource::File(file("pin"));
+        let text = copy.to_private_toml(&file("hsm.sock"));
+        files::create(&file("hsm.toml"), text.as_bytes(), Privacy::Public)?;
+        if let Ok(variables) = fs::read(config.with_file_name("hsm.env")) {
+            files::create(&file("hsm.env"), &variables, Privacy::Secret)?;
+        }
+        Ok(Some(Self { user, directory }))
+    }
+
+    fn config(&self) -> PathBuf {
+        self.directory.path().join("hsm.toml")
     }
 }
 

@@ -15,6 +15,7 @@ pub(crate) mod signers;
 pub mod socket;
 pub(crate) mod spawn;
 
+pub use hsm_check::{LACKS_A_GROUP, SERVICE_USER};
 pub use spawn::last_try;
 
 /// What a ceremony may create in a state directory.

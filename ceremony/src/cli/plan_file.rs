@@ -34,7 +34,7 @@ impl<'a> PlanFile<'a> {
     }
 
     /// Selects the form that most of these approvals are for.
-    pub(crate) fn approved(path: &'a Path, approvals: &[PathBuf]) -> Result<Self> {
+    pub fn approved(path: &'a Path, approvals: &[PathBuf]) -> Result<Self> {
         let (file, approvals) = (Self::read(path)?, approvals::read(approvals, |_| true)?);
         Ok(file.most_named(|hash| {
             approvals
@@ -75,7 +75,7 @@ impl<'a> PlanFile<'a> {
              them the hash is {}. If the others read out that hash, approve with --tidy.", tidied.hash()))
     }
 
-    pub(crate) fn plan(&self, json: bool) -> Result<Plan> {
+    pub fn plan(&self, json: bool) -> Result<Plan> {
         self.checked(json, plan::check)
     }
 
@@ -135,7 +135,7 @@ pub(crate) fn print_notices(notices: &[String]) {
 }
 
 /// Reads and checks the approvals. Reports invalid ones even if there are enough without them.
-pub(crate) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<Approved> {
+pub fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<Approved> {
     let given = approvals::read(paths, |signed| {
         signed.approval.plan.as_bytes() == plan.hash().as_bytes()
     })?;
@@ -147,7 +147,7 @@ pub(crate) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Resul
 }
 
 /// Reads the public files of the people whom a plan names.
-pub(crate) fn read_people(paths: &[PathBuf]) -> Result<Vec<HolderPublic>> {
+pub fn read_people(paths: &[PathBuf]) -> Result<Vec<HolderPublic>> {
     paths.iter().map(|path| read_public(path)).collect()
 }
 

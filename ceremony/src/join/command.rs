@@ -4,14 +4,15 @@
 
 use std::path::{Path, PathBuf};
 
+use base::Result;
 use base::error::{refused, usage};
-use base::{Error, Result};
 use control::consent::{Consent, ConsentRequest};
 use control::operator::{ConsentReport, JoinedSplit, Op, SplitReport};
-use split::Order;
+use split::{Order, Vouched};
 
 use super::answer::Signer;
 use super::group;
+use super::heard::{self, Typed};
 use crate::cli::share_args::{Arrivals, Given};
 use crate::cli::signers;
 use crate::cli::socket::{SocketArgs, manifest_chain};
@@ -20,9 +21,6 @@ use crate::terminal::{Echo, Needed, Turn, console, print_json, screens};
 use crate::unlock::asking::{read_text, tell_lines, write_request_file};
 use crate::words;
 
-/// How many of the order's words the operator types: 132 bits.
-const TYPED_WORDS: usize = 12;
-
 const WORDS: Needed = Needed {
     what: "the first 12 words that the customer read to you",
     instead: "pass them with --words",
@@ -30,31 +28,36 @@ const WORDS: Needed = Needed {
 
 /// Join a customer's split, which makes this D-TA a member of a group.
 ///
-/// The customer begins with `dta request split`, and reads its words to you. Get each member's .vkey file from that
-/// member's own operator, never from the customer. If this D-TA hands on its key, M holders must also sign: at this
-/// terminal, or elsewhere with `dta answer`.
+/// The customer begins with `dta login change` or `dta request split`, and reads its words to you. Each other member's
+/// operator reads that D-TA's words to you, or sends you its .vkey file. Never take those from the customer. If this
+/// D-TA hands on its key, M holders must also sign: at this terminal, or elsewhere with `dta answer`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
+    dta customer join acme\n  \
     dta customer join acme --party east.vkey --party north.vkey --party west.vkey\n  \
     dta customer join acme --party east.vkey,east2.vkey --party north.vkey\n\n\
     Then, for remote holders:\n  \
     dta customer join acme --request --out request.txt\n  \
     dta answer request.txt --holder-key alice.holder --out alice.txt\n  \
     dta customer join acme --submit alice.txt")]
-#[command(group = clap::ArgGroup::new("step").args(["parties", "request", "submit", "show", "abort"]))]
+#[command(group = clap::ArgGroup::new("step").args(["parties", "heard", "request", "submit", "show", "abort"]))]
 pub struct JoinArgs {
     /// The customer's name.
-    name: String,
+    pub name: String,
     /// One party's machines: the output of `dta audit vkey` of each, with commas between the files. Repeat for every
     /// party, your own too.
     #[arg(long = "party", value_name = "FILES")]
     parties: Vec<String>,
+    /// Another party's name, and the first 12 words that its operator read to you; repeat for each. Without this or
+    /// --party, the tool prompts for them. --show prints your own.
+    #[arg(long, value_name = "NAME=WORDS", value_parser = name_and_words)]
+    heard: Vec<(String, String)>,
     /// The first 12 words that the customer read to you. By default the tool prompts for them.
-    #[arg(long, value_name = "WORDS", requires = "parties")]
+    #[arg(long, value_name = "WORDS", conflicts_with_all = ["request", "submit", "show", "abort"])]
     words: Option<String>,
     /// How long the holders' signatures count, 1 to 1440 minutes. Every other member must have joined by then
     /// [default: 1440].
-    #[arg(long, requires = "parties", value_parser = clap::value_parser!(u16).range(1..=1440))]
+    #[arg(long, conflicts_with_all = ["request", "submit", "show", "abort"], value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
     /// The key file of a holder who signs here; repeat for each. By default the tool offers to call the holders to the
     /// terminal.
@@ -83,10 +86,15 @@ pub struct JoinArgs {
     #[arg(long)]
     abort: bool,
     #[command(flatten)]
-    socket: SocketArgs,
+    pub socket: SocketArgs,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
+}
+
+fn name_and_words(text: &str) -> Result<(String, String), &'static str> {
+    let (name, words) = text.split_once('=').ok_or("expected NAME=WORDS")?;
+    Ok((name.to_owned(), words.to_owned()))
 }
 
 /// Runs `dta customer join`.
@@ -102,27 +110,73 @@ pub fn run_join(args: &JoinArgs) -> Result {
         let until = request.session.session.expires;
         return write_request_file(out, (&request.to_armour(), until), args.json);
     }
-    if !(args.show || args.abort || args.submit.is_some()) {
-        report = args.join_and_sign(report)?;
+    let signs = !(args.show || args.abort || args.submit.is_some());
+    let joins = signs && args.joins(&report)?;
+    if joins {
+        report = args.join(&report)?;
     }
+    if signs {
+        args.sign(&mut report)
+            .inspect_err(|_| args.say_still_open(&report))?;
+    }
+    // An order with false keys for this D-TA has no such words, and joining it says so.
+    let own = order_of(&report)
+        .filter(|_| args.show)
+        .and_then(|(order, _)| {
+            heard::own_hash(
+                order,
+                &group::own(&manifest_chain(&args.socket).ok()?).ok()?,
+            )
+            .ok()
+        });
     if args.json {
-        return print_json(&report);
+        let mut all = serde_json::json!(report);
+        if let Some(own) = own {
+            all["own_words"] = words::of_hash(&own.0).into();
+        }
+        return print_json(&all);
     }
-    args.print(&report);
-    Ok(())
+    args.print(&report, joins);
+    own.map_or(Ok(()), |own| read_out_own(&own.0))
+}
+
+/// The order that waits for the operator, or else the one that was joined, with the order of today's group.
+fn order_of(report: &SplitReport) -> Option<(&Order, Option<&Order>)> {
+    let joined = report.joined.as_ref().map(|it| (&it.order, &it.before));
+    let offered = report.offered.as_ref().map(|order| (order, &report.before));
+    offered
+        .or(joined)
+        .map(|(order, before)| (order, before.as_deref()))
+}
+
+fn read_out_own(hash: &[u8; 32]) -> Result {
+    let mut lines = vec!["Read these words of your D-TA to each other operator:".to_owned()];
+    lines.extend(
+        words::lines_of_hash(hash)
+            .iter()
+            .take(2)
+            .map(|line| format!("       {line}")),
+    );
+    tell_lines(&lines)
 }
 
 impl JoinArgs {
-    fn join_and_sign(&self, mut report: SplitReport) -> Result<SplitReport> {
-        if !self.parties.is_empty() {
-            report = self.join(&report)?;
-        } else if report.joined.is_none() {
-            return Err(usage("--party is needed")
-                .remedy_is("pass --party with the .vkey files of each party"));
+    /// Whether this run joins. Otherwise it only calls the holders to a split that was joined before.
+    fn joins(&self, report: &SplitReport) -> Result<bool> {
+        let has_flags = self.words.is_some() || self.minutes.is_some();
+        if has_flags || !self.parties.is_empty() || !self.heard.is_empty() {
+            return Ok(true);
         }
-        self.sign(&mut report)
-            .inspect_err(|_| self.say_still_open(&report))?;
-        Ok(report)
+        match &report.joined {
+            None if !console::can_ask() => Err(usage("--party is needed").remedy_is(
+                "pass --party with the .vkey files of each party, or --heard with the words of each other party",
+            )),
+            None => Ok(true),
+            Some(joined) => {
+                let has_lapsed = joined.must_deal && joined.consent.is_none();
+                Ok(console::can_ask() && (has_lapsed || report.offered.is_some()))
+            }
+        }
     }
 
     /// Gives the holders who are here their turns, if signatures are missing. Keeps `report` up to date.
@@ -174,24 +228,23 @@ impl JoinArgs {
     }
 
     fn join(&self, report: &SplitReport) -> Result<SplitReport> {
-        let parties = self.parties.iter().map(|list| group::read_party(list));
-        let parties = parties.collect::<Result<Vec<_>>>()?;
-        let joined = report
-            .joined
-            .as_ref()
-            .map(|joined| (&joined.order, &joined.before));
-        let offered = report.offered.as_ref().map(|order| (order, &report.before));
-        let (order, before) = offered.or(joined).ok_or_else(|| {
+        let files = self.parties.iter().map(|list| group::read_party(list));
+        let files = files.collect::<Result<Vec<_>>>()?;
+        let (order, before) = order_of(report).ok_or_else(|| {
             refused(format!("customer {} has sent no order for a split", self.name))
                 .remedy_is("the customer begins with `dta request split`; after a restart here, it must ask again")
         })?;
+        let parties = match files.is_empty() {
+            true => self.hear(order)?,
+            false => files,
+        };
         let names = order.name_members(&parties).map_err(|refusal| {
             refused(refusal).remedy_is(
                 "pass one --party for each party, and name each file after its D-TA; if the files are right, do not \
                  join, and tell the other operators",
             )
         })?;
-        tell_lines(&group::describe(order, &names, before.as_deref()))?;
+        tell_lines(&group::describe(order, &names, before))?;
         // The words are not on the screen yet, so they can only come from the customer.
         match &self.words {
             Some(typed) => compare(typed, order)?,
@@ -206,6 +259,12 @@ impl JoinArgs {
             parties,
             minutes: self.minutes,
         })
+    }
+
+    fn hear(&self, order: &Order) -> Result<Vec<Vec<Vouched>>> {
+        let own = group::own(&manifest_chain(&self.socket)?)?;
+        read_out_own(&heard::own_hash(order, &own)?.0)?;
+        heard::parties(order, own, &self.heard)
     }
 
     fn give(&self, consent: Consent) -> Result<SplitReport> {
@@ -242,14 +301,12 @@ impl JoinArgs {
         )?)
     }
 
-    fn print(&self, report: &SplitReport) {
+    fn print(&self, report: &SplitReport, has_just_joined: bool) {
         let name = &self.name;
         let say = |text: String| screens::print_wrapped("", &text);
         if let Some(joined) = &report.joined {
             // Whoever has just joined has seen the group.
-            let group = self
-                .parties
-                .is_empty()
+            let group = (!has_just_joined)
                 .then(|| group::describe(&joined.order, &joined.members, joined.before.as_deref()));
             for line in group
                 .into_iter()
@@ -269,9 +326,7 @@ impl JoinArgs {
         }
         match (&report.joined, &report.offered) {
             _ if self.abort => say(format!("This D-TA has left the split of {name}.")),
-            (_, Some(_)) => say(format!(
-                "An order of {name} is waiting for you to join, with --party."
-            )),
+            (_, Some(_)) => say(format!("An order of {name} is waiting for you to join.")),
             (None, None) => say(format!(
                 "No split of {name} is under way. `dta customer show {name}` lists its parts."
             )),
@@ -310,26 +365,8 @@ fn consent_of(report: &SplitReport) -> Option<&ConsentReport> {
     report.joined.as_ref()?.consent.as_ref()
 }
 
-/// Accepts 12 words or more, whole or by their first four letters. Never tells which word differs.
 fn compare(typed: &str, order: &Order) -> Result {
-    let typed: Vec<_> = words::split(typed).map(words::number_of).collect();
-    let own = words::of_hash(&order.hash().0);
-    let own: Vec<_> = words::split(&own).map(words::number_of).collect();
-    let again =
-        |error: Error| error.remedy_is("have the customer read the words again, six at a time");
-    if typed.len() < TYPED_WORDS {
-        return Err(again(usage(format!(
-            "found {} words, but {TYPED_WORDS} are needed",
-            typed.len()
-        ))));
-    }
-    if let Some(at) = typed.iter().position(Option::is_none) {
-        return Err(again(refused(format!(
-            "word {} is not on the list of words",
-            at + 1
-        ))));
-    }
-    match own.starts_with(&typed) {
+    match Typed::read(typed, "the customer")?.begins(&order.hash()) {
         true => Ok(()),
         false => Err(refused("the check `words` failed: the order that this D-TA received has other words").remedy_is(
             "have the customer read them again; if they still differ, somebody else has sent an order with the \

@@ -5,6 +5,8 @@ use std::path::Path;
 use audit::VerifierKey;
 use base::error::refused;
 use base::{Result, files, text};
+use control::logbook::verifier_of_all;
+use quorum::ManifestChain;
 use split::{NodeKey, Order, Vouched};
 use wire::api::AuthorityIdHex;
 use wire::keys::VerifyingKey;
@@ -33,24 +35,28 @@ fn read_vkey(path: &Path) -> Result<Vouched> {
     let file = files::read_text(path, LONGEST_VKEY)?;
     let key =
         text::parse(&file, VerifierKey::from_file).map_err(|error| unusable(error.to_string()))?;
-    let authority = key
-        .origin()
-        .as_str()
-        .strip_prefix("dta/")
-        .unwrap_or_default();
+    let name = path.file_stem().unwrap_or_default().to_string_lossy();
+    vouched(&name, &key).map_err(unusable)
+}
+
+/// This D-TA, as its holders have signed it.
+pub(super) fn own(chain: &ManifestChain) -> Result<Vouched> {
+    let manifest = chain.current();
+    let key = verifier_of_all(chain, &manifest.node_keys[0]);
+    vouched(manifest.authority.as_str(), &key).map_err(refused)
+}
+
+fn vouched(name: &str, key: &VerifierKey) -> Result<Vouched, String> {
+    let authority = key.origin().as_str().strip_prefix("dta/");
     let node_keys = key
         .public_keys()
         .map(|bytes| VerifyingKey::from_raw(bytes).map(NodeKey));
     Ok(Vouched {
-        name: path
-            .file_stem()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned(),
-        authority: authority.parse().map_err(unusable)?,
+        name: name.to_owned(),
+        authority: authority.unwrap_or_default().parse()?,
         node_keys: node_keys
             .collect::<Result<_, _>>()
-            .map_err(|error| unusable(error.to_string()))?,
+            .map_err(|error| error.to_string())?,
     })
 }
 

@@ -6,5 +6,6 @@
 pub(crate) mod answer;
 mod command;
 mod group;
+mod heard;
 
 pub use command::{JoinArgs, run_join};

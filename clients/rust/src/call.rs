@@ -339,7 +339,7 @@ impl Client {
         self.key.as_ref().ok_or(ClientError::NoKey)
     }
 
-    fn select(&self, source: Source<'_>) -> Result<&[Arc<Dta>], ClientError> {
+    pub(crate) fn select(&self, source: Source<'_>) -> Result<&[Arc<Dta>], ClientError> {
         let Source::One(name) = source else {
             return Ok(&self.dtas);
         };

@@ -66,7 +66,7 @@ pub struct Config {
 }
 
 /// One D-TA and its pinned values.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct DtaPins {
     /// The name used in messages.
     pub name: String,

@@ -101,6 +101,24 @@ impl Dta {
         })
     }
 
+    /// The same D-TA, on a connection of its own, without a memory of its log.
+    pub(crate) fn without_memory(&self) -> Result<Dta, rustls::Error> {
+        let manner = Manner {
+            timeout: self.timeout,
+            retry: self.retry,
+            seen_dir: Path::new(""),
+        };
+        Ok(Dta {
+            log: self.log.probe(),
+            seen_key: self.seen_key.clone(),
+            ..Dta::new(self.pins.clone(), &manner)?
+        })
+    }
+
+    pub(crate) fn log(&self) -> &SeenLog {
+        &self.log
+    }
+
     /// Signs a ticket for one of this customer's devices.
     pub(crate) fn ticket(
         &self,

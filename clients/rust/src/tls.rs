@@ -26,7 +26,11 @@ impl Roots {
     /// A message that describes what was expected.
     pub fn from_pem(pem: &str) -> Result<Roots, String> {
         let mut store = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        // The library passes over a block that does not begin a line, as after a file without a last line break.
+        let blocks = base::text::blocks(pem).into_iter();
+        let blocks = blocks.filter(|block| block.label == "CERTIFICATE");
+        for block in blocks {
+            let certificate = CertificateDer::from_pem_slice(block.to_pem().as_bytes());
             let certificate = certificate.map_err(|error| format!("not PEM: {error}"))?;
             store
                 .add(certificate)

@@ -40,6 +40,7 @@ mod lock;
 mod log;
 mod log_key_file;
 mod merkle;
+mod mirror;
 mod nonces;
 mod note;
 mod open;
@@ -90,6 +91,7 @@ pub use log::{
     Handed, Log, LogState, Options, Period, Receipt, RotateError, ShardPolicy, Statistics,
 };
 pub use log_key_file::{LogKeyFile, LogKeyFileError, MAX_LOG_KEY_FILE};
+pub use mirror::{Mirrored, mirror};
 pub use nonces::BurntNonce;
 pub use note::NoteError;
 pub use open::{Recovered, Repair};

@@ -16,6 +16,7 @@
 //! state directory, and only sealed.
 #![forbid(unsafe_code)]
 
+mod beginning;
 mod change;
 mod config;
 mod controller;
@@ -40,6 +41,7 @@ use std::time::Duration;
 
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
+use control::logbook::AUDIT_DIR;
 use service::certificates::Certificate;
 use service::config::Loopback;
 use service::link::Snapshot;
@@ -222,6 +224,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
     let identification = Identification {
         name: chain.current().authority.to_string(),
         node: node.clone(),
+        log_began: beginning::of_log(&config.state_dir.join(AUDIT_DIR)),
     };
     let checkpointer = Checkpointer::new(
         Arc::clone(&log),

@@ -210,6 +210,7 @@ impl World {
             identification: Identification {
                 name: chain.current().authority.to_string(),
                 node: node.clone(),
+                log_began: None,
             },
             vault: Arc::clone(&vault),
             log: Arc::clone(&log),

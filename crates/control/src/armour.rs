@@ -9,13 +9,15 @@
 //!
 //! The label is `REQUEST` or `ANSWER` for sessions, and the whole title, such as `RESHARE REQUEST` or `HSM ANSWER`, otherwise.
 //!
-//! [`base::text`] undoes the changes that mail makes, and the checksum reveals any others. The checksum only detects
+//! The text may be a whole saved mail. [`base::text`] undoes the changes that mail makes, and the checksum reveals any others. The checksum only detects
 //! accidents: the document's signature proves who wrote it.
 
-use base::text::{self, Block, NotText};
+use base::text::{self, Block, NotText, Text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
+
+use crate::mail::Parts;
 
 /// The maximum size of armoured text in bytes, including any text around it.
 pub const LONGEST_ARMOUR: usize = 2 * 1024 * 1024;
@@ -207,8 +209,18 @@ fn ours(text: &[u8]) -> Result<Vec<Block>, ArmourError> {
     if text.len() > LONGEST_ARMOUR {
         return Err(ArmourError::TooLong(text.len()));
     }
-    let mut blocks = text::blocks(&text::decode(text)?);
-    blocks.retain(|block| block.label.starts_with("DTA "));
+    let among = |texts: &[Text]| {
+        let blocks = texts.iter().flat_map(|text| text::blocks(text));
+        Vec::from_iter(blocks.filter(|block| block.label.starts_with("DTA ")))
+    };
+    let whole = text::decode(text)?;
+    let Parts { plain, html } = Parts::of(&whole);
+    // An HTML part repeats the text part, and has lost its quoting.
+    let found = [plain, html, vec![whole]]
+        .into_iter()
+        .map(|texts| among(&texts));
+    let mut found = found.filter(|blocks| !blocks.is_empty());
+    let mut blocks = found.next().unwrap_or_default();
     blocks.sort_by_key(|block| block.quoted);
     Ok(blocks)
 }
@@ -289,6 +301,60 @@ mod tests {
         let quoted: String = text.lines().map(|l| format!("> > {l}  \r\n\r\n")).collect();
         let mail = format!("Dear Bob,\r\nplease answer.\r\n\r\n{quoted}-- \r\nAlice\r\n");
         assert_eq!(Armoured::Request.read(mail.as_bytes()).unwrap(), [9; 200]);
+    }
+
+    #[test]
+    fn a_saved_mail_is_read_in_any_part_and_any_transfer_encoding() {
+        let text = Armoured::Request.write(&[9; 200]);
+        let part = |kind: &str, encoding: &str, body: &str| {
+            format!("Content-Type: {kind}\nContent-Transfer-Encoding: {encoding}\n\n{body}\n")
+        };
+        let several = |name: &str, parts: &[&str]| {
+            let parts = parts.iter().map(|part| format!("--{name}\n{part}"));
+            let head = format!("Content-Type: multipart/mixed; boundary={name}\n\n");
+            format!("{head}{}--{name}--\n", String::from_iter(parts))
+        };
+        let in_base64 = |kind: &str, bytes: &[u8]| part(kind, "base64", &STANDARD.encode(bytes));
+        let (plain, hello) = (
+            part("text/plain", "7bit", &text),
+            part("text/plain", "7bit", "Hello"),
+        );
+        let html = text.replace('\n', "<br>\n").replace('=', "&#61;");
+        let html = part("text/html", "7bit", &format!("<div>{html}</div>"));
+        let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        let attached = in_base64("application/octet-stream", text.as_bytes());
+        let soft = text.replace('=', "=3D").replace("-----B", "--=\n---B");
+        let forwarded = format!("Content-Type: message/rfc822\n\nFrom: a@example.com\n{attached}");
+        for body in [
+            several("a", &[&plain, &html]),
+            several("a", &[&hello, &html]),
+            several("a", &[&several("b", &[&hello]), &attached]),
+            several("a", &[&plain, &attached]),
+            several(
+                "a",
+                &[&hello, &in_base64("application/octet-stream", &utf16)],
+            ),
+            several("a", &[&hello, &forwarded]),
+            in_base64("text/plain; charset=utf-8", text.as_bytes()),
+            part("text/plain", "quoted-printable", &soft),
+            html.clone(),
+        ] {
+            let mail = format!("From: kim@example.com\nMIME-Version: 1.0\n{body}");
+            for mail in [mail.replace('\n', "\r\n"), mail] {
+                assert_eq!(
+                    Armoured::Request.read(mail.as_bytes()),
+                    Ok(vec![9; 200]),
+                    "{mail}"
+                );
+            }
+        }
+        let other = in_base64("text/plain", Armoured::Request.write(b"x").as_bytes());
+        assert_eq!(
+            refusal(&several("a", &[&plain, &other])),
+            "there is more than one block"
+        );
+        let deep = "Content-Type: message/rfc822\n\n".repeat(60_000) + &text;
+        assert_eq!(Armoured::Request.read(deep.as_bytes()), Ok(vec![9; 200]));
     }
 
     #[test]

@@ -28,6 +28,7 @@ mod exits;
 pub mod held_by;
 pub mod holder;
 pub mod logbook;
+mod mail;
 pub mod operator;
 #[cfg(test)]
 mod person;

@@ -13,9 +13,9 @@ pub struct Config {
     pub listen: std::net::SocketAddr,
     /// `host[:port]` as customers sign it in `@authority`.
     pub public_authority: PublicAuthority,
-    /// The certificate chain, PEM, leaf first.
+    /// The certificate chain, in any order.
     pub tls_cert: PathBuf,
-    /// The private key of the leaf, PEM (PKCS#8, SEC1 or PKCS#1).
+    /// The private key of the leaf (PKCS#8, SEC1 or PKCS#1).
     pub tls_key: PathBuf,
     /// The authority's Unix socket (`proxy_socket` in its own configuration). Set either this or `authority_address`.
     pub authority_socket: Option<PathBuf>,

@@ -41,7 +41,7 @@ use self::settings::Settings;
 use self::upstream::{Target, View};
 
 pub use self::config::Config;
-pub use self::settings::certificates;
+pub use self::settings::link_certificates;
 
 /// How often to check for completed minutes of refusal counts.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -167,7 +167,12 @@ struct Reloader {
 impl Reloader {
     async fn run(mut self) {
         while self.hangups.changed().await.is_ok() {
-            let read = tokio::task::block_in_place(|| Settings::new(load(&self.path)?));
+            let served = Arc::clone(&self.settings.borrow().tls);
+            let read = tokio::task::block_in_place(|| -> Result<_> {
+                let new = Settings::new(load(&self.path)?)?;
+                new.tls.may_replace(&served)?;
+                Ok(new)
+            });
             self.has_failed.store(read.is_err(), Ordering::Relaxed);
             match read {
                 Ok(new) => {

@@ -9,7 +9,7 @@ use base::{Error, Exit};
 use rustls_pki_types::ServerName;
 use service::certificates::Renewed;
 use service::config::HostPort;
-use service::tls::{self, Identity, PeerError, Pem, TlsError};
+use service::tls::{self, PeerError, Pem, TlsError};
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;
@@ -41,8 +41,8 @@ impl Remote {
         Ok(Self {
             name: name.map_err(|_| WayError::Name(address.host.clone()))?,
             address: address.clone(),
-            tls: Renewed::read(&[chain, key, ca], None, |files| {
-                Ok(tls::link_client(Identity::read(files[0], files[1])?, files[2])?.into())
+            tls: Renewed::read(&[chain, key, ca], None, |own, cas| {
+                Ok(tls::link_client(own, cas[0])?.into())
             })?,
         })
     }

@@ -75,12 +75,10 @@ impl Settings {
     }
 }
 
-/// Reads every file that the configuration names, as at start-up.
-pub fn certificates(config: &Config) -> Result<Vec<Certificate>> {
-    let settings = Settings::new(config.clone())?;
-    let mut all = settings.tls.certificates();
-    if let Way::Remote(remote) = &settings.target.way {
-        all.extend(remote.tls.certificates());
-    }
-    Ok(all)
+/// Reads the TLS files of the link to a remote authority, as at start-up.
+pub fn link_certificates(config: &Config) -> Result<Vec<Certificate>> {
+    Ok(match Way::configured(config)? {
+        Way::Remote(remote) => remote.tls.certificates(),
+        _ => Vec::new(),
+    })
 }

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod activity;
+pub mod backups;
 pub mod certificates;
 pub mod config;
 mod eager;

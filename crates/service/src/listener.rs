@@ -131,12 +131,12 @@ pub fn certificate(
     oldest: Oldest,
 ) -> Result<Arc<Renewed<Arc<PublicServer>>>, TlsError> {
     let files = [("tls_cert", chain), ("tls_key", key)].map(|(key, path)| Pem { key, path });
-    fn server(files: &[Pem<'_>], oldest: Oldest) -> Result<Arc<PublicServer>, TlsError> {
-        PublicServer::new(&Identity::read(files[0], files[1])?, oldest).map(Arc::new)
+    fn server(identity: &Identity, oldest: Oldest) -> Result<Arc<PublicServer>, TlsError> {
+        PublicServer::new(identity, oldest).map(Arc::new)
     }
     match oldest {
-        Oldest::Tls12 => Renewed::read(&files, host, |files| server(files, Oldest::Tls12)),
-        Oldest::Tls13 => Renewed::read(&files, host, |files| server(files, Oldest::Tls13)),
+        Oldest::Tls12 => Renewed::read(&files, host, |own, _| server(&own, Oldest::Tls12)),
+        Oldest::Tls13 => Renewed::read(&files, host, |own, _| server(&own, Oldest::Tls13)),
     }
 }
 

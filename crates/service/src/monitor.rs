@@ -3,9 +3,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use base::sync::lock;
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -29,6 +30,10 @@ use crate::{logs, process};
 
 /// The commit that the program is built from. The program sets it, so that a new commit does not rebuild the servers.
 pub static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// A field of the reply to `/health`: the seconds since `/metrics` was last read, unless it never was.
+pub const SCRAPED: &str = "dta-scraped";
+static LAST_SCRAPE: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// A further connection closes the oldest, so idle connections cannot lock anyone out.
 const MAX_CONNECTIONS: usize = 32;
@@ -140,8 +145,16 @@ async fn answer<M: Monitored>(
         return Ok(refusal);
     }
     Ok(match request.uri().path() {
-        "/health" => health_reply(&process.health().await),
+        "/health" => {
+            let mut reply = health_reply(&process.health().await);
+            if let Some(last) = *lock(&LAST_SCRAPE) {
+                let seconds = last.elapsed().as_secs();
+                reply.headers_mut().insert(SCRAPED, seconds.into());
+            }
+            reply
+        }
         "/metrics" => {
+            *lock(&LAST_SCRAPE) = Some(Instant::now());
             let mut scrape = Scrape::of(M::ROLE, started, &process.health().await);
             process.measure(&mut scrape).await;
             let text = TextEncoder

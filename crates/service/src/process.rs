@@ -100,6 +100,15 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// Waits for an asynchronous call on this thread, for a command that is no server.
+pub fn wait<T>(call: impl Future<Output = T>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Error::new(Exit::Failed, error))?;
+    Ok(runtime.block_on(call))
+}
+
 /// A server's runtime, with two workers per core. While [`cores`] of them compute, the others keep reading.
 pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
     runtime_of(2 * cores())

@@ -1,7 +1,6 @@
-//! TLS 1.3, preferring the post-quantum hybrid X25519MLKEM768. Only a portal can allow 1.2. Loads certificates and keys,
+//! TLS 1.3, preferring the post-quantum hybrid X25519MLKEM768. Only a portal can allow 1.2. Pairs a chain with its key,
 //! and explains handshake failures.
 
-use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,9 +10,11 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{ClientHello, WebPkiClientVerifier};
 use rustls::{ClientConfig, NamedGroup, RootCertStore, ServerConfig};
-use rustls_pki_types::pem::{self, PemObject};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::PrivateKeyDer;
 use thiserror::Error;
+use zeroize::Zeroizing;
+
+use crate::certificates::{Chain, Unreadable, Worse, read_certificates, read_key, to_pem};
 
 /// The ALPN name of the link between proxy and authority. It keeps either end from being mistaken for a public HTTPS
 /// peer.
@@ -22,20 +23,26 @@ const LINK_PROTOCOL: &[u8] = b"dta-link/1";
 /// Why TLS cannot be used. `key` is the configuration key at fault.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    #[error("cannot read the certificates in {}", path.display())]
-    Certificate {
+    #[error("cannot read {}", path.display())]
+    Read {
         key: &'static str,
         path: PathBuf,
-        source: pem::Error,
+        source: std::io::Error,
     },
-    #[error("{} contains no certificate", path.display())]
-    NoCertificate { key: &'static str, path: PathBuf },
-    #[error("cannot read the TLS key {}", path.display())]
-    Key {
+    #[error("{} {why}", path.display())]
+    Content {
         key: &'static str,
         path: PathBuf,
-        source: pem::Error,
+        why: Unreadable,
     },
+    #[error("the key {} belongs to no certificate in {}", path.display(), chain.display())]
+    OtherKey {
+        key: &'static str,
+        path: PathBuf,
+        chain: PathBuf,
+    },
+    #[error("the new certificate {0}")]
+    Worse(Worse),
     #[error("the TLS key {} has mode {mode:03o}: every user on this machine can read it", path.display())]
     Exposed { path: PathBuf, mode: u32 },
     #[error("the certificate and TLS key cannot be used")]
@@ -54,17 +61,27 @@ pub enum TlsError {
 impl From<TlsError> for Error {
     fn from(error: TlsError) -> Self {
         let remedy = match &error {
-            TlsError::Certificate { key, .. } | TlsError::NoCertificate { key, .. } => {
-                format!("set `{key}` to a PEM file of certificates, leaf first")
+            TlsError::Read { key, .. } => {
+                format!("check `{key}`, and that the service's user may read the file")
             }
-            TlsError::Key { key, .. } => {
-                format!("set `{key}` to the PEM file with the leaf's private key")
+            TlsError::Content { key, path, why } => why.remedy(key, path),
+            TlsError::OtherKey { key, .. } => {
+                format!("set `{key}` to the key for which the certificate was issued")
+            }
+            TlsError::Worse(Worse::Incomplete(_)) => {
+                "use the file with the whole chain, which certbot calls fullchain.pem".to_owned()
+            }
+            TlsError::Worse(Worse::Faulty(_)) => "get another certificate".to_owned(),
+            TlsError::Worse(_) => {
+                "if you mean this, and all callers trust its CA, run `dta certificate install` with --force".to_owned()
             }
             TlsError::Exposed { .. } => {
                 "chmod 600 the file; only its owner and group may have access".to_owned()
             }
             TlsError::Unusable { key, .. } => {
-                format!("check that `{key}` belongs to the first certificate")
+                format!(
+                    "`{key}` must be RSA with 2,048 bits or more, ECDSA on a NIST curve, or Ed25519, and its certificate of version 3"
+                )
             }
             TlsError::Roots { key, .. } => {
                 format!("set `{key}` to a PEM file with the CA's certificate")
@@ -74,32 +91,63 @@ impl From<TlsError> for Error {
     }
 }
 
-/// A PEM file, and the configuration key that names it.
+/// A file of certificates or with a key, and the configuration key that names it.
 #[derive(Clone, Copy, Debug)]
 pub struct Pem<'a> {
     pub key: &'static str,
     pub path: &'a Path,
 }
 
-/// A certificate chain, leaf first, and the leaf's private key.
-#[derive(Debug)]
+/// A certificate chain, and its leaf's private key.
 pub struct Identity {
-    chain: Vec<CertificateDer<'static>>,
-    private_key: PrivateKeyDer<'static>,
+    pub chain: Chain,
+    private_key: Zeroizing<PrivateKeyDer<'static>>,
     key: &'static str,
 }
 
 impl Identity {
-    /// Reads the chain and the key.
+    /// Reads the files that a service is to use.
     ///
     /// # Errors
-    /// If a file cannot be read, or the key is world-readable.
+    /// If a file cannot be read, the key is world-readable, or it belongs to no certificate.
     pub fn read(chain: Pem<'_>, private_key: Pem<'_>) -> Result<Self, TlsError> {
+        let identity = Self::read_to_copy(chain, private_key)?;
+        let mode = private_key
+            .path
+            .metadata()
+            .map_or(0, |it| it.mode() & 0o777);
+        if mode & 0o007 != 0 {
+            let path = private_key.path.to_owned();
+            return Err(TlsError::Exposed { path, mode });
+        }
+        Ok(identity)
+    }
+
+    /// Reads files of which a service gets copies, so their modes do not matter.
+    pub fn read_to_copy(chain: Pem<'_>, private_key: Pem<'_>) -> Result<Self, TlsError> {
+        let (all, secret) = (read_certificates(chain)?, read_key(private_key)?);
+        let key = private_key.key;
+        let signer = aws_lc_rs::sign::any_supported_type(&secret).map_err(unusable(key))?;
+        let found = signer.public_key().and_then(|it| Chain::of_key(&all, &it));
         Ok(Self {
-            chain: read_chain(chain)?,
-            private_key: read_key(private_key)?,
-            key: private_key.key,
+            chain: found.ok_or_else(|| TlsError::OtherKey {
+                key,
+                path: private_key.path.to_owned(),
+                chain: chain.path.to_owned(),
+            })?,
+            private_key: secret,
+            key,
         })
+    }
+
+    /// The private key in strict PEM.
+    pub fn key_pem(&self) -> base::text::Text {
+        let label = match *self.private_key {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        to_pem(label, self.private_key.secret_der())
     }
 }
 
@@ -153,7 +201,10 @@ fn public_config(
         })
         .map_err(unusable)?
         .with_no_client_auth()
-        .with_single_cert(identity.chain.clone(), identity.private_key.clone_key())
+        .with_single_cert(
+            identity.chain.certificates(),
+            identity.private_key.clone_key(),
+        )
         .map_err(unusable)?;
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(tls))
@@ -173,7 +224,10 @@ pub fn link_server(identity: Identity, ca: Pem<'_>) -> Result<Arc<ServerConfig>,
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unusable)?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(identity.chain, identity.private_key)
+        .with_single_cert(
+            identity.chain.certificates(),
+            identity.private_key.clone_key(),
+        )
         .map_err(unusable)?;
     tls.alpn_protocols = vec![LINK_PROTOCOL.to_vec()];
     // A resumed session would outlive the certificate that it was opened with.
@@ -194,7 +248,10 @@ pub fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientConfig>,
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unusable)?
         .with_webpki_verifier(verifier)
-        .with_client_auth_cert(identity.chain, identity.private_key)
+        .with_client_auth_cert(
+            identity.chain.certificates(),
+            identity.private_key.clone_key(),
+        )
         .map_err(unusable)?;
     tls.alpn_protocols = vec![LINK_PROTOCOL.to_vec()];
     tls.resumption = rustls::client::Resumption::disabled();
@@ -273,7 +330,7 @@ fn unusable(key: &'static str) -> impl Fn(rustls::Error) -> TlsError + Copy {
 
 fn read_roots(ca: Pem<'_>) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in read_chain(ca)? {
+    for certificate in read_certificates(ca)? {
         roots.add(certificate).map_err(|error| TlsError::Roots {
             key: ca.key,
             path: ca.path.to_owned(),
@@ -283,71 +340,10 @@ fn read_roots(ca: Pem<'_>) -> Result<Arc<RootCertStore>, TlsError> {
     Ok(Arc::new(roots))
 }
 
-fn read_key(pem: Pem<'_>) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let unreadable = |source| TlsError::Key {
-        key: pem.key,
-        path: pem.path.to_owned(),
-        source,
-    };
-    let file = File::open(pem.path).map_err(|error| unreadable(pem::Error::Io(error)))?;
-    let facts = file.metadata();
-    let mode = facts
-        .map_err(|error| unreadable(pem::Error::Io(error)))?
-        .mode()
-        & 0o777;
-    if mode & 0o007 != 0 {
-        let path = pem.path.to_owned();
-        return Err(TlsError::Exposed { path, mode });
-    }
-    PrivateKeyDer::from_pem_reader(file).map_err(unreadable)
-}
-
-fn read_chain(pem: Pem<'_>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let unreadable = |source| TlsError::Certificate {
-        key: pem.key,
-        path: pem.path.to_owned(),
-        source,
-    };
-    let chain = CertificateDer::pem_file_iter(pem.path)
-        .map_err(unreadable)?
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(unreadable)?;
-    if chain.is_empty() {
-        return Err(TlsError::NoCertificate {
-            key: pem.key,
-            path: pem.path.to_owned(),
-        });
-    }
-    Ok(chain)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt;
-
-    #[test]
-    fn a_tls_key_that_everybody_can_read_is_refused() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("tls.key");
-        let key = wire::keys::SigningKey::generate(wire::keys::Algorithm::EcdsaP256Sha256).unwrap();
-        std::fs::write(&path, key.to_pem().unwrap().as_str()).unwrap();
-        let read = |mode| {
-            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
-            read_key(Pem {
-                key: "tls_key",
-                path: &path,
-            })
-        };
-        let refused = read(0o644).unwrap_err().to_string();
-        assert!(
-            refused.ends_with("has mode 644: every user on this machine can read it"),
-            "{refused}"
-        );
-        assert!(read(0o640).is_ok());
-        assert!(read(0o600).is_ok());
-    }
 
     #[test]
     fn a_file_without_certificates_is_refused_and_its_configuration_key_named() {

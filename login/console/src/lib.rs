@@ -25,10 +25,14 @@ use base::{Error, Exit, Result};
 use login::settings::{HelpDesk, Origin};
 use login_server::verifier::help_desk::socket_beside;
 use serde::Deserialize;
+use service::certificates::Renewed;
+use service::config::Loopback;
+use service::link::Health;
 use service::listen::Inherited;
 use service::listener::{self, Terms};
+use service::monitor::{self, Monitored, Scrape};
 use service::process::{self, Shutdown};
-use service::tls::Oldest;
+use service::tls::{Oldest, PublicServer};
 
 use self::entry::Console;
 use self::verifier::Verifier;
@@ -41,12 +45,13 @@ const MOST_CONNECTIONS: u32 = 256;
 pub struct Config {
     pub listen: SocketAddr,
     pub url: Origin,
-    tls_cert: Option<PathBuf>,
-    tls_key: Option<PathBuf>,
+    pub tls_cert: Option<PathBuf>,
+    pub tls_key: Option<PathBuf>,
     issuer: Origin,
     client_id: Option<String>,
-    ca_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     verifier_socket: Option<PathBuf>,
+    monitor_listen: Option<Loopback>,
     /// These two are of releases whose console decided itself, on the operator socket.
     group: Option<String>,
     operator_socket: Option<PathBuf>,
@@ -68,13 +73,6 @@ impl Config {
         }
         config.verifier()?;
         Ok(config)
-    }
-
-    /// The files that the process must be able to read.
-    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
-        [&self.tls_cert, &self.tls_key, &self.ca_file]
-            .into_iter()
-            .flatten()
     }
 
     /// The application that stands for the console at the login.
@@ -134,6 +132,14 @@ async fn serve(config: Config, inherited: Inherited) -> Result {
         failed(format!("cannot listen on {listen}: {error}"))
             .remedy_is("check that the `listen` address is free, and its port above 1023")
     })?;
+    if let Some(address) = config.monitor_listen {
+        let metrics = Arc::new(Metrics(tls.clone()));
+        tokio::spawn(monitor::serve(
+            Inherited::default(),
+            Some(address.get()),
+            metrics,
+        ));
+    }
     tracing::info!(%listen, "listening");
     process::notify_ready();
     let connections = listener::places(MOST_CONNECTIONS, MOST_CONNECTIONS);
@@ -146,4 +152,21 @@ async fn serve(config: Config, inherited: Inherited) -> Result {
     };
     listener::serve(listeners, shutdown, || (terms(), Arc::clone(&console))).await;
     Ok(())
+}
+
+/// What can go wrong with a console unnoticed is its certificate.
+struct Metrics(Option<Arc<Renewed<Arc<PublicServer>>>>);
+
+impl Monitored for Metrics {
+    const ROLE: &str = "console";
+
+    async fn health(self: &Arc<Self>) -> Health {
+        Health::unless(None)
+    }
+
+    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+        if let Some(tls) = &self.0 {
+            tls.measure(scrape);
+        }
+    }
 }

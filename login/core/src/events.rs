@@ -24,6 +24,7 @@ pub(crate) enum What {
     RevokedHere,
     Blocked,
     Unblocked,
+    LogAccepted,
 
     Login,
     WrongPin,
@@ -81,6 +82,7 @@ impl What {
             Self::RevokedHere => "A device of {user} was revoked here, and the D-TAs were not told",
             Self::Blocked => "The D-TA {app} blocked a device of {user}",
             Self::Unblocked => "The D-TA {app} no longer blocks a device of {user}",
+            Self::LogAccepted => "An operator accepted that the D-TA {app} has begun a new log",
             Self::Login => "{user} typed the right PIN",
             Self::WrongPin => "A wrong PIN was typed on a device of {user}",
             Self::Locked => "A device of {user} was locked after too many wrong PINs",

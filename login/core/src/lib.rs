@@ -29,6 +29,7 @@ mod claims;
 mod context;
 pub mod crew;
 mod directory;
+mod dta_logs;
 mod error;
 mod events;
 mod flows;

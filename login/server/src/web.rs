@@ -12,7 +12,9 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, COOKIE, HOST, LOCATION, SET_COOKIE};
 use http::{Request, Response, request};
 use login::settings::is_safe;
+use service::certificates::{pem_of, read_certificates};
 use service::http::exchange;
+use service::tls::Pem;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
@@ -34,11 +36,10 @@ pub struct Agent {
 
 impl Agent {
     pub fn new(ca_file: Option<&Path>) -> Result<Self> {
-        let ca = ca_file
-            .map(|path| base::files::read_text(path, base::text::LONGEST_FILE))
-            .transpose()?;
+        let key = "ca_file";
+        let ca = ca_file.map(|path| read_certificates(Pem { key, path }));
         Ok(Self {
-            ca: ca.map(|pem| pem.to_string()),
+            ca: ca.transpose()?.as_deref().map(pem_of),
             calls_neighbours: false,
             cookies: BTreeMap::new(),
         })

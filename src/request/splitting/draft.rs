@@ -9,6 +9,7 @@ use base::{Hex, Result};
 use ceremony::terminal::{Needed, console};
 use client::config::{DtaPins, KeyPin};
 use client::{Client, Config, Group, Offer, Source, Survey, Wait};
+use install::registration::Answer;
 use mpin::Commitment;
 use quorum::Version1;
 use split::{Dealer, LIFE_SECONDS, Member, NodeKey, Order};
@@ -70,14 +71,16 @@ impl Draft {
         };
         members.retain(|(section, _)| !wish.remove.contains(&name_of(section)));
         for (at, path) in wish.add.iter().enumerate() {
-            members.push((read_section(path, files)?, old.dtas.len() + 1 + at));
+            let taken = Vec::from_iter(members.iter().map(|(section, _)| name_of(section)));
+            members.push((read_section(path, files, &taken)?, old.dtas.len() + 1 + at));
         }
         for (name, path) in &wish.second {
             let beside = members
                 .iter()
                 .find(|(section, _)| name_of(section) == *name);
             let (_, party) = beside.ok_or_else(|| no_member("--second", name, &old))?;
-            members.push((read_section(path, files)?, *party));
+            let taken = Vec::from_iter(members.iter().map(|(section, _)| name_of(section)));
+            members.push((read_section(path, files, &taken)?, *party));
         }
         let id_of = |section: &Table| {
             section
@@ -455,8 +458,17 @@ fn only_key(dta: &DtaPins) -> Result<(KeyVersion, KeyPin)> {
 }
 
 /// The one `[[dta]]` section of a file. Its paths are relative to the configuration, which it will be part of.
-fn read_section(path: &Path, files: &Files) -> Result<Table> {
-    let mut document = read_toml(path)?;
+///
+/// The file may be an answer from `dta customer accept`. That D-TA gets a name that is not `taken`.
+fn read_section(path: &Path, files: &Files, taken: &[String]) -> Result<Table> {
+    let mut document = match Answer::in_file(path)? {
+        Some(answer) => {
+            let section = answer.section(files.directory(), taken)?;
+            let file = toml::Table::from_iter([("dta".to_owned(), vec![section].into())]);
+            file.to_string().parse().map_err(failed)?
+        }
+        None => read_toml(path)?,
+    };
     document.retain(|key, _| key == "dta");
     let unusable = format!("{} is not the [[dta]] section of one D-TA", path.display());
     files

@@ -153,6 +153,10 @@ impl Files {
         })
     }
 
+    pub(super) fn directory(&self) -> &Path {
+        directory_of(&self.config)
+    }
+
     pub(super) fn old(&self) -> PathBuf {
         self.config.with_added_extension("old")
     }
@@ -214,30 +218,11 @@ impl Files {
                 );
                 ceremony::terminal::console::print_complaint("note: ", &note);
             }
-            self.replace(&self.old(), &now)?;
-            self.replace(&self.config, &after)?;
+            files::replace_like(&self.old(), now.as_bytes(), &self.config)?;
+            files::replace_like(&self.config, after.as_bytes(), &self.config)?;
         }
         (journal.is_written, journal.last) = (true, None);
         self.save(journal)
-    }
-
-    /// Writes a file with the configuration's mode and, where this user may, its owner. Servers must still read it.
-    fn replace(&self, path: &Path, text: &str) -> Result {
-        use std::io::Write as _;
-        use std::os::unix::fs::MetadataExt as _;
-
-        let facts = self.config.metadata().map_err(failed)?;
-        let draft = files::Draft::of(
-            &path.canonicalize().unwrap_or_else(|_| path.to_owned()),
-            Privacy::Secret,
-        )?;
-        let _ = std::os::unix::fs::fchown(draft.file(), Some(facts.uid()), Some(facts.gid()));
-        let written = draft
-            .file()
-            .write_all(text.as_bytes())
-            .and_then(|()| draft.file().set_permissions(facts.permissions()));
-        written.map_err(|error| draft.not_written(error))?;
-        Ok(draft.replace()?)
     }
 }
 
@@ -255,6 +240,6 @@ pub(super) fn read_toml(path: &Path) -> Result<DocumentMut> {
     text::parse(&read.map_err(failure::config)?, str::parse::<DocumentMut>).map_err(|error| {
         usage(format!("{} is not TOML", path.display()))
             .because(error.to_string().trim().to_owned())
-            .remedy_is("save what `dta customer add` printed at that D-TA, unchanged")
+            .remedy_is("save what `dta customer accept` or `dta customer add` printed at that D-TA, unchanged")
     })
 }

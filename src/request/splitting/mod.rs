@@ -73,7 +73,7 @@ struct Wish {
     /// split asks at a terminal].
     #[arg(long, value_name = "NUMBER")]
     threshold: Option<u8>,
-    /// Add a party: the `[[dta]]` section from its operator; may be repeated.
+    /// Add a party: its operator's answer, or its `[[dta]]` section; may be repeated.
     #[arg(long, value_name = "FILE")]
     add: Vec<PathBuf>,
     /// Add another machine to the party of D-TA NAME; may be repeated.

@@ -2,7 +2,7 @@
 #![no_main]
 
 use control::armour::Armoured;
-use dta::registration::{Answer, Request};
+use install::registration::{Answer, Request};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

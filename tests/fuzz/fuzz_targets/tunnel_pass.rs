@@ -5,7 +5,9 @@ use libfuzzer_sys::fuzz_target;
 use tunnel::pass::Pass;
 
 fuzz_target!(|bytes: &[u8]| {
-    let as_text = str::from_utf8(bytes).ok().and_then(|text| text.parse::<Pass>().ok());
+    let as_text = str::from_utf8(bytes)
+        .ok()
+        .and_then(|text| text.parse::<Pass>().ok());
     for pass in as_text.into_iter().chain(tunnel::pass_in(bytes)) {
         assert_eq!(pass.to_string().parse(), Ok(pass));
     }

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 use wire::api::{
-    AuthorityIdHex, ClientShareReply, Introduction, PermitChunk, ServerShareReply,
-    TimePermitReply, chunks_document,
+    AuthorityIdHex, ClientShareReply, Introduction, PermitChunk, ServerShareReply, TimePermitReply,
+    chunks_document,
 };
 use wire::chunk_line::Line;
 use wire::keys::{Algorithm, SigningKey};

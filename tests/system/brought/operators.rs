@@ -106,7 +106,7 @@ fn a_self_signed_certificate_suits_apples_devices_and_the_doctor_names_one_that_
     ] {
         let said = sh(&format!(
             "openssl req -x509 -key etc/dta/east/tls.key -subj /CN=east -addext subjectAltName=DNS:localhost {more} \
-             -out etc/dta/east/tls.pem; dta doctor --root ."
+             -addext basicConstraints=CA:FALSE -out etc/dta/east/tls.pem; dta doctor --root ."
         ));
         assert!(
             said.contains(&format!("`tls_cert` {fault}, so Apple's devices refuse it")),

@@ -34,7 +34,11 @@ fn a_new_certificate_is_taken_together_with_its_key_and_no_connection_is_dropped
     site.issues();
     assert_eq!(site.metric("dta_reload_failed{file=\"tls_cert\""), [1.0]);
     write_private(&site.dta.path("tls.key"), &key);
-    logs(&site, "loaded the new certificate");
+    // It is from another CA, so only an operator can know that customers will take it.
+    logs(&site, "but callers trust another CA");
+    site.issues();
+    site.proxy().signal(Signal::HUP);
+    logs(&site, "reloaded the configuration and certificate");
     assert_eq!(open.exchange(GREETING, &[]).unwrap().status, 200);
     site.dta.ca_pem = ca;
     site.issues();
@@ -42,7 +46,7 @@ fn a_new_certificate_is_taken_together_with_its_key_and_no_connection_is_dropped
 
 #[test]
 fn a_certificate_that_ends_has_ended_or_names_another_host_is_said() {
-    let site = Watched::new("ending");
+    let mut site = Watched::new("ending");
     let pki = Pki::new(&site.dta.path(""), "ca");
     for (name, validity, said, valid) in [
         (
@@ -63,6 +67,8 @@ fn a_certificate_that_ends_has_ended_or_names_another_host_is_said() {
         for file in ["tls.pem", "tls.key"] {
             fs::rename(pki.path(file), site.dta.path(file)).unwrap();
         }
+        // A running proxy would keep its better certificate.
+        site.dta.restart_proxy_with("");
         logs(&site, &format!("the certificate `tls_cert` {said}"));
         assert_eq!(site.metric("dta_certificate_valid"), [valid]);
     }

@@ -125,7 +125,7 @@ impl DtaTable {
             None => Roots::web(),
             Some(file) => {
                 let file = directory.join(file);
-                base::text::parse(&read(&file)?, Roots::from_pem)
+                Roots::from_pem(&read(&file)?)
                     .map_err(|reason| ConfigError::value(at("ca_file"), reason))?
             }
         };

@@ -33,7 +33,9 @@ use service::refusals::RefusalCounter;
 use service::routes::{Call, Claim};
 use state::CustomerId;
 use tracing::{Instrument, Span};
-use wire::api::{AuthorityInfo, CustomerInfo, Introduction, NodeKeyInfo, RevocationInfo};
+use wire::api::{
+    AuthorityInfo, CustomerInfo, Introduction, LogBeginning, NodeKeyInfo, RevocationInfo,
+};
 use wire::keys::VerifyingKey;
 use wire::signature::{SKEW_SECONDS, claimed_keyid};
 use wire::ticket::claimed_ticket_keyid;
@@ -75,6 +77,7 @@ const PATIENCE_IN_A_CROWD: Duration = Duration::from_millis(20);
 pub(crate) struct Identification {
     pub(crate) name: String,
     pub(crate) node: ThisNode,
+    pub(crate) log_began: Option<LogBeginning>,
 }
 
 /// The components that an issuer needs.
@@ -586,6 +589,7 @@ impl Issuer {
         });
         if let Some(caller) = caller {
             caller.complete(&mut introduction);
+            introduction.log_began = self.setup.identification.log_began.clone();
         }
         introduction
     }

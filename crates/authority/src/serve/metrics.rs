@@ -7,6 +7,7 @@ use std::time::Duration;
 use base::time::unix_seconds;
 use control::logbook::AUDIT_DIR;
 use control::operator::StatusReport;
+use service::backups::Ages;
 use service::certificates::Renewed;
 use service::link::Health;
 use service::monitor::{Monitored, Scrape};
@@ -34,6 +35,7 @@ pub(crate) struct Metrics {
     /// Each disk has one permit, so that a hanging disk blocks one thread and not one per scrape.
     disks: [(&'static str, PathBuf, Arc<Semaphore>); 3],
     link: Option<Arc<Renewed<TlsAcceptor>>>,
+    backups: Ages,
     lacks_memory: bool,
 }
 
@@ -64,6 +66,7 @@ impl Metrics {
                 .collect(),
             disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
             link,
+            backups: Ages::of(&config.state_dir),
             lacks_memory: memory.is_err(),
         }
     }
@@ -168,6 +171,7 @@ impl Monitored for Metrics {
         }
         self.measure_hsms(scrape).await;
         self.measure_disks(scrape).await;
+        self.backups.measure(scrape).await;
     }
 }
 

@@ -16,7 +16,7 @@ use service::certificates::Renewed;
 use service::fair::{Fair, Limits};
 use service::listen::not_accepted;
 use service::seldom::Seldom;
-use service::tls::{self, Identity, PeerError, Pem, TlsError};
+use service::tls::{self, PeerError, Pem, TlsError};
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
@@ -68,8 +68,8 @@ impl Setup {
             key,
             path: path.as_deref().unwrap_or("".as_ref()),
         });
-        let tls = Renewed::read(&files, None, |files| {
-            Ok(tls::link_server(Identity::read(files[0], files[1])?, files[2])?.into())
+        let tls = Renewed::read(&files, None, |own, cas| {
+            Ok(tls::link_server(own, cas[0])?.into())
         })?;
         Ok(Some(Self { listen, tls }))
     }

@@ -157,6 +157,18 @@ pub fn replace(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), Fil
     Draft::holding(path, contents, privacy)?.replace()
 }
 
+/// Like [`replace`], and keeps the mode of the file `like` and, where this user may, its owner. A service must still read
+/// what root has changed. If `path` is a link, its target is replaced.
+pub fn replace_like(path: &Path, contents: &[u8], like: &Path) -> Result<(), FileError> {
+    let facts = like.metadata().map_err(FileError::io("read", like))?;
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let draft = Draft::holding(&path, contents, Privacy::Secret)?;
+    let _ = std::os::unix::fs::fchown(draft.file(), Some(facts.uid()), Some(facts.gid()));
+    let changed = draft.file().set_permissions(facts.permissions());
+    changed.map_err(|error| draft.not_written(error))?;
+    draft.replace()
+}
+
 /// A file under a temporary name, for contents that come in parts. It is deleted unless it gets its final name.
 #[derive(Debug)]
 pub struct Draft {

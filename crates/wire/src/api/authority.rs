@@ -25,6 +25,9 @@ pub struct Introduction {
     /// Those of the caller's master keys that are parts of a group's key, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<PartInfo>,
+    /// Present if the audit log has begun anew, and the request was signed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_began: Option<LogBeginning>,
 }
 
 impl Introduction {
@@ -34,6 +37,7 @@ impl Introduction {
             info,
             operations: None,
             parts: Vec::new(),
+            log_began: None,
         }
     }
 
@@ -60,6 +64,30 @@ named!(
         ServerShare = "server-share",
         /// Issue time permits.
         TimePermit = "time-permit",
+    }
+);
+
+/// Why a D-TA's audit log has begun anew, as its first entry says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogBeginning {
+    /// When, in seconds since 1970.
+    pub time: u64,
+    /// What had happened.
+    pub cause: LogCause,
+    /// SHA-256 of the backup from which the D-TA came back.
+    pub backup: base::Hash,
+    /// When that backup was made. A recovery does not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_made: Option<u64>,
+}
+
+named!(
+    /// How a D-TA has lost its earlier log.
+    LogCause, "a cause" {
+        /// Its disk was lost, and it was restored from a backup.
+        Restore = "restore",
+        /// Its HSM was lost, and its domain set has recovered it.
+        Recovery = "recovery",
     }
 );
 

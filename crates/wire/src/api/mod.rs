@@ -16,8 +16,8 @@ mod revocations;
 pub(crate) mod shares;
 
 pub use authority::{
-    AuthorityInfo, CustomerInfo, CustomerStatus, Introduction, Limits, MasterKeyInfo, NodeKeyInfo,
-    Operation, PartInfo, Role,
+    AuthorityInfo, CustomerInfo, CustomerStatus, Introduction, Limits, LogBeginning, LogCause,
+    MasterKeyInfo, NodeKeyInfo, Operation, PartInfo, Role,
 };
 pub use fields::{
     AuthorityIdHex, Blind, CommitmentHex, Encoding, FieldError, IdentityHex, KeyVersion,

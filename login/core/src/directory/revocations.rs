@@ -225,7 +225,7 @@ impl Login<'_> {
         self.store.settled_devices(master.id)
     }
 
-    /// Records that a member of a group lacks these revocations. Skips a device that was not revoked here, or whose
+    /// Records that a D-TA lacks these revocations. Skips a device that was not revoked here, or whose
     /// revocation is withheld.
     pub fn owe_again(&self, identities: &[DeviceId]) -> Result<()> {
         let is_ours = |device: &Device| device.state == State::Revoked && !device.withheld;

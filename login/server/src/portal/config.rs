@@ -29,7 +29,7 @@ pub struct Config {
     pub verifier_socket: PathBuf,
     pub(super) behind: Option<Behind>,
     internal: Option<Internal>,
-    pub(super) monitor_listen: Option<SocketAddr>,
+    pub monitor_listen: Option<SocketAddr>,
     pub(super) monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<1_200>")]
     pub(super) requests_per_minute: UpTo<10_000_000>,

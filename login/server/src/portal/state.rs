@@ -145,7 +145,11 @@ impl Portal {
         let read = tokio::task::block_in_place(|| {
             let config = Config::read(&self.path)?;
             self.suits_the_listeners(&config)?;
-            Settings::new(config, site.as_deref())
+            let (new, old) = (Settings::new(config, site.as_deref())?, self.settings());
+            if let Some((new, served)) = new.tls.as_ref().zip(old.tls.as_ref()) {
+                new.may_replace(served)?;
+            }
+            Ok::<_, base::Error>(new)
         });
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
         match read {

@@ -20,8 +20,10 @@ use login::{DAY, HOUR, Key, MINUTE, Seconds};
 use mpin::ServerShare;
 use mpin::server::PermitPolicy;
 use serde::Deserialize;
+use service::certificates::{pem_of, read_certificates};
 use service::config::{ConfigError, UpTo, load};
 use service::monitor;
+use service::tls::Pem;
 use wire::address::IpRange;
 use zeroize::Zeroizing;
 
@@ -46,11 +48,11 @@ pub struct Config {
     pub operator_socket: PathBuf,
     pub state_dir: PathBuf,
     pub database: Option<Database>,
-    customer: PathBuf,
-    server_share: PathBuf,
+    pub customer: PathBuf,
+    pub server_share: PathBuf,
     previous: Option<PreviousKey>,
     id_token_keys: Vec<PathBuf>,
-    pub(super) monitor_listen: Option<SocketAddr>,
+    pub monitor_listen: Option<SocketAddr>,
     pub(super) monitor_callers: Option<Vec<IpRange>>,
     #[serde(default = "UpTo::usual::<6>")]
     pin_digits: UpTo<8>,
@@ -181,11 +183,16 @@ impl Database {
                 "the database's password file must have exactly one line",
             ));
         }
-        let ca = self.ca_file.as_deref().map(read).transpose()?;
-        let ca = ca.as_ref().map(|text| base::text::trimmed(text));
-        let ca = ca.as_deref().map(String::as_str);
-        sql::Server::new(&address, password, ca, self.connections.get() as usize)
-            .map_err(|why| failed(format!("`ca_file` in `[database]`: {why}")))
+        let key = "database.ca_file";
+        let ca = (self.ca_file.as_deref()).map(|path| read_certificates(Pem { key, path }));
+        let ca = ca.transpose()?.as_deref().map(pem_of);
+        sql::Server::new(
+            &address,
+            password,
+            ca.as_deref(),
+            self.connections.get() as usize,
+        )
+        .map_err(|why| failed(format!("`ca_file` in `[database]`: {why}")))
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
+use base::files::raw::other_owner;
 use base::files::{self, Privacy};
 use base::{Exit, Result};
 use login::registry::{AppChange, Comparison, KnownApps};
@@ -19,7 +20,7 @@ use super::standing::origin;
 use super::state::{now, own_name};
 
 /// The client's folder in `state_dir`. Every release makes it, so it shows that a verifier has run there.
-pub(super) const SEEN: &str = "seen";
+pub const SEEN: &str = "seen";
 /// Beside `verifier.toml`: names the directory that has had a database with MACs. It tells a lost `state_dir` from a new one.
 const SET_UP: &str = "database-made";
 const OLDER_COPY: &str = "the database is a backup or an older copy: ended its invitations and sessions, and waiting for every D-TA's revocations";
@@ -162,6 +163,16 @@ pub fn begin_anew(loaded: &Loaded) -> Result {
 
 pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored> {
     let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    restore_in(place, loaded, backup, trust)
+}
+
+/// Restores a backup as a file in the empty `directory`, only to see whether it would do.
+pub fn try_out(loaded: &Loaded, backup: &Path, directory: &Path) -> Result<Restored> {
+    let server = None;
+    restore_in(Place { directory, server }, loaded, backup, Trust::Macs)
+}
+
+fn restore_in(place: Place<'_>, loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored> {
     Database::restore(place, backup, trust, &loaded.settings, now()).map_err(|error| {
         // The store calls every file login.db.
         let why = match error {
@@ -205,11 +216,25 @@ fn name_of(directory: &Path) -> Vec<u8> {
 /// Creates the state directory, if it is missing.
 fn place(loaded: &Loaded) -> Result<Place<'_>> {
     let directory = &loaded.config.state_dir;
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(directory)
-        .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
+    let create = || {
+        if directory.exists() {
+            return Ok(());
+        }
+        // The verifier's user must be able to pass through the directories above, whatever root's umask is.
+        let missing = directory.ancestors().skip(1);
+        let missing = missing.take_while(|above| !above.as_os_str().is_empty() && !above.exists());
+        for above in Vec::from_iter(missing).into_iter().rev() {
+            fs::create_dir(above)?;
+            fs::set_permissions(above, fs::Permissions::from_mode(0o755))?;
+        }
+        DirBuilder::new().mode(0o700).create(directory)?;
+        // The server share is the verifier's.
+        match other_owner(&loaded.config.server_share) {
+            Some((user, group)) => chown(directory, Some(user), Some(group)),
+            None => Ok(()),
+        }
+    };
+    create().map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
     Ok(Place {
         directory,
         server: loaded.server.as_ref(),

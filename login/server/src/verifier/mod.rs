@@ -5,6 +5,7 @@
 
 pub mod administration;
 mod applications;
+mod ask;
 mod call;
 mod chores;
 mod config;
@@ -56,6 +57,7 @@ use crate::link::{
     LONGEST_BODY, PEER, Part, SITE_PATH, SITE_WITHIN, Site, WRONG_HOST_PATH, refusal_reply,
 };
 
+pub use self::ask::{ask, back_up};
 pub use self::config::{Config, Database, Loaded};
 pub use self::state::{Cluster, Status, now};
 

@@ -4,6 +4,7 @@ use std::fs::File;
 
 use base::Hash;
 use base::sync::lock;
+use client::AcceptedLog;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use login::addresses::{AddressSource, Provenance};
@@ -40,6 +41,14 @@ pub enum Order {
     Status,
     /// Stops waiting for the D-TAs' lists after a restore.
     Resume,
+    /// Has all verifiers accept a D-TA's new log, and gives that D-TA the revocations that it has lost.
+    AcceptLog {
+        dta: String,
+        /// `None` if only the revocations are left to do.
+        log: Option<AcceptedLog>,
+        /// What the operator was shown, for the event.
+        detail: String,
+    },
     Reload,
     /// Returns a copy of the database, as an SQLite file.
     Backup,
@@ -257,6 +266,14 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             Answer::Status(context.status().await?)
         }
         Order::Resume => Answer::Status(resume(context).await?),
+        Order::AcceptLog { dta, log, detail } => {
+            if let Some(log) = log {
+                let authority = log.authority.to_string();
+                context.on_store(|login| login.accept_log((&dta, &authority), &log, &detail))?;
+            }
+            context.mend_revocations(&dta).await?;
+            Answer::Status(context.status().await?)
+        }
         Order::Reload => {
             reload(context, None).await?;
             Answer::Nothing

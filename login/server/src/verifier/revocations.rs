@@ -9,20 +9,21 @@ use std::time::Duration;
 
 use base::error::causes;
 use base::sync::lock;
-use client::{Client, ClientError, Offer, PermitDate, Revocations, Source};
+use client::{AcceptedLog, Client, ClientError, Offer, PermitDate, Revocations, Source};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use login::ids::{DeviceId, Era, MasterId};
 use login::settings::Master;
-use login::{Listing, Refusal, Result, Seconds};
+use login::{Error, Listing, Refusal, Result, Seconds};
 use tokio::sync::watch;
+use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::chores::rest;
 use super::dtas::{Permits, at_dta, here, permit_days};
 use super::state::{Context, Verifier};
-use super::troubles::offer_of;
+use super::troubles::{offer_of, remedy_for};
 
 /// How long a start waits for the lists, before it makes do with one.
 const LISTS_WITHIN: Duration = Duration::from_secs(10);
@@ -66,6 +67,8 @@ impl Hearing {
 pub(super) struct Record {
     /// How its last round went. `None` before the first.
     pub(super) outcome: Option<Result<(), String>>,
+    /// What the operator can do about that round, if waiting does not help.
+    pub(super) remedy: Option<String>,
     /// What it offered in that round, if it is a member of a group.
     pub(super) offer: Option<Offer>,
     /// The best list that it has given.
@@ -171,6 +174,20 @@ impl Context {
         Ok(())
     }
 
+    /// Owes the D-TA again what its list lacks, since it has come back from a backup.
+    pub(super) async fn mend_revocations(&self, dta: &str) -> Result<()> {
+        for (master, client) in self.loaded.masters() {
+            for contact in self.contacts(master, client).filter(|one| one.dta == dta) {
+                if contact.read(true).await?.is_none() {
+                    let why = contact.record(|record| record.outcome.clone()?.err());
+                    return Err(Error::Broken(why.unwrap_or_default()));
+                }
+            }
+        }
+        self.verifier.wake_up();
+        Ok(())
+    }
+
     /// One list is enough, since what the others said before is stored. After a restore it is not.
     fn let_people_in(&self) -> Result<()> {
         let has_a_list = |(master, client): (&Master, &Client)| {
@@ -217,7 +234,7 @@ impl Contact<'_> {
         let mut wake = context.verifier.wake.subscribe();
         loop {
             // Each step logs its own failure, and is retried in the next round.
-            let list = self.read().await;
+            let list = self.read(self.client.group().is_some()).await;
             let _ = self.pay().await;
             context.troubles().await;
             if let Ok(Some((list, asked_at))) = list {
@@ -230,7 +247,8 @@ impl Contact<'_> {
     }
 
     /// Fetches and imports the D-TA's list, and returns it with the time at which it was asked for. `None` if it gives none.
-    async fn read(self) -> Result<Option<(Revocations, Seconds)>> {
+    /// With `owes_again`, the revocations that were made here and that the list lacks are sent once more.
+    async fn read(self, owes_again: bool) -> Result<Option<(Revocations, Seconds)>> {
         let Self {
             context,
             master,
@@ -239,11 +257,13 @@ impl Contact<'_> {
         } = self;
         // The list need not have what is confirmed while it is on its way.
         let confirmed = self.record(|record| record.confirmed.clone());
-        let before = context.on_store(|login| match client.group() {
-            Some(_) => Ok((login.now(), login.settled(master)?)),
-            None => Ok((login.now(), Vec::new())),
+        let before = context.on_store(|login| match owes_again {
+            true => Ok((login.now(), login.settled(master)?)),
+            false => Ok((login.now(), Vec::new())),
         });
+        self.follow_accepted_logs();
         let (list, offer) = tokio::join!(self.fetch_list(), offer_of(client, dta));
+        let remedy = list.as_ref().err().and_then(|error| remedy_for(dta, error));
         let list = list.map_err(|error| causes(&error));
         let imported = before.and_then(|(asked_at, settled)| {
             if let Ok(list) = &list {
@@ -254,10 +274,21 @@ impl Contact<'_> {
         let trouble = list.as_ref().err().or(offer.as_ref().err()).cloned();
         self.record(|record| {
             record.outcome = Some(trouble.map_or(Ok(()), Err));
+            record.remedy = remedy;
             record.offer = offer.unwrap_or_default();
         });
         context.hearing.asked.send_replace(());
         imported.map(|asked_at| list.ok().map(|list| (list, asked_at)))
+    }
+
+    /// An operator may have accepted a new log at any verifier. If this fails, the client goes on refusing that log.
+    fn follow_accepted_logs(self) {
+        let accepted = (self.context).on_store(|login| login.accepted_logs::<AcceptedLog>());
+        for log in accepted.unwrap_or_default().values() {
+            if let Err(error) = block_in_place(|| self.client.accept_log(log)) {
+                tracing::warn!(error = causes(&error), "cannot accept a D-TA's new log");
+            }
+        }
     }
 
     async fn fetch_list(self) -> Result<Revocations, ClientError> {

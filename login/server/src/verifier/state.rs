@@ -18,6 +18,7 @@ use login::settings::Settings;
 use login::{Database, Durability, Login, Refusal, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
+use service::backups::Ages;
 use service::certificates::measure_reload;
 use service::fair::{Fair, Limits};
 use service::link::Health;
@@ -77,6 +78,7 @@ pub(super) struct Verifier {
     pub(super) post: watch::Sender<()>,
     pub(super) logins: IntCounterVec,
     pub(super) mails: IntCounterVec,
+    backups: Ages,
 }
 
 /// The verifier as one request or one chore sees it.
@@ -96,6 +98,9 @@ pub struct Status {
     #[serde(flatten)]
     pub counts: Counts,
     pub dtas: BTreeMap<String, Option<String>>,
+    /// What the operator must do about a D-TA, if its trouble does not pass by itself.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub remedies: BTreeMap<String, String>,
     /// How many more parties of a group may be away. Negative if too few serve.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare: Option<i32>,
@@ -146,6 +151,7 @@ impl Verifier {
         let settings = Arc::new(loaded.settings.clone());
         let verifier = Self {
             path,
+            backups: Ages::of(&loaded.config.state_dir),
             current: Mutex::new((Arc::new(loaded), settings)),
             standing: Mutex::new(Standing::new(apps)),
             looked: Mutex::new(Instant::now()),
@@ -363,11 +369,16 @@ impl Context {
         let health = self.health(COMMIT_WITHIN).await;
         let (counts, durability, verifiers) =
             self.on_store(|login| Ok((login.counts()?, login.durability()?, login.crew()?)))?;
-        let Troubles { dtas, spare } = self.troubles().await;
+        let Troubles {
+            dtas,
+            remedies,
+            spare,
+        } = self.troubles().await;
         Ok(Status {
             health,
             counts,
             dtas,
+            remedies,
             spare,
             lacks_lists: spare.map(|_| self.lacks_lists()),
             unapplied: block_in_place(|| lock(&self.verifier.standing).apps.waiting()),
@@ -441,6 +452,7 @@ impl Monitored for Verifier {
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
         scrape.add(&self.logins);
         scrape.add(&self.mails);
+        self.backups.measure(scrape).await;
         measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
         let Ok(Status {
             counts,

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use base::error::causes;
 use base::sync::lock;
 use base::time::unix_seconds;
-use client::{Client, DayRange, Offer, PermitDate, Role, Source, Survey, Wait};
+use client::{
+    Client, ClientError, DayRange, DtaError, LogError, Offer, PermitDate, Role, Source, Survey,
+    Wait,
+};
 use login::settings::Master;
 use mpin::server::PermitPolicy;
 use wire::api::IdentityHex;
@@ -15,6 +18,8 @@ use super::state::Context;
 pub(super) struct Troubles {
     /// What is wrong with each D-TA, if anything.
     pub(super) dtas: BTreeMap<String, Option<String>>,
+    /// What to do about a D-TA, if waiting does not help.
+    pub(super) remedies: BTreeMap<String, String>,
     /// How many more parties of a group may be away. With two groups, the lower number.
     pub(super) spare: Option<i32>,
 }
@@ -23,6 +28,7 @@ impl Context {
     /// Gathers what the last calls have shown, and logs what changed.
     pub(super) async fn troubles(&self) -> Troubles {
         let (mut dtas, mut unasked, mut spares) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut remedies = BTreeMap::new();
         for (master, client) in self.loaded.masters() {
             // A group's calls succeed without a member, so only the client knows that it failed them.
             let in_calls = BTreeMap::from_iter(client.troubles().await);
@@ -45,6 +51,8 @@ impl Context {
                         Some(format!("D-TA {dta} has not answered yet"))
                     }
                 };
+                let remedy = record_of(dta).and_then(|record| record.remedy.clone());
+                remedies.extend(remedy.map(|remedy| (dta.clone(), remedy)));
                 serving.extend(trouble.is_none().then_some(dta.as_str()));
                 let known: &mut Option<_> = dtas.entry(dta.clone()).or_default();
                 *known = known.take().or(trouble);
@@ -63,6 +71,7 @@ impl Context {
         }
         Troubles {
             dtas,
+            remedies,
             spare: spares.into_iter().min(),
         }
     }
@@ -93,6 +102,30 @@ impl Context {
                 let _ = client.time_permits(&nobody, today, None, Source::All).await;
             }
         }
+    }
+}
+
+/// What the login's operator must do about this failure, unless it is for the D-TA's operators to mend.
+pub(super) fn remedy_for(dta: &str, error: &ClientError) -> Option<String> {
+    let ClientError::Dta { source, .. } = error else {
+        return None;
+    };
+    let new_answer = |what: &str| {
+        format!(
+            "if {dta} has {what}, ask its operator for a new answer from `dta customer accept`, and pass that to `dta login change`"
+        )
+    };
+    match &**source {
+        DtaError::Log(error) => match **error {
+            LogError::Keep { .. } => None,
+            LogError::Checkpoint(_) => Some(new_answer("another HSM")),
+            _ => Some(format!(
+                "ask its operators what has happened. If they have restored or recovered it, run `dta login accept-log --dta {dta}`"
+            )),
+        },
+        DtaError::Certificate(_) => Some(new_answer("another HSM")),
+        DtaError::Tls(_) => Some(new_answer("a certificate from another CA")),
+        _ => None,
     }
 }
 

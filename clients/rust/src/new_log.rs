@@ -1,0 +1,94 @@
+//! A D-TA's audit log that has begun anew, after a restore without the old log or after a recovery.
+//!
+//! Whoever has the node key can claim that, so the client never decides it. It shows a person what the D-TA says, and
+//! goes by that person's word.
+
+use std::path::PathBuf;
+
+use base::time::{Timestamp, unix_seconds};
+use serde::{Deserialize, Serialize};
+use wire::api::{AuthorityIdHex, LogBeginning};
+
+use crate::call::{Asked, failed};
+use crate::{Client, ClientError, DtaError, Source, Which};
+
+/// A D-TA's log as it is now, beside what this customer has seen of it.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct LogReview {
+    /// The D-TA's name.
+    pub dta: String,
+    /// Why the log has begun anew, according to the D-TA. `None` if it gives no reason that is not accepted yet.
+    pub began: Option<LogBeginning>,
+    /// How many entries the log has.
+    pub size: u64,
+    /// How many entries this customer has seen, if it has seen any.
+    pub seen: Option<u64>,
+    /// Whether the client refuses this log.
+    pub is_refused: bool,
+    /// What [`Client::accept_log`] takes.
+    #[serde(skip)]
+    pub acceptance: AcceptedLog,
+}
+
+/// A person's decision that a D-TA's log begins anew at this checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptedLog {
+    /// The D-TA's authority id.
+    pub authority: AuthorityIdHex,
+    /// When the log began or, if the D-TA does not say, when it was accepted. In seconds since 1970.
+    pub since: u64,
+    /// The signed note.
+    pub checkpoint: String,
+}
+
+impl Client {
+    /// Asks a D-TA about its log, whatever this customer has seen before. Keeps no checkpoint.
+    ///
+    /// # Errors
+    /// [`ClientError`] says why the D-TA gave no verified answer.
+    pub async fn review_log(&self, name: &str) -> Result<LogReview, ClientError> {
+        let Asked { dta, by, .. } = &self.signed(Source::One(name), Which::Only)?.asked[0];
+        let probe = dta.without_memory()?;
+        let said = probe.introduction(by).await;
+        let began = said.map_err(|error| failed(dta, error))?.log_began;
+        let began = began.filter(|began| !dta.log().has_accepted(&dated(began.time)));
+        let shown = probe.log().last_shown().expect("each reply has one");
+        let (seen, is_refused) = dta.log().review(&shown);
+        Ok(LogReview {
+            dta: name.to_owned(),
+            size: shown.head().size,
+            seen,
+            is_refused,
+            acceptance: AcceptedLog {
+                authority: dta.authority_id(),
+                since: began.as_ref().map_or_else(unix_seconds, |began| began.time),
+                checkpoint: shown.note().to_owned(),
+            },
+            began,
+        })
+    }
+
+    /// Keeps what was seen of the D-TA's old log under a dated name in `seen_dir`, and begins again. Running clients with
+    /// the same directory follow. Returns where the old evidence is, or `None` if no configured D-TA has that authority
+    /// id. Repeating it changes nothing.
+    ///
+    /// # Errors
+    /// If no pinned node key has signed the checkpoint, or the directory cannot be written.
+    pub fn accept_log(&self, accepted: &AcceptedLog) -> Result<Option<PathBuf>, ClientError> {
+        let mut dtas = self.select(Source::All)?.iter();
+        let Some(dta) = dtas.find(|dta| dta.authority_id() == accepted.authority) else {
+            return Ok(None);
+        };
+        let kept = (dta.log()).begin_anew(&dated(accepted.since), &accepted.checkpoint);
+        kept.map(Some)
+            .map_err(|error| failed(dta, DtaError::from(error)))
+    }
+}
+
+/// `2027-03-02T091407`
+fn dated(seconds: u64) -> String {
+    let time = Timestamp::from_unix_millis(seconds.saturating_mul(1_000)).to_string();
+    time[..19].replace(':', "")
+}

@@ -1,0 +1,49 @@
+//! The texts in a mail that somebody has saved whole, with its headers.
+
+use base::text::{self, Text};
+use mail_parser::decoders::html::html_to_text;
+use mail_parser::{Message, MessageParser, PartType};
+
+/// A text with more parts is not taken apart. Each level of nesting needs one, so this bounds the depth too.
+const MOST_PARTS: usize = 200;
+
+/// The decoded parts of a mail, and of the mails that it forwards.
+#[derive(Default)]
+pub(crate) struct Parts {
+    /// Plain text, and the attachments that are text.
+    pub(crate) plain: Vec<Text>,
+    /// Without their markup.
+    pub(crate) html: Vec<Text>,
+}
+
+impl Parts {
+    /// Empty unless `text` is a MIME mail.
+    pub(crate) fn of(text: &str) -> Self {
+        let count = |field: &[u8]| {
+            let windows = text.as_bytes().windows(field.len());
+            windows.filter(|it| it.eq_ignore_ascii_case(field)).count()
+        };
+        let (types, mut parts) = (count(b"content-type"), Self::default());
+        if (types > 0 || count(b"content-transfer-encoding") > 0)
+            && types <= MOST_PARTS
+            && let Some(mail) = MessageParser::default().parse(text.trim_start())
+        {
+            parts.add(&mail);
+        }
+        parts
+    }
+
+    fn add(&mut self, mail: &Message<'_>) {
+        for part in &mail.parts {
+            match &part.body {
+                PartType::Text(text) => self.plain.push(text.to_string().into()),
+                PartType::Html(html) => self.html.push(html_to_text(html).into()),
+                PartType::Binary(bytes) | PartType::InlineBinary(bytes) => {
+                    self.plain.extend(text::decode(bytes));
+                }
+                PartType::Message(forwarded) => self.add(forwarded),
+                PartType::Multipart(_) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::time::SystemTime;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+};
+
+use super::*;
+
+/// A certificate with its key.
+struct Made {
+    pem: String,
+    der: Vec<u8>,
+    key_pem: String,
+    key_der: Vec<u8>,
+    params: CertificateParams,
+}
+
+fn make(
+    name: &str,
+    days: i32,
+    by: Option<&Made>,
+    key: Option<&Made>,
+    change: impl FnOnce(&mut CertificateParams),
+) -> Made {
+    let key_of = |made: &Made| KeyPair::from_pem(&made.key_pem).unwrap();
+    let key = key.map_or_else(|| KeyPair::generate().unwrap(), key_of);
+    let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.not_after = SystemTime::now().into();
+    params.not_after += Duration::from_secs(3_600 + 86_400 * u64::from((days + 9).cast_unsigned()));
+    params.not_after -= Duration::from_secs(9 * 86_400);
+    params.use_authority_key_identifier_extension = true;
+    change(&mut params);
+    let made = match by {
+        Some(by) => params.signed_by(&key, &Issuer::from_params(&by.params, key_of(by))),
+        None => params.self_signed(&key),
+    };
+    let made = made.unwrap();
+    Made {
+        pem: made.pem(),
+        der: made.der().to_vec(),
+        key_pem: key.serialize_pem(),
+        key_der: key.serialize_der(),
+        params,
+    }
+}
+
+fn ca(name: &str, days: i32, by: Option<&Made>, key: Option<&Made>) -> Made {
+    make(name, days, by, key, |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)
+    })
+}
+
+fn leaf(days: i32, by: &Made) -> Made {
+    make("localhost", days, Some(by), None, |_| {})
+}
+
+/// A root, its issuing CA, and a leaf for 90 days.
+fn usual() -> [Made; 3] {
+    let root = ca("root", 800, None, None);
+    let issuing = ca("issuing", 400, Some(&root), None);
+    let leaf = leaf(90, &issuing);
+    [root, issuing, leaf]
+}
+
+fn read_with(chain: &[u8], key: &[u8], mode: u32) -> Result<Certificate, base::Error> {
+    let directory = tempfile::tempdir().unwrap();
+    let [chain_file, key_file] = ["tls.pem", "tls.key"].map(|name| directory.path().join(name));
+    fs::write(&chain_file, chain).unwrap();
+    fs::write(&key_file, key).unwrap();
+    fs::set_permissions(&key_file, fs::Permissions::from_mode(mode)).unwrap();
+    let pem = |key, path| Pem { key, path };
+    let identity = Identity::read(pem("tls_cert", &chain_file), pem("tls_key", &key_file))?;
+    Ok(Certificate::new(
+        Certificate::PUBLIC,
+        identity.chain,
+        Some("localhost"),
+    ))
+}
+
+/// The first is the leaf.
+fn served(all: &[&Made]) -> Certificate {
+    let chain = String::from_iter(all.iter().map(|one| one.pem.as_str()));
+    read_with(chain.as_bytes(), all[0].key_pem.as_bytes(), 0o600).unwrap()
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    let units = [0xfeff].into_iter().chain(text.encode_utf16());
+    units.flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn a_chain_as_people_save_it_is_the_clean_chain() {
+    let [_, issuing, leaf] = usual();
+    let (one, two, key) = (&leaf.pem, &issuing.pem, &leaf.key_pem);
+    let clean = served(&[&leaf, &issuing]).chain.certificates();
+    assert_eq!(clean.len(), 2);
+    let texts = [
+        format!("{}{two}", one.trim_end()),
+        format!("\u{feff}{one}\u{feff}{two}"),
+        format!("{two}{one}"),
+        format!("{one}{one}{two}{two}"),
+        format!("{key}{two}{one}"),
+        format!(
+            "Bag Attributes\n  localKeyID: 01\nsubject=CN = Zürich\n{one}\n\n# {}\n{two}",
+            "ab".repeat(32)
+        ),
+        format!("{one}{two}").replace('\n', "\r\n"),
+        format!("{one}{two}").replace('\n', " "),
+        format!("{one}{two}").replace(" CERTIFICATE", " TRUSTED CERTIFICATE"),
+    ];
+    let others = [
+        utf16(&format!("{one}{two}")),
+        [&issuing.der[..], &leaf.der].concat(),
+    ];
+    for chain in texts.map(String::into_bytes).iter().chain(&others) {
+        for key in [
+            key.as_bytes(),
+            &leaf.key_der,
+            &utf16(key),
+            format!("{one}{key}").as_bytes(),
+        ] {
+            let read = read_with(chain, key, 0o640).unwrap();
+            assert_eq!(
+                read.chain.certificates(),
+                clean,
+                "{}",
+                String::from_utf8_lossy(chain)
+            );
+            assert_eq!((read.concern(), read.surplus()), (None, None));
+        }
+    }
+}
+
+#[test]
+fn a_part_that_cannot_be_read_is_never_passed_over() {
+    let [_, issuing, leaf] = usual();
+    let (one, two) = (&leaf.pem, &issuing.pem);
+    let without = |at: usize| {
+        let lines = two
+            .split_inclusive('\n')
+            .enumerate()
+            .filter(|(number, _)| *number != at);
+        one.clone() + &String::from_iter(lines.map(|(_, line)| line))
+    };
+    for (chain, said) in [
+        (
+            without(0).into_bytes(),
+            "is base64 without a line -----BEGIN",
+        ),
+        (without(2).into_bytes(), "certificate 2 is not valid X.509"),
+        (
+            format!("{one}{}", &two[..200]).into_bytes(),
+            "has no END line",
+        ),
+        (
+            format!("{one}{}", two.replacen("MI", "M?", 1)).into_bytes(),
+            "has an invalid character",
+        ),
+        (
+            [one.as_bytes(), &issuing.der].concat(),
+            "mixes encodings, or PEM and DER",
+        ),
+        ([one.as_bytes(), &utf16(two)].concat(), "mixes encodings"),
+        (
+            [&utf16(one), two.as_bytes(), &b"\n"[..two.len() % 2]].concat(),
+            "mixes encodings",
+        ),
+        (
+            [&leaf.der, two.as_bytes()].concat(),
+            "certificate 2 is not valid X.509",
+        ),
+        (
+            format!("{one}{}", two.replace("CERTIFICATE", "LUNCH")).into_bytes(),
+            "has a block \"LUNCH\"",
+        ),
+        (leaf.key_pem.clone().into_bytes(), "contains no certificate"),
+        (two.clone().into_bytes(), "belongs to no certificate in"),
+    ] {
+        let refusal = read_with(&chain, leaf.key_pem.as_bytes(), 0o600).unwrap_err();
+        assert!(refusal.to_string().contains(said), "{said}: {refusal}");
+        assert!(refusal.remedy().is_some());
+    }
+}
+
+#[test]
+fn a_key_that_everybody_can_read_or_that_is_not_alone_is_refused() {
+    let [root, _, leaf] = usual();
+    let refusal = |key: &str, mode| {
+        read_with(leaf.pem.as_bytes(), key.as_bytes(), mode)
+            .unwrap_err()
+            .to_string()
+    };
+    assert!(
+        refusal(&leaf.key_pem, 0o644)
+            .ends_with("has mode 644: every user on this machine can read it")
+    );
+    assert!(
+        refusal(&(leaf.key_pem.clone() + &root.key_pem), 0o600)
+            .ends_with("contains several private keys")
+    );
+    assert!(refusal(&leaf.pem, 0o600).ends_with("contains no private key"));
+}
+
+#[test]
+fn a_chain_ends_with_its_first_certificate_that_has_no_successor_in_the_file() {
+    let [root, issuing, leaf] = usual();
+    let [ending, ended] = [2, -2].map(|days| ca("issuing", days, Some(&root), Some(&issuing)));
+    assert_eq!(served(&[&leaf, &issuing, &root]).days_left(), 90);
+    assert_eq!(served(&[&leaf, &ended, &issuing]).days_left(), 90);
+    let soon = served(&[&leaf, &ending]);
+    assert_eq!((soon.days_left(), soon.fault()), (2, None));
+    assert_eq!(
+        soon.concern().unwrap(),
+        "has an issuer, CN=issuing, that expires within 3 days"
+    );
+    assert_eq!(
+        served(&[&leaf, &ended]).fault().unwrap(),
+        "has an issuer, CN=issuing, that has expired"
+    );
+}
+
+#[test]
+fn a_renewal_that_callers_would_refuse_is_worse() {
+    let [root, issuing, old] = usual();
+    let (new, before) = (leaf(30, &issuing), served(&[&old, &issuing]));
+    let next = ca("next", 400, Some(&root), None);
+    let [_, other_issuing, other] = usual();
+    let with =
+        |change: fn(&mut CertificateParams)| make("localhost", 90, Some(&issuing), None, change);
+    let for_clients = with(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
+    let early = with(|it| it.not_before = it.not_after - Duration::from_secs(60));
+    let chains: [(&[&Made], &str); 13] = [
+        (&[&new, &issuing], ""),
+        (&[&new, &issuing, &root], ""),
+        (&[&leaf(90, &next), &next], ""),
+        (&[&new], "lacks the certificate of its issuer CN=issuing"),
+        (
+            &[&leaf(90, &next), &issuing],
+            "lacks the certificate of its issuer CN=next",
+        ),
+        (
+            &[&new, &other_issuing],
+            "lacks the certificate of its issuer",
+        ),
+        (
+            &[&other, &other_issuing],
+            "is from CN=root, but callers trust another CA",
+        ),
+        (
+            &[&leaf(3, &issuing), &issuing],
+            "expires within 4 days, which is before",
+        ),
+        (&[&leaf(-1, &issuing), &issuing], "has expired"),
+        (&[&early, &issuing], "is not valid yet"),
+        (&[&for_clients, &issuing], "is not for servers"),
+        (&[&ca("localhost", 90, None, None)], "is a CA's certificate"),
+        (
+            &[&make("other", 90, Some(&issuing), None, |_| {}), &issuing],
+            "is not valid for the name localhost",
+        ),
+    ];
+    for (chain, said) in chains {
+        let worse = served(chain)
+            .worse_than(&before)
+            .map(|it| it.to_string())
+            .unwrap_or_default();
+        assert!(
+            worse.starts_with(said) && worse.is_empty() == said.is_empty(),
+            "{said}: {worse}"
+        );
+    }
+    // Nothing is worse than a certificate that nobody accepts.
+    assert_eq!(
+        served(&[&new]).worse_than(&served(&[&leaf(-1, &issuing), &issuing])),
+        None
+    );
+    let surplus = served(&[&new, &issuing, &next]).surplus().unwrap();
+    assert!(surplus.ends_with("is not served: CN=next"), "{surplus}");
+}

@@ -1,0 +1,281 @@
+//! A site's configuration as a backup holds it, and how it gets onto another machine.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Component, Path, PathBuf};
+
+use base::error::refused;
+use base::{Hash, Result};
+use quorum::Version1;
+use serde::{Deserialize, Serialize};
+use zeroize::{ZeroizeOnDrop, Zeroizing};
+
+use crate::questions::name;
+use crate::settings;
+use crate::site::{Kind, Site, at};
+
+pub(super) const UNITS: &str = "etc/systemd/system";
+/// The directories below a root that a configuration may name.
+const PLACES: [&str; 4] = ["etc/dta", "var/lib/dta", "var/backups/dta", "run/dta"];
+
+/// The file `nightly-TIME.config`. A login's is encrypted, since it has the login's secrets.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Configuration {
+    pub(super) v: Version1,
+    pub(crate) kind: Kind,
+    pub(crate) name: String,
+    /// The `--root` that the paths in its files begin with.
+    pub(super) root: PathBuf,
+    /// In Unix seconds.
+    pub(crate) made: u64,
+    /// SHA-256 of the state's file.
+    pub(crate) backup: Hash,
+    /// The site's directory and its units' drop-ins, below the root. A directory comes before what it holds.
+    pub(crate) files: Vec<Entry>,
+    /// What a verifier has seen of its D-TAs, below its state directory.
+    pub(crate) seen: Vec<Entry>,
+    /// The files that a D-TA's backup must not hold.
+    pub(crate) left_out: Vec<Entry>,
+    /// The site's units that were enabled.
+    pub(crate) units: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Entry {
+    pub(crate) path: PathBuf,
+    /// Where it lay, if that was outside the site's directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) from: Option<PathBuf>,
+    pub(crate) user: String,
+    pub(crate) group: String,
+    pub(crate) mode: u32,
+    pub(crate) content: Content,
+}
+
+#[derive(Serialize, Deserialize, ZeroizeOnDrop)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Content {
+    Directory,
+    Text(String),
+    Hex(String),
+    LeftOut,
+}
+
+/// Directories that have another path on the new machine, each with that path.
+pub(crate) struct Moves(pub(crate) Vec<(String, String)>);
+
+impl Configuration {
+    /// Refuses any path that is not the site's own.
+    pub fn parse(json: &[u8]) -> Result<Self> {
+        let read: Self = serde_json::from_slice(json).map_err(|error| {
+            // The parser's own message might quote a secret.
+            let (line, column) = (error.line(), error.column());
+            refused(format!(
+                "it is damaged, or of a later release (line {line}, column {column})"
+            ))
+        })?;
+        name(&read.name).map_err(refused)?;
+        let is_plain = |path: &Path| {
+            path.components()
+                .all(|part| matches!(part, Component::Normal(_)))
+                && !path.to_string_lossy().contains(char::is_control)
+        };
+        let is_drop_in = |path: &Path| {
+            let directory = path
+                .strip_prefix(UNITS)
+                .ok()
+                .and_then(|it| it.iter().next()?.to_str());
+            let unit = directory.and_then(|name| name.strip_suffix(".d"));
+            unit.is_some_and(|unit| is_unit_of(unit, &read.name) || is_unit_of(unit, ""))
+        };
+        let own = Path::new("etc/dta").join(&read.name);
+        let is_own = |path: &Path| is_plain(path) && (path.starts_with(&own) || is_drop_in(path));
+        let foreign = (read.files.iter().find(|one| !is_own(&one.path)))
+            .or((read.seen.iter())
+                .find(|one| !is_plain(&one.path) || !one.path.starts_with("seen")))
+            .map(|one| one.path.display().to_string())
+            .or((read.units.iter())
+                .find(|unit| !is_unit_of(unit, &read.name))
+                .cloned());
+        match foreign {
+            Some(foreign) => Err(refused(format!(
+                "it names {foreign:?}, which is not this site's"
+            ))),
+            None => Ok(read),
+        }
+    }
+
+    pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
+        // With room for all escapes, so that growing leaves no copy of a secret.
+        let length = |one: &Entry| {
+            2_048 + 6 * one.content.text().map_or(0, str::len) + one.content.hex().len()
+        };
+        let all = self.files.iter().chain(&self.seen).chain(&self.left_out);
+        let mut json = Zeroizing::new(Vec::with_capacity(8_192 + all.map(length).sum::<usize>()));
+        serde_json::to_writer_pretty(&mut *json, self).expect("its paths are text");
+        json.push(b'\n');
+        json
+    }
+
+    /// The text under a key of `ROLE.toml`, as it was on the old machine.
+    pub(crate) fn setting(&self, role: &str, key: &str) -> Option<String> {
+        let path = format!("etc/dta/{}/{role}.toml", self.name);
+        let file = self.files.iter().find(|one| one.path == Path::new(&path))?;
+        settings::texts(&settings::document(file.content.text()?).ok()?, key).pop()
+    }
+
+    /// What changes if the site comes back below `root`.
+    pub(crate) fn moves_to(&self, root: &Path) -> Moves {
+        let shown = |root: &Path, place| root.join(place).display().to_string();
+        Moves(
+            PLACES
+                .map(|place| (shown(&self.root, place), shown(root, place)))
+                .into(),
+        )
+    }
+}
+
+/// Whether `unit` is one of ours with this instance, such as `dta-proxy@east.socket`.
+pub(super) fn is_unit_of(unit: &str, name: &str) -> bool {
+    let is_word = |text: &str| {
+        text.bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte == b'-')
+    };
+    (unit.split_once(&format!("@{name}.")))
+        .is_some_and(|(role, kind)| role.starts_with("dta") && is_word(role) && is_word(kind))
+}
+
+impl Content {
+    pub(crate) fn text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    fn hex(&self) -> &str {
+        match self {
+            Self::Hex(hex) => hex,
+            _ => "",
+        }
+    }
+}
+
+impl Moves {
+    /// Replaces each old path where it begins a word. The first that fits counts.
+    pub(crate) fn apply(&self, text: &str) -> Zeroizing<String> {
+        let mut moved = Zeroizing::new(String::with_capacity(text.len()));
+        let mut rest = text;
+        while let Some(next) = rest.chars().next() {
+            let begins = moved
+                .chars()
+                .next_back()
+                .is_none_or(|it| it.is_whitespace() || "\"'=".contains(it));
+            match (self.0.iter())
+                .find(|(old, _)| begins && !old.is_empty() && rest.starts_with(old))
+            {
+                Some((old, new)) => {
+                    moved.push_str(new);
+                    rest = &rest[old.len()..];
+                }
+                None => {
+                    moved.push(next);
+                    rest = &rest[next.len_utf8()..];
+                }
+            }
+        }
+        moved
+    }
+}
+
+impl Entry {
+    /// What the file holds on the new machine. `None` if it is no file.
+    pub(crate) fn bytes(&self, moves: &Moves) -> Option<Zeroizing<Vec<u8>>> {
+        match &self.content {
+            Content::Text(text) => Some(moves.apply(text).as_bytes().to_vec().into()),
+            Content::Hex(hex) => hex::decode(hex).ok().map(Zeroizing::new),
+            Content::Directory | Content::LeftOut => None,
+        }
+    }
+
+    /// Writes it below `directory`, unless it is there already. `mask` takes bits out of its mode.
+    pub(crate) fn lay_out(
+        &self,
+        site: &Site,
+        directory: &Path,
+        moves: &Moves,
+        mask: u32,
+    ) -> Result {
+        let (path, mode) = (directory.join(&self.path), self.mode & 0o777 & !mask);
+        let owner = (self.user.as_str(), Some(self.group.as_str()));
+        let Some(bytes) = self.bytes(moves) else {
+            fs::create_dir_all(&path).map_err(at(&path))?;
+            let (user, group) = site.ids(owner).unzip();
+            return std::os::unix::fs::lchown(&path, user, group)
+                .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(mode)))
+                .map_err(at(&path));
+        };
+        if path.symlink_metadata().is_ok() {
+            return Ok(());
+        }
+        fs::create_dir_all(path.with_file_name("")).map_err(at(&path))?;
+        site.put(&path, &bytes, owner, mode)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const VERSION_1: &str = r#"{"v":1,"kind":"d-ta","name":"east","root":"/","made":1800000000,
+        "backup":"0000000000000000000000000000000000000000000000000000000000000000",
+        "files":[{"path":"etc/dta/east/hsm.toml","user":"root","group":"root","mode":420,"content":{"text":"socket = \"/run/dta/east/hsm.sock\"\n"}},
+        {"path":"etc/systemd/system/dta-hsm@east.service.d","user":"root","group":"root","mode":493,"content":"directory"}],
+        "seen":[],"left_out":[{"path":"/etc/dta/east/pin","user":"dta-hsm","group":"dta-hsm","mode":384,"content":"left-out"}],
+        "units":["dta@east.target"]}"#;
+
+    #[test]
+    fn version_1_is_pinned() {
+        let read = Configuration::parse(VERSION_1.as_bytes()).unwrap();
+        let value = |json: &[u8]| serde_json::from_slice::<serde_json::Value>(json).unwrap();
+        assert_eq!(value(&read.to_json()), value(VERSION_1.as_bytes()));
+        assert_eq!(
+            read.setting("hsm", "socket").unwrap(),
+            "/run/dta/east/hsm.sock"
+        );
+    }
+
+    #[test]
+    fn a_file_or_a_unit_that_is_not_the_sites_is_refused() {
+        for (old, new) in [
+            ("etc/dta/east/hsm.toml", "etc/dta/east/../../passwd"),
+            ("etc/dta/east/hsm.toml", "/etc/dta/east/hsm.toml"),
+            ("etc/dta/east/hsm.toml", "etc/dta/eastern/hsm.toml"),
+            ("dta-hsm@east.service.d", "ssh.service.d"),
+            ("dta-hsm@east.service.d", "dta-hsm@west.service.d"),
+            ("dta@east.target", "dta --root=/x @east.target"),
+        ] {
+            let refusal = Configuration::parse(VERSION_1.replace(old, new).as_bytes())
+                .err()
+                .unwrap();
+            assert!(
+                refusal.to_string().contains("not this site's"),
+                "{new}: {refusal}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_path_moves_only_where_it_begins_a_word() {
+        let moves = Configuration::parse(VERSION_1.as_bytes())
+            .unwrap()
+            .moves_to(Path::new("/x"));
+        assert_eq!(
+            *moves.apply("a = '/var/lib/dta-anchor'\nb = \"/mnt/etc/dta\"\nC=/etc/dta/é"),
+            "a = '/x/var/lib/dta-anchor'\nb = \"/mnt/etc/dta\"\nC=/x/etc/dta/é"
+        );
+    }
+}

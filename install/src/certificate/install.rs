@@ -1,0 +1,376 @@
+//! `dta certificate install`: checks a new certificate, gives it to the services that have its name, and sees it served.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use base::error::{failed, refused, usage};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use ceremony::cli::installed::{installed, logins};
+use ceremony::terminal::print_json;
+use ceremony::terminal::screens::print_wrapped;
+use service::certificates::{Certificate, Chain, Worse, pem_of, read_certificates};
+use service::tls::{Identity, Pem, TlsError};
+
+use super::{CA_FILE, Listener, brought, is_trusted, own, read_cas};
+use crate::questions::{PlaceArgs, existing, name};
+use crate::site::{Site, at, can_read};
+use crate::steps;
+
+/// certbot tells its hooks by this variable where the renewed files are.
+const CERTBOT: &str = "RENEWED_LINEAGE";
+const FLAGS: [&str; 2] = ["--tls-cert", "--tls-key"];
+
+/// `dta certificate ...`
+#[derive(Debug, clap::Subcommand)]
+pub enum CertificateCommand {
+    Install(InstallArgs),
+}
+
+/// Give a new certificate to each proxy, portal and console on this machine whose host name it has.
+///
+/// It refuses a certificate that is worse than the one being served. No connection is dropped, and no D-TA is sealed.
+/// As certbot's --deploy-hook it needs no flags.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta certificate install --tls-cert fullchain.pem --tls-key privkey.pem\n  \
+    dta certificate install east --self-signed --force")]
+pub struct InstallArgs {
+    /// Only this D-TA or login.
+    #[arg(value_parser = name)]
+    name: Option<String>,
+    /// The certificate with its chain, in any order.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    tls_cert: Option<PathBuf>,
+    /// Its private key [default: in the same file, or else the key in use].
+    #[arg(long, value_name = "FILE", value_parser = existing, requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// Make a certificate for the proxy or the portal, from a new private CA.
+    #[arg(long, requires = "name", conflicts_with_all = ["tls_cert", "ca_file"])]
+    self_signed: bool,
+    /// The private CA that callers trust. It is kept, so that the doctor and later renewals check against it.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    ca_file: Option<PathBuf>,
+    /// Install it even if it is from another CA, or ends sooner than the old one.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) -> Result {
+    let of_certbot = std::env::var_os(CERTBOT).map(PathBuf::from);
+    let (chain, key) = match (&args.tls_cert, of_certbot) {
+        _ if args.self_signed => (None, None),
+        (Some(chain), _) => (Some(chain.clone()), args.tls_key.clone()),
+        (None, Some(at)) => (Some(at.join("fullchain.pem")), Some(at.join("privkey.pem"))),
+        (None, None) => {
+            return Err(usage("no certificate is named").remedy_is("pass --tls-cert and --tls-key"));
+        }
+    };
+    let root = &args.place.root;
+    let names = [installed(root), logins(root)].concat().into_iter();
+    let names = names.filter_map(|(one, _)| name(&one).ok());
+    let mut chosen = Vec::new();
+    let mut hosts = Vec::new();
+    for one in BTreeSet::from_iter(names) {
+        if args.name.as_ref().is_some_and(|wanted| *wanted != one) {
+            continue;
+        }
+        for listener in Listener::all_in(&root.join("etc/dta").join(&one)) {
+            hosts.extend(listener.host.clone());
+            let is_meant = match (&chain, &listener.host) {
+                (None, _) => listener.role != "console",
+                (Some(chain), Some(host)) => has_the_name(chain, host)?,
+                (Some(_), None) => args.name.is_some(),
+            };
+            if is_meant {
+                chosen.push((args.place.site(&one, &[listener.user])?, listener));
+            }
+        }
+    }
+    if chosen.is_empty() {
+        return Err(match hosts.is_empty() {
+            true => refused("no such service with a certificate is set up on this machine")
+                .remedy_is("`dta doctor` lists what is"),
+            false => refused(format!(
+                "the certificate is for none of these names: {}",
+                hosts.join(", ")
+            ))
+            .remedy_is("get one that has the name as a subject alternative name"),
+        });
+    }
+    // All are checked before the first is changed.
+    let mut checked = Vec::new();
+    for (site, listener) in &chosen {
+        let renewal = Renewal {
+            source: chain.as_deref().map_or(Source::SelfSigned, |chain| {
+                Source::Files(chain, key.as_deref())
+            }),
+            ca_file: args.ca_file.as_deref(),
+            force: args.force,
+        };
+        checked.push(renewal.check(site, listener)?);
+    }
+    let mut done = Vec::new();
+    for one in checked {
+        let days_left = one.new.days_left();
+        done.push(serde_json::json!({ "name": one.site.name, "role": one.listener.role, "days_left": days_left }));
+        one.install()?;
+    }
+    match args.place.json {
+        true => print_json(&serde_json::json!({ "installed": done })),
+        false => Ok(()),
+    }
+}
+
+fn has_the_name(path: &Path, host: &str) -> Result<bool> {
+    let all = read_certificates(Pem {
+        key: FLAGS[0],
+        path,
+    })?;
+    let mut each = all.chunks(1).filter_map(Chain::as_sent);
+    Ok(each.any(|one| one.covers(host)))
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Source<'a> {
+    /// A chain, and its key unless that is in the same file or is the one in use.
+    Files(&'a Path, Option<&'a Path>),
+    SelfSigned,
+}
+
+/// A certificate that an operator wants a listener to have.
+pub(crate) struct Renewal<'a> {
+    pub(crate) source: Source<'a>,
+    pub(crate) ca_file: Option<&'a Path>,
+    /// Whether it may be from another CA, or end sooner.
+    pub(crate) force: bool,
+}
+
+/// A renewal that callers will accept.
+struct Checked<'a> {
+    site: &'a Site,
+    listener: &'a Listener,
+    identity: Identity,
+    new: Certificate,
+    /// The operator's own files, if the listener is configured with them and can read them.
+    is_in_place: bool,
+    /// The PEM of the CA to record.
+    ca: Option<String>,
+    /// Whether a running service takes it only at an operator's word.
+    is_forced: bool,
+    was_served: bool,
+}
+
+impl Renewal<'_> {
+    /// For a guided command that is run again: installs it unless the listener has it already.
+    pub(crate) fn apply(&self, site: &Site, listener: &Listener) -> Result {
+        let is_there = listener.configured().is_ok_and(|old| match self.source {
+            Source::SelfSigned => own::is_own(&old.chain),
+            Source::Files(..) => self
+                .identity(listener)
+                .is_ok_and(|new| (old.chain.certificates()).starts_with(&new.chain.certificates())),
+        });
+        let has_the_ca = self.ca_file.is_none_or(|file| {
+            let recorded = site.recorded_ca().and_then(|file| read_cas(&file).ok());
+            read_cas(file).ok() == recorded
+        });
+        match is_there && has_the_ca {
+            true => Ok(()),
+            false => self.check(site, listener)?.install(),
+        }
+    }
+
+    fn identity(&self, listener: &Listener) -> Result<Identity> {
+        match self.source {
+            Source::Files(chain, Some(key)) => brought([chain, key], FLAGS),
+            Source::Files(chain, None) => brought([chain, chain], FLAGS)
+                .or_else(|error| brought([chain, &listener.files[1]], FLAGS).map_err(|_| error)),
+            Source::SelfSigned => Err(failed("there is no certificate yet")),
+        }
+    }
+
+    fn check<'a>(&self, site: &'a Site, listener: &'a Listener) -> Result<Checked<'a>> {
+        if let Source::SelfSigned = self.source {
+            let directory = tempfile::tempdir_in(site.place("etc/dta")).map_err(failed)?;
+            let host = listener.host.as_deref().unwrap_or("localhost");
+            let [chain, key, ca] = site.certify(host, listener.user, directory.path())?;
+            let made = Renewal {
+                source: Source::Files(&chain, Some(&key)),
+                ca_file: Some(&ca),
+                force: self.force,
+            };
+            return made.check(site, listener);
+        }
+        let refuse = |worse| {
+            let what = format!(
+                "the {} of {} keeps its certificate",
+                listener.role, site.name
+            );
+            Error::from(TlsError::Worse(worse))
+                .with_exit(Exit::Refused)
+                .context(what)
+        };
+        let identity = self.identity(listener)?;
+        let cas = self.ca_file.map(read_cas).transpose()?;
+        let is_in_place = matches!(self.source, Source::Files(chain, key)
+            if [chain, key.unwrap_or(&listener.files[1])] == listener.files
+                && listener.files.iter().all(|file| !site.is_system || can_read(listener.user, file)));
+        let mut chain = identity.chain.clone();
+        if let Some(cas) = &cas {
+            if !chain.is_under(Some(cas)) && listener.judge(chain.clone()).fault().is_none() {
+                let what = format!(
+                    "--ca-file lacks the CA of the new certificate, {}",
+                    chain.anchor()
+                );
+                return Err(refused(what).remedy_is(
+                    "name the CA that callers trust, and give --tls-cert the whole chain",
+                ));
+            }
+            // With its issuer, a running service can tell it from a chain that was cut short.
+            if chain.is_bare() && !is_in_place {
+                chain =
+                    Chain::as_sent(&[chain.certificates(), cas.clone()].concat()).unwrap_or(chain);
+            }
+        }
+        let new = listener.judge(chain);
+        if let Some(fault) = new.fault() {
+            return Err(refuse(Worse::Faulty(fault)));
+        }
+        let served = listener.served().and_then(Result::ok);
+        let was_served = served.is_some();
+        let old = served.or_else(|| listener.configured().ok());
+        let mut worse = old.and_then(|old| new.worse_than(&old));
+        if let Some(file) = site.recorded_ca().filter(|_| listener.role != "console")
+            && !is_trusted(&new.chain, Some(&file))?
+        {
+            let (new, old) = (new.chain.anchor().to_owned(), file.display().to_string());
+            worse = worse.or(Some(Worse::OtherCa { new, old }));
+        }
+        match worse {
+            Some(worse) if worse.is_a_fault() || !self.force => Err(refuse(worse)),
+            worse => Ok(Checked {
+                site,
+                listener,
+                identity,
+                new,
+                is_in_place,
+                ca: cas.as_deref().map(pem_of),
+                is_forced: worse.is_some(),
+                was_served,
+            }),
+        }
+    }
+}
+
+impl Checked<'_> {
+    fn install(self) -> Result {
+        let (site, role) = (self.site, self.listener.role);
+        let has_other_ca = role != "console" && self.follow_the_ca()?;
+        let has_moved = !self.is_in_place && self.write()?;
+        let (unit, days) = (site.unit(role), self.new.days_left());
+        let mut is_due = self.was_served;
+        // A running service finds new files by itself, but reads its configuration only at a reload.
+        if has_moved || self.is_forced {
+            is_due &= steps::reload(site, &unit, self.was_served)?;
+        }
+        if role == "portal" && has_other_ca && site.etc("console.toml").exists() {
+            let ca = site.recorded_ca().map(|file| file.display().to_string());
+            site.change("console", &[("ca_file", ca)])?;
+            steps::reload(site, &site.unit("console"), self.was_served)?;
+        }
+        let is_served = || {
+            let served = self.listener.served().and_then(Result::ok);
+            served.is_some_and(|it| it.chain.certificates() == self.new.chain.certificates())
+        };
+        if is_due && !steps::comes_true(is_served) {
+            let what =
+                format!("the files are in place, but the {role} still serves its old certificate");
+            return Err(failed(what).remedy_is(format!("run `dta doctor {}`", site.name)));
+        }
+        let verb = if is_due { "serves" } else { "has" };
+        print_wrapped(
+            "",
+            &format!(
+                "The {role} of {} {verb} the new certificate, which has {days} days left.",
+                site.name
+            ),
+        );
+        if let Some(surplus) = self.listener.judge(self.identity.chain.clone()).surplus() {
+            print_wrapped("note: ", &format!("the file {surplus}"));
+        }
+        if self.is_forced && has_other_ca {
+            print_wrapped(
+                "Next: ",
+                match role {
+                    "proxy" => {
+                        "customers must trust the new CA. Send a login a new answer from `dta customer accept`, for `dta login change`."
+                    }
+                    _ => "browsers and applications must trust the new CA.",
+                },
+            );
+        }
+        Ok(())
+    }
+
+    /// Records the CA that callers now have to trust. Returns whether that is another than before.
+    fn follow_the_ca(&self) -> Result<bool> {
+        let file = self.site.etc(CA_FILE);
+        match &self.ca {
+            Some(pem) if fs::read_to_string(&file).is_ok_and(|old| old == *pem) => {
+                return Ok(false);
+            }
+            Some(pem) => files::replace(&file, pem.as_bytes(), Privacy::Public)?,
+            None if !file.exists() || is_trusted(&self.new.chain, Some(&file))? => {
+                return Ok(false);
+            }
+            None => fs::rename(&file, file.with_added_extension("old")).map_err(at(&file))?,
+        }
+        Ok(true)
+    }
+
+    /// Replaces the site's copies, or makes the first ones. Returns whether the configuration has changed.
+    ///
+    /// A listener takes the chain that fits its key. So while the key changes, the file has both chains, and a kill at any
+    /// moment leaves files with which the service starts.
+    fn write(&self) -> Result<bool> {
+        let Self { site, listener, .. } = self;
+        let is_ours =
+            |file: &PathBuf| file.parent() == Some(&site.place("etc/dta")) && !file.is_symlink();
+        let [chain_file, key_file] = match listener.role {
+            _ if listener.files.iter().all(is_ours) => listener.files.clone(),
+            "console" => ["console.pem", "console.key"].map(|name| site.etc(name)),
+            _ => ["fullchain.pem", "privkey.pem"].map(|name| site.etc(name)),
+        };
+        let (chain, key) = (
+            pem_of(&self.new.chain.certificates()),
+            self.identity.key_pem(),
+        );
+        let put_secret =
+            |text: &str| site.put(&key_file, text.as_bytes(), (listener.user, None), 0o600);
+        if chain_file == key_file {
+            put_secret(&base::text::Text::new([chain.as_str(), &key].concat()))?;
+        } else {
+            let old = listener
+                .configured()
+                .map(|old| pem_of(&old.chain.certificates()));
+            let both = chain.clone() + &old.unwrap_or_default();
+            site.put(&chain_file, both.as_bytes(), ("root", None), 0o644)?;
+            put_secret(&key)?;
+            site.put(&chain_file, chain.as_bytes(), ("root", None), 0o644)?;
+        }
+        if [&chain_file, &key_file] == listener.files.each_ref() {
+            return Ok(false);
+        }
+        let named = |file: &Path| Some(file.display().to_string());
+        site.change(
+            listener.role,
+            &[
+                ("tls_cert", named(&chain_file)),
+                ("tls_key", named(&key_file)),
+            ],
+        )
+    }
+}

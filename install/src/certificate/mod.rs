@@ -1,0 +1,106 @@
+//! The certificates of a site's public listeners: those that an operator brings, and those that `dta` makes.
+
+mod install;
+mod listener;
+mod own;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::files::{self, Privacy};
+use base::text::LONGEST_FILE;
+use ceremony::terminal::screens::print_wrapped;
+use rustls::pki_types::CertificateDer;
+use service::certificates::{Chain, pem_of, read_certificates};
+use service::tls::{Identity, Pem};
+
+pub use self::install::{CertificateCommand, run_certificate};
+pub(crate) use self::install::{Renewal, Source};
+pub(crate) use self::listener::{Listener, served_at};
+use crate::site::{Site, at, can_read};
+
+/// In a site's directory: the private CA that the callers of its proxy or portal trust.
+pub(crate) const CA_FILE: &str = "ca.pem";
+
+/// A file for a service, and where that service will find it.
+pub(crate) struct Handed {
+    pub(crate) source: PathBuf,
+    pub(crate) place: PathBuf,
+    user: &'static str,
+}
+
+impl Handed {
+    /// The service gets the file as `copy` if an earlier run has made that copy, or if this one `may_copy` and the
+    /// service's user cannot read `source`.
+    pub(crate) fn new(
+        site: &Site,
+        source: &Path,
+        (copy, may_copy): (&str, bool),
+        user: &'static str,
+    ) -> Self {
+        let copy = site.etc(copy);
+        let is_copied = copy.exists() || may_copy && site.is_system && !can_read(user, source);
+        Self {
+            source: source.to_owned(),
+            place: if is_copied { copy } else { source.to_owned() },
+            user,
+        }
+    }
+
+    /// Makes the first copy, if there is to be one. A [`Renewal`] replaces it.
+    pub(crate) fn deliver(&self, site: &Site) -> Result {
+        let Self {
+            source,
+            place,
+            user,
+        } = self;
+        if !place.exists() {
+            fs::create_dir_all(site.place("etc/dta")).map_err(at(place))?;
+            files::replace(place, &files::read(source, LONGEST_FILE)?, Privacy::Secret)?;
+            let note = format!(
+                "{user} cannot read {}, so it has a copy. After each renewal, run `dta certificate install`.",
+                source.display()
+            );
+            print_wrapped("note: ", &note);
+        }
+        match source == place {
+            true => Ok(()),
+            false => site.give(place, user),
+        }
+    }
+}
+
+/// Reads a chain and its key that an operator has named with these flags.
+pub(crate) fn brought([chain, key]: [&Path; 2], flags: [&'static str; 2]) -> Result<Identity> {
+    let pem = |key, path| Pem { key, path };
+    Ok(Identity::read_to_copy(
+        pem(flags[0], chain),
+        pem(flags[1], key),
+    )?)
+}
+
+pub(crate) fn read_cas(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
+    let key = "--ca-file";
+    Ok(read_certificates(Pem { key, path })?)
+}
+
+/// Whether a caller who trusts the CAs of this file, or else the public ones, knows the chain's issuer.
+pub(crate) fn is_trusted(chain: &Chain, ca_file: Option<&Path>) -> Result<bool> {
+    Ok(chain.is_under(ca_file.map(read_cas).transpose()?.as_deref()))
+}
+
+impl Site {
+    pub(crate) fn recorded_ca(&self) -> Option<PathBuf> {
+        Some(self.etc(CA_FILE)).filter(|file| file.exists())
+    }
+
+    pub(crate) fn record_ca(&self, file: &Path) -> Result {
+        let pem = pem_of(&read_cas(file)?);
+        Ok(files::replace(
+            &self.etc(CA_FILE),
+            pem.as_bytes(),
+            Privacy::Public,
+        )?)
+    }
+}

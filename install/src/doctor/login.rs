@@ -1,0 +1,463 @@
+//! The `dta doctor` checks for a login service.
+
+use std::net::TcpStream;
+use std::path::{Path, absolute};
+use std::time::Duration;
+
+use login::mail::moment;
+use login::settings::App;
+use login::{DAY, Durability};
+use login_server::portal;
+use login_server::verifier::operator::{Apps, Order};
+use login_server::verifier::{self, Cluster, Loaded, Status, database, standing, summary};
+
+use super::{Level, Visit};
+use crate::certificate::{Listener, is_trusted};
+use crate::ping;
+use crate::site::Kind;
+
+impl Visit<'_> {
+    pub(super) fn login_service(&mut self) {
+        let verifier = self.read("verifier", Loaded::read);
+        if let Some(portal) = self.read("portal", |path| Ok(portal::Config::read(path)?)) {
+            self.portal(&portal, verifier.as_ref().map(|loaded| &loaded.config));
+        }
+        if let Some(loaded) = &verifier {
+            self.verifier(loaded);
+        }
+        if let Some(console) = self.read("console", login_console::Config::read) {
+            self.console(&console, verifier.as_ref().map(|loaded| &loaded.config));
+        }
+        self.saslauthd();
+    }
+
+    fn console(&mut self, config: &login_console::Config, verifier: Option<&verifier::Config>) {
+        const MOVE: &str = "follow \"The console's own user\" in docs/operations/upgrade.md";
+        self.public_certificate("console");
+        if let Some(path) = &config.ca_file {
+            self.readable("console", path);
+        }
+        if let Some(portal) =
+            Listener::of(&self.directory, "portal").and_then(|it| it.configured().ok())
+            && !is_trusted(&portal.chain, config.ca_file.as_deref()).unwrap_or(false)
+        {
+            let what = format!(
+                "the console does not trust the portal's CA, {}",
+                portal.chain.anchor()
+            );
+            self.say(
+                Level::Warn,
+                "console",
+                what,
+                "name that CA's certificate as `ca_file` in console.toml",
+            );
+        }
+        let (Some(verifier), user) = (verifier, self.user("console")) else {
+            return;
+        };
+        if verifier.operator_socket.exists() && ping::knock_at("console", config.listen).is_err() {
+            let start = match user {
+                Some(_) => format!("systemctl enable --now dta-console@{}", self.name),
+                None => format!(
+                    "dta console --config {}/console.toml",
+                    self.directory.display()
+                ),
+            };
+            self.say(Level::Next, "console", "it is off", start);
+        }
+        let (id, desk) = (config.client_id(), verifier.help_desk.as_ref());
+        if let Some(named) = desk
+            .map(|desk| desk.settings().application)
+            .filter(|named| named != id)
+        {
+            let what = format!(
+                "the console is the application {id}, but `help_desk.application` is {named}"
+            );
+            self.say(Level::Fail, "console", what, "make the two the same");
+        }
+        let shares_the_user = user.is_some() && user == self.user("verifier");
+        if shares_the_user {
+            let what =
+                "the console runs as the verifier's user, so an intruder there has every account";
+            self.say(Level::Warn, "console", what, MOVE);
+        } else if verifier.help_desk.is_none() {
+            // Without units, a console that is started as the verifier's user still works.
+            let level = user.map_or(Level::Warn, |_| Level::Fail);
+            self.say(level, "console", "verifier.toml has no `[help_desk]`", MOVE);
+        } else if let Some(user) = user
+            && verifier
+                .console_users()
+                .iter()
+                .all(|one| one.uid != user.uid)
+        {
+            let what = format!("`help_desk.users` in verifier.toml lacks {}", user.name);
+            self.say(Level::Fail, "permissions", what, "add that user");
+        }
+    }
+
+    /// Without `-r`, saslauthd drops the domain of a name, and asks the login about another user.
+    fn saslauthd(&mut self) {
+        let read = |path: &str| std::fs::read_to_string(self.directory.join("../..").join(path));
+        let follows_the_guide = read("pam.d/ldap").is_ok_and(|text| text.contains("dta-password"));
+        let keeps_domains = read("default/saslauthd").map_or(true, |text| {
+            let mut options = text
+                .lines()
+                .filter_map(|line| line.strip_prefix("OPTIONS="));
+            let mut words = options
+                .next_back()
+                .unwrap_or_default()
+                .split([' ', '"', '\'']);
+            words.any(|word| word == "-r")
+        });
+        if follows_the_guide && !keeps_domains {
+            self.say(
+                Level::Fail,
+                "ldap",
+                "saslauthd drops the domain of a name, so the password of kim opens the entry of kim@corp.example",
+                "add -r to OPTIONS in /etc/default/saslauthd, and restart saslauthd",
+            );
+        }
+    }
+
+    fn portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
+        self.public_certificate("portal");
+        self.socket_unit("portal", "listen", config.listen);
+        let Some(verifier) = verifier else { return };
+        if absolute(&config.verifier_socket).ok() != absolute(&verifier.portal_socket).ok() {
+            self.say(
+                Level::Fail,
+                "configuration",
+                "`verifier_socket` in portal.toml is not `portal_socket` in verifier.toml",
+                "make them the same",
+            );
+        }
+        if let Some(user) = self.user("portal")
+            && verifier.portal_users.iter().all(|one| one.uid != user.uid)
+        {
+            self.say(
+                Level::Fail,
+                "permissions",
+                format!("`portal_users` in verifier.toml lacks {}", user.name),
+                "add that user",
+            );
+        }
+        if verifier.operator_socket.exists()
+            && config.tls_cert.is_none()
+            && verifier.page().is_https()
+        {
+            self.certificate_in_front(verifier.page());
+        }
+        if verifier.operator_socket.exists()
+            && TcpStream::connect_timeout(&config.listen, Duration::from_secs(2)).is_err()
+        {
+            self.say(
+                Level::Fail,
+                "service",
+                format!("no portal listens on {}", config.listen),
+                "start `dta portal`, or check its log",
+            );
+        }
+    }
+
+    fn verifier(&mut self, loaded: &Loaded) {
+        let config = &loaded.config;
+        config
+            .files()
+            .for_each(|path| self.readable("verifier", path));
+        self.data_directory("verifier", &config.state_dir, 100, 0o077);
+        for (kind, command) in [("mail", &config.mail_command), ("sms", &config.sms_command)] {
+            if let Some(program) = command
+                .first()
+                .filter(|program| program.contains('/') && !Path::new(program).exists())
+            {
+                self.say(
+                    Level::Fail,
+                    kind,
+                    format!("cannot find {program}"),
+                    format!("install it, or correct `{kind}_command`"),
+                );
+            }
+        }
+        let status = config
+            .operator_socket
+            .exists()
+            .then(|| verifier::ask::<Status>(config, &Order::Status));
+        match &status {
+            Some(Ok(Status {
+                cluster: Some(cluster),
+                ..
+            })) => {
+                self.cluster(cluster);
+                self.pools(config, &cluster.durability, cluster.verifiers.len());
+            }
+            _ => {
+                if let Some(Some(durability)) =
+                    self.attempt("database", database::durability(loaded))
+                {
+                    self.durability(&durability);
+                    self.pools(config, &durability, 1);
+                }
+            }
+        }
+        if status.is_none() {
+            let start = match self.user("verifier") {
+                Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
+                None => format!(
+                    "start `dta ROLE --config {}/ROLE.toml` for verifier and portal",
+                    self.directory.display()
+                ),
+            };
+            self.say(Level::Next, "service", "the verifier is not running", start);
+        } else if let Some(status) = status.and_then(|status| self.attempt("service", status)) {
+            self.logins(&status);
+            self.still_open(config);
+        }
+        if !config.require_proof {
+            self.say(
+                Level::Warn,
+                "proof",
+                "logins without a proof of x are accepted, so each account is worth ten guesses a month at any stolen token",
+                "once the portals and your own programs send the proof, set `require_proof = true`",
+            );
+        }
+        let in_force = verifier::ask::<Apps>(config, &Order::Apps);
+        let apps = in_force.as_ref().map_or(&config.app, |site| &site.apps);
+        apps.iter().for_each(|app| self.joined_groups(config, app));
+        if config.stock_clients && !apps.iter().any(|app| app.stock) {
+            self.say(
+                Level::Warn,
+                "stock clients",
+                "MIRACL's client gets tokens for every application, with the user's name as `sub`",
+                "set `stock = true` in the [[app]] tables of those that use it",
+            );
+        }
+        if apps.is_empty() {
+            self.say(
+                Level::Next,
+                "applications",
+                "none yet",
+                "dta app add NAME --redirect URL",
+            );
+        }
+    }
+
+    /// What a running login does without, and its people will miss.
+    fn still_open(&mut self, config: &verifier::Config) {
+        if let Some(site) = self.site() {
+            self.backup_folder(&site, Kind::Login);
+        }
+        self.monitoring(config.monitor_listen);
+        if config.mail_command.is_empty() {
+            let what = "none is sent, so nobody hears of a new device on their account";
+            self.say(
+                Level::Next,
+                "mail",
+                what,
+                "set `mail_command` in verifier.toml (docs/login.md)",
+            );
+        }
+        if !self.directory.join("console.toml").exists() {
+            self.say(
+                Level::Next,
+                "console",
+                "this machine has none",
+                "follow docs/console.md, if a help desk needs one",
+            );
+        }
+    }
+
+    /// When the console of 0.4.0 saved an application, it joined its groups into one, with U+FFFD between them.
+    fn joined_groups(&mut self, config: &verifier::Config, app: &App) {
+        // A directory's export can have that character in a real group's name.
+        let is_joined = |group: &&String| {
+            let doubts =
+                || verifier::ask::<Vec<String>>(config, &Order::Doubts(vec![(*group).clone()]));
+            group.contains(char::REPLACEMENT_CHARACTER)
+                && !doubts().is_ok_and(|doubts| doubts.is_empty())
+        };
+        let joined = Vec::from_iter(app.groups.iter().filter(is_joined));
+        if joined.is_empty() {
+            return;
+        }
+        let mut remedy = format!("dta app set {}", app.id);
+        for group in &app.groups {
+            let is_a_seam = |c| c == char::REPLACEMENT_CHARACTER && joined.contains(&group);
+            for part in group.split(is_a_seam) {
+                remedy += &format!(" --group={}", base::paths::shell_word(Path::new(part)));
+            }
+        }
+        let what = format!(
+            "an earlier console has joined the groups of {} into one that nobody is in, which shuts their members out",
+            app.id
+        );
+        self.say(Level::Fail, "applications", what, remedy);
+    }
+
+    fn cluster(&mut self, cluster: &Cluster) {
+        self.durability(&cluster.durability);
+        match cluster.agrees() {
+            true => self.ok(
+                "verifiers",
+                format!("{} running, all alike", cluster.verifiers.len()),
+            ),
+            false => self.say(
+                Level::Warn,
+                "verifiers",
+                summary::VERIFIERS_DIFFER,
+                "`dta user status` lists them; copy the changed files to every machine, and reload",
+            ),
+        }
+        for odd in cluster.verifiers.iter().filter_map(summary::oddity) {
+            self.say(
+                Level::Warn,
+                "verifiers",
+                odd,
+                "run `dta doctor` on that machine, and compare its files with another's",
+            );
+        }
+    }
+
+    fn durability(&mut self, durability: &Durability) {
+        match summary::risk(durability) {
+            None => self.ok("database", summary::NO_LOSS),
+            Some(risk) => self.say(
+                Level::Warn,
+                "database",
+                risk,
+                "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/several-machines.md)",
+            ),
+        }
+    }
+
+    /// It takes every pool to be as large as this machine's, so the machine with the largest finds any excess.
+    fn pools(&mut self, config: &verifier::Config, server: &Durability, verifiers: usize) {
+        let (Some(database), Some(limit)) = (&config.database, &server.connection_limit) else {
+            return;
+        };
+        let (each, verifiers) = (database.connections() as usize, verifiers.max(1));
+        let (wanted, most, set_by) = (each * verifiers, limit.most as usize, &limit.set_by);
+        let what = format!(
+            "the verifiers may open {wanted} ({verifiers} with {each} each), and {set_by} allows {most}"
+        );
+        let remedy = match most / verifiers {
+            0 => "logins wait or fail at that limit: raise it".to_owned(),
+            fair => format!(
+                "logins wait at that limit: raise it, or set `database.connections = {fair}` on each machine"
+            ),
+        };
+        let level = if wanted <= most {
+            Level::Ok
+        } else {
+            Level::Warn
+        };
+        self.say(level, "connections", what, remedy);
+    }
+
+    fn logins(
+        &mut self,
+        Status {
+            health,
+            counts,
+            dtas,
+            remedies,
+            spare,
+            lacks_lists,
+            unapplied,
+            cluster: _,
+        }: &Status,
+    ) {
+        const SEE_TO_IT: &str = "have the D-TA's operators start and unlock it";
+        // Where a D-TA is up and refused, it is no use to wait for it.
+        let any_remedy = remedies.values().next().map_or(SEE_TO_IT, String::as_str);
+        match health.reason.as_deref() {
+            None => self.ok("service", "people can log in"),
+            Some("database") => self.say(
+                Level::Fail,
+                "service",
+                "the database cannot be written, or something else has changed it",
+                "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta user restore FILE`",
+            ),
+            Some(standing::KEEPS_OUT) => self.say(Level::Fail, "service", standing::OTHER_KEY, standing::OTHER_KEY_REMEDY),
+            Some(_) if !counts.waiting_for.is_empty() => self.say(
+                Level::Fail,
+                "service",
+                format!(
+                    "the database was restored, and lacks revocations that only {} may know",
+                    counts.waiting_for.join(", ")
+                ),
+                format!("{any_remedy}, or overrule with `dta user resume`"),
+            ),
+            Some(_) => self.say(
+                Level::Fail,
+                "service",
+                "no D-TA has sent its revocations since the start",
+                any_remedy,
+            ),
+        }
+        if !unapplied.is_empty() {
+            self.say(
+                Level::Warn,
+                "applications",
+                format!(
+                    "the change of {} in verifier.toml is not in force",
+                    unapplied.join(", ")
+                ),
+                "correct the file, or run `dta app apply`",
+            );
+        }
+        if let Some(trouble) = counts
+            .last_import
+            .as_ref()
+            .and_then(summary::import_trouble)
+        {
+            let remedy = "read `journalctl -u 'dta-login-*port@*'`, and import the list again";
+            self.say(Level::Warn, "import", trouble, remedy);
+        }
+        for (dta, trouble) in dtas
+            .iter()
+            .filter_map(|(dta, trouble)| Some((dta, trouble.as_ref()?)))
+        {
+            let finding = match spare {
+                Some(_) => trouble.clone(),
+                None => format!("nobody can enrol: {trouble}"),
+            };
+            self.say(
+                Level::Warn,
+                "D-TA",
+                finding,
+                remedies.get(dta).map_or(SEE_TO_IT, String::as_str),
+            );
+        }
+        if let Some(spare) = *spare {
+            let level = if spare < 0 { Level::Warn } else { Level::Ok };
+            self.say(level, "group", summary::room(spare), any_remedy);
+        }
+        if *lacks_lists == Some(true) {
+            self.say(Level::Warn, "revocations", summary::FEW_LISTS, any_remedy);
+        }
+        if counts.owed > 0 {
+            self.say(
+                Level::Warn,
+                "revocations",
+                format!("{} not yet delivered to a D-TA", counts.owed),
+                "if the D-TA answers, check that the signing key has its revoke role",
+            );
+        }
+        if let Some(until) = counts.covered_until {
+            let level = if until - verifier::now() > 2 * DAY {
+                Level::Ok
+            } else {
+                Level::Warn
+            };
+            self.say(
+                level,
+                "permits",
+                format!("everybody is covered until {}", moment(until)),
+                "if all D-TAs answer, have them raise `permit_window_days` to 3 or more",
+            );
+        }
+        if counts.users == 0 {
+            self.say(Level::Next, "users", "none yet", "dta user add alice");
+        }
+    }
+}

@@ -1,0 +1,722 @@
+//! `dta doctor`: checks an installation, running or not, and suggests a remedy for each finding. It changes nothing.
+
+mod certificates;
+mod login;
+mod paths;
+mod upkeep;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use base::Result;
+use base::error::{causes, failed};
+use base::time::unix_seconds;
+use ceremony::cli::LACKS_A_GROUP;
+use ceremony::cli::installed::{installed, logins};
+use ceremony::cli::socket::SocketArgs;
+use ceremony::terminal::print_json;
+use control::operator::{Hindrance, StatusReport};
+use hsm::{HsmChild, HsmClient, HsmError};
+use rustix::process::{Resource, getrlimit};
+use serde::Serialize;
+use service::config::load;
+use service::link::clock_warning;
+use service::process::free_bytes;
+
+use crate::site::{Kind, can_read};
+use crate::{ping, units};
+
+const DISK_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Check this machine's D-TAs and login services, and suggest a remedy for each finding.
+///
+/// It exits with 1 if any check reports FAIL. If `dta hsm` is not running, it logs in to the token once.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta doctor east")]
+pub struct DoctorArgs {
+    /// The D-TA to check; by default all in /etc/dta.
+    pub(crate) name: Option<String>,
+    /// Check the configuration files in this directory instead.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["name", "root"])]
+    pub(crate) config_dir: Option<PathBuf>,
+    /// As for `dta setup`.
+    #[arg(long, value_name = "DIR", default_value = "/")]
+    pub(crate) root: PathBuf,
+    /// Print one JSON object.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+pub fn doctor(args: &DoctorArgs) -> Result {
+    let mut findings = Vec::new();
+    for (name, directory) in chosen(args)? {
+        let mut visit = Visit {
+            args,
+            name,
+            directory,
+            findings: Vec::new(),
+        };
+        visit.run();
+        if !args.json {
+            println!("{}", visit.name);
+            visit.findings.iter().for_each(Finding::print);
+        }
+        findings.append(&mut visit.findings);
+    }
+    let failures = findings
+        .iter()
+        .filter(|one| one.level == Level::Fail)
+        .count();
+    if args.json {
+        print_json(&serde_json::json!({ "ok": failures == 0, "findings": findings }))?;
+    }
+    match failures {
+        0 => Ok(()),
+        _ => Err(
+            failed(format!("{failures} of {} checks failed", findings.len()))
+                .remedy_is("apply the suggested remedies, then run `dta doctor` again"),
+        ),
+    }
+}
+
+fn chosen(args: &DoctorArgs) -> Result<Vec<(String, PathBuf)>> {
+    if let Some(directory) = &args.config_dir {
+        return Ok(vec![(directory.display().to_string(), directory.clone())]);
+    }
+    let (chosen, others): (Vec<_>, Vec<_>) =
+        BTreeSet::from_iter([installed(&args.root), logins(&args.root)].concat())
+            .into_iter()
+            .partition(|(name, _)| args.name.as_ref().is_none_or(|wanted| wanted == name));
+    if !chosen.is_empty() {
+        return Ok(chosen);
+    }
+    let others: Vec<_> = others.into_iter().map(|(name, _)| name).collect();
+    let what = match others.is_empty() {
+        true => "no D-TA is set up on this machine".to_owned(),
+        false => format!(
+            "there is no D-TA with that name; found only: {}",
+            others.join(", ")
+        ),
+    };
+    Err(failed(what).remedy_is("`dta setup NAME` sets one up; --config-dir checks files elsewhere"))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Level {
+    Ok,
+    /// A step of the installation that is still to come.
+    Next,
+    Warn,
+    Fail,
+}
+
+#[derive(Serialize)]
+struct Finding {
+    dta: String,
+    level: Level,
+    topic: &'static str,
+    what: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<String>,
+}
+
+impl Finding {
+    fn print(&self) {
+        let level = match self.level {
+            Level::Ok => "ok",
+            Level::Next => "next",
+            Level::Warn => "WARN",
+            Level::Fail => "FAIL",
+        };
+        println!("  {level:<5}{:<14}{}", self.topic, self.what);
+        if let Some(remedy) = &self.remedy {
+            println!("{:21}try: {remedy}", "");
+        }
+    }
+}
+
+/// The checks of one directory of configuration files.
+struct Visit<'a> {
+    args: &'a DoctorArgs,
+    name: String,
+    directory: PathBuf,
+    findings: Vec<Finding>,
+}
+
+impl Visit<'_> {
+    fn run(&mut self) {
+        let hsm = self.read("hsm", |path| {
+            hsm::Config::read(path).map_err(base::Error::from)
+        });
+        let authority = self.read("authority", |path| Ok(load::<authority::Config>(path)?));
+        let proxy = self.read("proxy", |path| Ok(load::<proxy::Config>(path)?));
+        self.login_service();
+        if self.findings.is_empty() {
+            return self.say(
+                Level::Fail,
+                "configuration",
+                "no configuration files here",
+                "name the directory that holds authority.toml",
+            );
+        }
+        if let Some(authority) = &authority {
+            self.agreement(hsm.as_ref(), authority, proxy.as_ref());
+        }
+        self.clock();
+        if let Some(hsm) = &hsm {
+            self.hsm(hsm);
+        }
+        if let Some(proxy) = &proxy {
+            self.public_certificate("proxy");
+            self.link_certificates(proxy::link_certificates(proxy));
+            let link = [
+                &proxy.authority_cert,
+                &proxy.authority_key,
+                &proxy.authority_ca,
+            ]
+            .into_iter()
+            .flatten();
+            for path in link {
+                self.readable("proxy", path);
+            }
+            self.limit(
+                "proxy",
+                "LimitNOFILE",
+                Resource::Nofile,
+                proxy.needed_files(),
+            );
+            self.socket_unit("proxy", "listen", proxy.listen);
+        }
+        if let Some(authority) = &authority {
+            self.authority(authority);
+            if let Some(proxy) = proxy.filter(|proxy| proxy.listen.port() != 0)
+                && authority.operator_socket.exists()
+                && let Err(error) = ping::knock_at("proxy", proxy.listen)
+            {
+                let remedy = "customers get nothing until it answers; start it, or check its log";
+                self.say(Level::Warn, "service", error, remedy);
+            }
+        }
+    }
+
+    /// A host need not have all three roles.
+    fn read<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
+        let path =
+            Some(self.directory.join(format!("{role}.toml"))).filter(|path| path.exists())?;
+        let config = self.attempt("configuration", read(&path));
+        if config.is_some() {
+            self.ok("configuration", path.display());
+            self.readable(role, &path);
+        }
+        self.relative_paths(role, &path);
+        config
+    }
+
+    fn agreement(
+        &mut self,
+        hsm: Option<&hsm::Config>,
+        authority: &authority::Config,
+        proxy: Option<&proxy::Config>,
+    ) {
+        let differ = |one: &Path, other: &Path| {
+            std::path::absolute(one).ok() != std::path::absolute(other).ok()
+        };
+        let mut sockets = authority
+            .other_hsm_sockets
+            .iter()
+            .chain([&authority.hsm_socket]);
+        let local = proxy.and_then(|proxy| proxy.authority_socket.as_ref());
+        for (differs, theirs, ours) in [
+            (
+                hsm.is_some_and(|hsm| sockets.all(|socket| differ(socket, &hsm.socket))),
+                "`socket` in hsm.toml",
+                "hsm_socket",
+            ),
+            (
+                local.is_some_and(|socket| differ(socket, &authority.proxy_socket)),
+                "`authority_socket` in proxy.toml",
+                "proxy_socket",
+            ),
+            (
+                proxy.is_some_and(|proxy| proxy.public_authority != authority.public_authority),
+                "`public_authority` in proxy.toml",
+                "public_authority",
+            ),
+        ] {
+            if differs {
+                self.say(
+                    Level::Fail,
+                    "configuration",
+                    format!("{theirs} is not `{ours}` in authority.toml"),
+                    "make them the same",
+                );
+            }
+        }
+        for (role, allowed, key) in [
+            (
+                "authority",
+                hsm.map(|hsm| &hsm.allow_users),
+                "`allow_users` in hsm.toml",
+            ),
+            (
+                "proxy",
+                local.map(|_| &authority.proxy_users),
+                "`proxy_users` in authority.toml",
+            ),
+        ] {
+            if let (Some(user), Some(allowed)) = (self.user(role), allowed)
+                && allowed.iter().all(|one| one.uid != user.uid)
+            {
+                self.say(
+                    Level::Fail,
+                    "permissions",
+                    format!("{key} lacks {}", user.name),
+                    "add that user",
+                );
+            }
+        }
+    }
+
+    fn clock(&mut self) {
+        let said = Command::new("timeout")
+            .args([
+                "5",
+                "timedatectl",
+                "show",
+                "--value",
+                "-p",
+                "NTPSynchronized",
+            ])
+            .output();
+        let what = match said.as_ref().map(|said| said.stdout.trim_ascii()) {
+            Ok(b"yes") => return self.ok("clock", "synchronised by NTP"),
+            Ok(b"no") => "not synchronised by NTP",
+            _ => "cannot tell whether NTP synchronises it",
+        };
+        self.say(
+            Level::Warn,
+            "clock",
+            what,
+            "run systemd-timesyncd or chrony: a 5-second lag fails every request",
+        );
+    }
+
+    fn hsm(&mut self, config: &hsm::Config) {
+        let ask = |client: HsmClient| client.random(16).and_then(|_| client.token_info());
+        let token = match HsmClient::connect(&config.socket) {
+            Err(HsmError::NotRunning { .. }) => {
+                let program = std::env::current_exe().unwrap_or_else(|_| "dta".into());
+                HsmChild::spawn_with(
+                    &program,
+                    &self.directory.join("hsm.toml"),
+                    &[("DTA_LOG".into(), "off".into())],
+                )
+                .and_then(|child| ask(child.client()))
+            }
+            running => running.and_then(ask),
+        };
+        let explained = |error: HsmError| {
+            let is_the_pin = matches!(
+                error,
+                HsmError::PinFile { .. }
+                    | HsmError::WrongPin { .. }
+                    | HsmError::PinLocked { .. }
+                    | HsmError::PinUnusable { .. }
+            );
+            let error = base::Error::from(error);
+            let remedy = match error.remedy() {
+                _ if is_the_pin || self.user("hsm").is_none() => return error,
+                Some(remedy) => format!("{remedy}; {LACKS_A_GROUP}"),
+                None => LACKS_A_GROUP.to_owned(),
+            };
+            error.remedy_is(remedy)
+        };
+        let token = token.map_err(explained);
+        if let Some(token) = self.attempt("hsm", token) {
+            self.ok("hsm", format!("logged in to token {}", token.id()));
+        }
+    }
+
+    fn authority(&mut self, config: &authority::Config) {
+        self.link_certificates(authority::certificates(config));
+        for path in [
+            &config.proxy_tls_cert,
+            &config.proxy_tls_key,
+            &config.proxy_ca,
+        ]
+        .into_iter()
+        .flatten()
+        {
+            self.readable("authority", path);
+        }
+        self.limit(
+            "authority",
+            "LimitNOFILE",
+            Resource::Nofile,
+            authority::NEEDED_FILES,
+        );
+        self.limit("authority", "LimitMEMLOCK", Resource::Memlock, 64 << 10);
+        if let Some(address) = config.monitor_listen {
+            self.socket_unit("authority", "monitor_listen", address.get());
+        }
+        let state = self.data_directory("authority", &config.state_dir, 1_024, 0o077);
+        let anchor = self.data_directory("authority", &config.anchor_dir, 1, 0o002);
+        if state.is_some() && state == anchor {
+            self.say(
+                Level::Warn,
+                "disk",
+                "`anchor_dir` and `state_dir` share a disk",
+                "mount another disk there, so that one snapshot cannot roll back both",
+            );
+        }
+        let socket = SocketArgs {
+            socket: config.operator_socket.clone(),
+        };
+        match socket.status() {
+            Ok(status) => {
+                self.running(&status);
+                match self.site() {
+                    Some(site) => {
+                        self.backup_folder(&site, Kind::Dta);
+                        self.installed_vkey(&site, &socket);
+                    }
+                    None => self.last_backup(&status),
+                }
+                self.monitoring(config.monitor_listen.map(|address| address.get()));
+            }
+            Err(error) if config.operator_socket.exists() => {
+                drop(self.attempt::<StatusReport>("service", Err(error)))
+            }
+            Err(_) => self.not_running(config),
+        }
+    }
+
+    fn not_running(&mut self, config: &authority::Config) {
+        let (name, etc) = (self.name.clone(), self.directory.display().to_string());
+        let database = config.state_dir.join("state.db");
+        if matches!(in_time(move || database.try_exists()), Some(Ok(false))) {
+            let (hsm, state) = (
+                format!("--hsm-config {etc}/hsm.toml"),
+                config.state_dir.display(),
+            );
+            self.say(
+                Level::Next,
+                "ceremony",
+                "each holder creates a key",
+                "dta holder new alice",
+            );
+            self.say(
+                Level::Next,
+                "ceremony",
+                "plan who unlocks it, and how many (--m) are needed",
+                format!(
+                    "dta ceremony plan --authority {name} --m 1 --holder-pub alice.holder.pub \
+                 {hsm} >plan.toml"
+                ),
+            );
+            self.say(
+                Level::Next,
+                "ceremony",
+                "found the D-TA",
+                format!("dta ceremony run plan.toml --state-dir {state} {hsm} --out ceremony"),
+            );
+        }
+        let start = match self.user("authority") {
+            Some(_) => format!("systemctl enable --now dta@{name}.target"),
+            None => {
+                format!("start `dta ROLE --config {etc}/ROLE.toml` for hsm, authority and proxy")
+            }
+        };
+        self.say(
+            Level::Next,
+            "service",
+            "the authority is not running; backups are checked later",
+            start,
+        );
+    }
+
+    fn running(&mut self, status: &StatusReport) {
+        match status.hindrance() {
+            None => self.ok("service", "it is issuing"),
+            Some(one) => self.say(
+                if one == Hindrance::Sealed {
+                    Level::Next
+                } else {
+                    Level::Fail
+                },
+                "service",
+                one.what(),
+                one.remedy(),
+            ),
+        }
+        if let Some(reason) = &status.hsm_reason {
+            self.say(
+                Level::Fail,
+                "hsm",
+                reason,
+                (status.hsm_remedy.as_deref()).unwrap_or("start `dta hsm`, or check its log"),
+            );
+        }
+        if let Some(ahead) = status.clock_difference {
+            self.say(
+                Level::Fail,
+                "clock",
+                clock_warning(ahead),
+                "correct it, then run `dta clock confirm`",
+            );
+        }
+        for drill in status.drills.iter().filter(|drill| drill.overdue) {
+            self.say(
+                Level::Warn,
+                "backup",
+                format!("the {} set's drill is overdue", drill.kind),
+                "have its holders open a backup with `dta ceremony drill` (docs/ceremony/drills.md)",
+            );
+        }
+    }
+
+    /// For a D-TA without a backup folder.
+    fn last_backup(&mut self, status: &StatusReport) {
+        match status
+            .last_backup
+            .map(|time| unix_seconds().saturating_sub(time) / 3_600)
+        {
+            Some(hours @ ..48) => self.ok("backup", format!("the last one is {hours} h old")),
+            _ => self.say(
+                Level::Warn,
+                "backup",
+                "none was made in the last two days",
+                "run `dta backup --out FILE`, and see `systemctl list-timers 'dta-*'`",
+            ),
+        }
+    }
+
+    /// Checks the owner, mode and free space. Returns the device id.
+    fn data_directory(
+        &mut self,
+        role: &str,
+        path: &Path,
+        wanted_mib: u64,
+        forbidden_mode: u32,
+    ) -> Option<u64> {
+        let (shown, user) = (path.display(), self.user(role));
+        let directory = path.to_owned();
+        let look = move || {
+            (
+                fs::read_dir(&directory).map(Iterator::count),
+                free_bytes(&directory),
+            )
+        };
+        let Some((_, free)) = in_time(look) else {
+            self.say(
+                Level::Fail,
+                "disk",
+                format!("{shown} is not responding"),
+                "check the disk or the network mount that holds it",
+            );
+            return None;
+        };
+        let missing = |error| {
+            failed(format!("{shown}: {error}")).remedy_is(
+                "mount its disk; for a new D-TA, create it for the service's user, mode 0700",
+            )
+        };
+        let found = self.attempt("permissions", fs::metadata(path).map_err(missing))?;
+        let owner = user.map_or_else(|| found.uid().to_string(), |user| user.name);
+        let others = Command::new("find")
+            .arg("-H")
+            .arg(path)
+            .args([
+                "-name",
+                "lost+found",
+                "-prune",
+                "-o",
+                "!",
+                "-user",
+                &owner,
+                "-print",
+                "-quit",
+            ])
+            .output();
+        match others {
+            Ok(others) if !others.stdout.is_empty() => {
+                let what = format!(
+                    "{:?} does not belong to user {owner}",
+                    String::from_utf8_lossy(others.stdout.trim_ascii())
+                );
+                self.say(
+                    Level::Fail,
+                    "permissions",
+                    what,
+                    format!("chown -R {owner} {shown}"),
+                );
+            }
+            _ if found.mode() & forbidden_mode != 0 => self.say(
+                Level::Fail,
+                "permissions",
+                format!("{shown} is open to other users"),
+                format!("chmod 700 {shown}"),
+            ),
+            Ok(others) if others.status.success() => {
+                self.ok("permissions", format!("{shown} belongs to user {owner}"))
+            }
+            _ => self.say(
+                Level::Warn,
+                "permissions",
+                format!("cannot inspect {shown}"),
+                "run it as root",
+            ),
+        }
+        let free = free.unwrap_or(0) >> 20;
+        let what = format!("{shown} has {free} MiB free");
+        match free < wanted_mib {
+            true => self.say(
+                if free == 0 { Level::Fail } else { Level::Warn },
+                "disk",
+                what,
+                "free space there; `dta audit archive --remove` moves old shards away",
+            ),
+            false => self.ok("disk", what),
+        }
+        Some(found.dev())
+    }
+
+    fn readable(&mut self, role: &str, path: &Path) {
+        let Some(base::User { name, .. }) = self
+            .user(role)
+            .filter(|_| rustix::process::geteuid().is_root() && path.exists())
+        else {
+            return;
+        };
+        if !can_read(&name, path) {
+            let remedy = format!(
+                "let group {name} read it and enter its parent directories, outside /home, /root, /tmp and /var/tmp"
+            );
+            self.say(
+                Level::Fail,
+                "permissions",
+                format!("{name} cannot read {}", path.display()),
+                remedy,
+            );
+        }
+    }
+
+    /// Checks the unit's resource limit, or this shell's if there is no unit.
+    fn limit(&mut self, role: &str, key: &str, resource: Resource, needed: u64) {
+        let set = self
+            .unit_values(role, "service", key)
+            .pop()
+            .and_then(|value| units::limit(&value));
+        match set.or(getrlimit(resource).maximum) {
+            Some(limit) if limit < needed => self.say(
+                Level::Warn,
+                "limits",
+                format!("{key} of the {role} is {limit}"),
+                format!("raise it to {needed} or more, in its unit or with ulimit"),
+            ),
+            _ => self.ok("limits", format!("{key} of the {role} is enough")),
+        }
+    }
+
+    fn socket_unit(&mut self, role: &str, key: &str, address: SocketAddr) {
+        let (unit, streams) = (
+            self.unit(role, "socket"),
+            self.unit_values(role, "socket", "ListenStream"),
+        );
+        let fits = |stream: &String| {
+            stream.parse() == Ok(address)
+                || (address.ip().is_unspecified() && stream.parse() == Ok(address.port()))
+        };
+        if streams.iter().any(fits) {
+            self.ok("socket unit", format!("{unit} listens on {address}"));
+        } else if !streams.is_empty() {
+            let what = format!(
+                "{unit} listens on {}, but `{key}` is {address}",
+                streams.join(", ")
+            );
+            self.say(
+                Level::Fail,
+                "socket unit",
+                what,
+                format!("change `{key}`, or ListenStream with `systemctl edit {unit}`"),
+            );
+        } else if role == "proxy" {
+            self.say(
+                Level::Warn,
+                "socket unit",
+                "none, so connections are refused while the proxy restarts",
+                "install the package, and use its units",
+            );
+        }
+    }
+
+    fn unit(&self, role: &str, kind: &str) -> String {
+        match self.directory == self.args.root.join("etc/dta") {
+            true => format!("dta-{role}.{kind}"),
+            false => format!("dta-{role}@{}.{kind}", self.name),
+        }
+    }
+
+    fn unit_values(&self, role: &str, kind: &str, key: &str) -> Vec<String> {
+        match self.args.config_dir {
+            Some(_) => Vec::new(),
+            None => units::values(&self.args.root, &self.unit(role, kind), key),
+        }
+    }
+
+    /// The user that systemd runs a role as.
+    fn user(&self, role: &str) -> Option<base::User> {
+        self.unit_values(role, "service", "User")
+            .pop()?
+            .try_into()
+            .ok()
+    }
+
+    fn attempt<T>(&mut self, topic: &'static str, outcome: Result<T>) -> Option<T> {
+        outcome
+            .inspect_err(|error| {
+                self.say(
+                    Level::Fail,
+                    topic,
+                    causes(&error),
+                    error.remedy().unwrap_or("see docs/operations.md"),
+                )
+            })
+            .ok()
+    }
+
+    fn ok(&mut self, topic: &'static str, what: impl ToString) {
+        self.say(Level::Ok, topic, what, "");
+    }
+
+    fn say(
+        &mut self,
+        level: Level,
+        topic: &'static str,
+        what: impl ToString,
+        remedy: impl ToString,
+    ) {
+        let remedy = (level != Level::Ok).then(|| remedy.to_string());
+        self.findings.push(Finding {
+            dta: self.name.clone(),
+            level,
+            topic,
+            what: what.to_string(),
+            remedy,
+        });
+    }
+}
+
+/// Looks at a disk that may hang. If it does, the thread stays behind.
+fn in_time<T: Send + 'static>(look: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let (done, outcome) = mpsc::channel();
+    std::thread::spawn(move || done.send(look()).is_ok());
+    outcome.recv_timeout(DISK_PATIENCE).ok()
+}

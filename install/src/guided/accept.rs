@@ -1,0 +1,302 @@
+//! `dta customer accept`: registers a login as a customer, and prints the answer to its request.
+
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::conflict;
+use base::files::{self, Privacy};
+use base::time::unix_seconds;
+use ceremony::cli::socket::SocketArgs;
+use ceremony::terminal::screens::{print_hash, print_wrapped};
+use ceremony::terminal::{console, print_json};
+use control::operator::{CustomerListReply, CustomerReport, Op};
+use quorum::Version1;
+use service::certificates::pem_of;
+use state::{CustomerId, Operation, PermitWindow, Policy};
+use wire::api::{CustomerStatus, Role, Suite};
+
+use super::hand_out;
+use crate::certificate::{Listener, is_trusted, read_cas};
+use crate::registration::{Answer, Request};
+use crate::site::{Kind, Site};
+use crate::{backup, steps};
+
+const ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
+
+/// Show what a login asks for, register it as a customer, and print the answer for it.
+///
+/// The answer holds no secret. Run again, the command prints the same answer. If the request differs from what is in
+/// force, the command shows the difference and asks first.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta customer accept login.request > east.answer")]
+pub struct AcceptArgs {
+    /// The text of `dta login request`. It may be a whole mail.
+    #[arg(value_name = "FILE")]
+    request: PathBuf,
+    /// The customer's name at this D-TA [default: the name in the request].
+    #[arg(long)]
+    name: Option<CustomerId>,
+    /// The certificate of the proxy's private CA, for the answer [default: the D-TA's ca.pem, if it has one].
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Write the answer to this file, and not to standard output.
+    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    out: Option<PathBuf>,
+    /// Accept the request without asking, even if it changes what is in force.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    socket: SocketArgs,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub fn accept(args: &AcceptArgs) -> Result {
+    console::stand_aside();
+    let request = steps::read(&args.request, Request::from_armour)?;
+    let site = Site::behind(&args.socket.socket);
+    let proxy = site
+        .as_ref()
+        .and_then(|site| Listener::of(&site.place("etc/dta"), "proxy"));
+    let chain = proxy
+        .and_then(|proxy| proxy.configured().ok())
+        .map(|it| it.chain);
+    let is_known_by = |ca: Option<&Path>| {
+        chain
+            .as_ref()
+            .is_none_or(|chain| is_trusted(chain, ca).unwrap_or(false))
+    };
+    let recorded = site.as_ref().and_then(Site::recorded_ca);
+    let ca = (args.ca_file.clone()).or(recorded.clone().filter(|file| is_known_by(Some(file))));
+    let pem = ca
+        .as_deref()
+        .map(read_cas)
+        .transpose()?
+        .as_deref()
+        .map(pem_of);
+    let is_known = is_known_by(ca.as_deref());
+    if !is_known {
+        print_wrapped(
+            "warning: ",
+            "the login would not trust the proxy's certificate. If that is from a private CA, pass the CA's \
+             certificate with --ca-file.",
+        );
+    }
+    let report = register(args, &request, site.as_ref())?;
+    if let Some((site, file)) = site
+        .as_ref()
+        .zip(ca)
+        .filter(|_| is_known && recorded.is_none())
+    {
+        // An operator who is not root cannot record it, and passes it again next time.
+        let _ = site.record_ca(&file);
+    }
+    let answer = Answer {
+        v: Version1,
+        request: request.hash(),
+        pins: report.customer_toml,
+        ca: pem,
+        trial: site.is_some_and(|site| site.is_trial()),
+    };
+    if args.json {
+        return print_json(&serde_json::json!({
+            "customer": report.name,
+            "answer": answer.to_armour(),
+            "sha256": answer.hash(),
+        }));
+    }
+    hand_out(&answer.to_armour(), args.out.as_deref())?;
+    print_wrapped(
+        "",
+        "Send this answer to the login's operator, and read its words to them on the phone:",
+    );
+    print_hash("sha256", &answer.hash().0);
+    Ok(())
+}
+
+/// Returns the customer once all that the request asks for is in force.
+fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result<CustomerReport> {
+    let (socket, key) = (&args.socket, request.signing_key()?);
+    let name = args.name.as_ref().unwrap_or(&request.customer).to_string();
+    let show = || socket.call::<CustomerReport>(Op::CustomerShow { name: name.clone() });
+    // The registry has no place for the login's address, so a copy of the accepted request remembers it.
+    let copy = site.map(|site| site.etc(&format!("{name}.request")));
+    let accepted = copy.as_deref();
+    let accepted = accepted.and_then(|file| steps::read(file, Request::from_armour).ok());
+
+    let is_new = !is_registered(socket, &name, &key.keyid())?;
+    let in_force = match is_new {
+        true => None,
+        false => Some(serving_policy(show()?, &key.keyid())?),
+    };
+    let changes_policy = in_force
+        .as_ref()
+        .is_none_or(|policy| *policy != granting(request, policy.clone()));
+    if !changes_policy && accepted.as_ref() == Some(request) {
+        console::say(&format!(
+            "This login is the customer {name} already, and nothing is changed."
+        ));
+        return show();
+    }
+
+    describe(request, &name, accepted.as_ref(), in_force.as_ref())?;
+    // Without a copy, the request may well be the one that was accepted. A script may repeat that without --yes.
+    let may_be_repeated = !changes_policy && accepted.is_none();
+    if may_be_repeated && !args.yes && !console::can_ask() {
+        return show();
+    }
+    steps::confirm(
+        args.yes,
+        "Has the login's operator read the same words to you, and do you accept?",
+        "the same command asks again; if the words differ, ask for the request again",
+    )?;
+
+    if is_new {
+        socket.call::<CustomerReport>(Op::CustomerAdd {
+            name: name.clone(),
+            key_pem: key.to_pem(),
+            suite: Suite::Ro,
+            roles: ROLES.to_vec(),
+            lift_key_pem: None,
+        })?;
+    }
+    // Another operator may have changed the customer while the question was open.
+    let policy = serving_policy(show()?, &key.keyid())?;
+    let granted = granting(request, policy.clone());
+    if granted != policy {
+        socket.call::<CustomerReport>(Op::PolicySet {
+            name: name.clone(),
+            policy: granted,
+        })?;
+    }
+    console::say(&format!("The customer {name} is registered."));
+    // The answer is due whether or not the copy and the backup succeed.
+    if let Some(file) = &copy
+        && let Err(error) = files::replace(file, request.to_armour().as_bytes(), Privacy::Public)
+    {
+        let warning = format!("no copy of the request is kept to compare the next with: {error}");
+        print_wrapped("warning: ", &warning);
+    }
+    // No earlier backup has the new master key, or the new policy.
+    if changes_policy && site.is_none_or(|site| backup::make(site, Kind::Dta).is_err()) {
+        print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
+    }
+    show()
+}
+
+/// Whether the customer `name` exists. Refuses a name or a key that belongs to another customer.
+fn is_registered(socket: &SocketArgs, name: &str, keyid: &str) -> Result<bool> {
+    let CustomerListReply { customers } = socket.call(Op::CustomerList {})?;
+    let has_key = |one: &&CustomerReport| one.signing_keys.iter().any(|key| key.keyid == keyid);
+    match customers.iter().find(has_key) {
+        Some(owner) if owner.name == name => Ok(true),
+        Some(CustomerReport { name: owner, .. }) => Err(conflict(format!(
+            "this request's key belongs to the customer {owner}"
+        ))
+        .remedy_is(format!("if that is this login, pass --name {owner}"))),
+        None if customers.iter().any(|one| one.name == name) => Err(conflict(format!(
+            "another customer is called {name}, with another signing key"
+        ))
+        .remedy_is("choose a name for this one with --name")),
+        None => Ok(false),
+    }
+}
+
+/// The customer's policy, if the D-TA serves this key as a login needs it. A request lifts no block that an operator
+/// has set.
+fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
+    const NEW_KEY: &str = "ask the login's operator for a request with a new key, and accept that under another --name";
+    let (name, policy) = (customer.name, customer.policy.unwrap_or_default());
+    let now = unix_seconds();
+    let key = customer.signing_keys.iter().find(|key| {
+        key.keyid == keyid
+            && !key.revoked
+            && key.not_before.is_none_or(|from| from <= now)
+            && key.not_after.is_none_or(|until| now < until)
+    });
+    let refusal = |what: String, remedy: &str| {
+        Err(conflict(format!("{what}, so the request gets no answer")).remedy_is(remedy))
+    };
+    let Some(key) = key else {
+        let what = format!("this key of the customer {name} is revoked or not valid now");
+        return refusal(what, NEW_KEY);
+    };
+    if let Some(role) = ROLES.iter().find(|role| !key.roles.contains(role)) {
+        let what = format!("this key of the customer {name} lacks the role {role}");
+        return refusal(what, NEW_KEY);
+    }
+    if customer.status == CustomerStatus::Suspended {
+        let remedy = format!("to serve it again, run `dta customer resume {name}`");
+        return refusal(format!("the customer {name} is suspended"), &remedy);
+    }
+    if let Some(operation) = Operation::ALL.iter().find(|one| !policy.allows(**one)) {
+        let what = format!("the policy of the customer {name} forbids {operation}");
+        let remedy =
+            format!("to allow it, add it to `operations` with `dta customer policy set {name}`");
+        return refusal(what, &remedy);
+    }
+    Ok(policy)
+}
+
+/// `policy` with what a request decides. All other settings are the operator's.
+fn granting(request: &Request, policy: Policy) -> Policy {
+    Policy {
+        permit_window_days: request.permit_window_days,
+        require_sealed: Operation::ALL.into(),
+        ..policy
+    }
+}
+
+/// Shows all that the request asks for. Under each line that accepting would change, it shows what holds until then.
+fn describe(
+    request: &Request,
+    name: &str,
+    accepted: Option<&Request>,
+    in_force: Option<&Policy>,
+) -> Result {
+    // No `..`, so that a new member of a request cannot be forgotten here.
+    let Request {
+        v: Version1,
+        customer,
+        issuer,
+        key: _,
+        permit_window_days,
+    } = request;
+    let issuer = issuer.as_str();
+    let heading = match in_force {
+        None => format!("The login at {issuer} asks to become a customer."),
+        Some(_) => format!("The login at {issuer} asks with the key of the customer {name}."),
+    };
+    print_wrapped("", &heading);
+
+    let line = |label: &str, asked: &str, before: Option<&str>| {
+        print_wrapped(&format!("  {label:<13}"), asked);
+        if let Some(before) = before.filter(|before| *before != asked) {
+            print_wrapped("    until now  ", before);
+        }
+    };
+    let named = |proposed: &CustomerId| match proposed.as_str() == name {
+        true => name.to_owned(),
+        false => format!("{name}, though it calls itself {proposed}"),
+    };
+    let permits = |window: PermitWindow| match window.days() {
+        1 => "for today only".to_owned(),
+        days => format!("for up to {days} days, today included"),
+    };
+    if in_force.is_some() {
+        let before = accepted.map_or("not on record", |earlier| earlier.issuer.as_str());
+        line("address", issuer, Some(before));
+    }
+    let before = in_force.and(accepted).map(|one| named(&one.customer));
+    line("name", &named(customer), before.as_deref());
+    line("signing key", &request.signing_key()?.keyid(), None);
+    line("roles", &ROLES.map(|it| it.to_string()).join(", "), None);
+    let before = in_force.map(|policy| permits(policy.permit_window_days));
+    line("permits", &permits(*permit_window_days), before.as_deref());
+    let is_lax = in_force.is_some_and(|it| it.require_sealed != Operation::ALL.into());
+    let before = is_lax.then_some("not always sealed");
+    line("replies", "always sealed to the caller", before);
+    print_hash("sha256", &request.hash().0);
+    Ok(())
+}

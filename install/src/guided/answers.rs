@@ -1,0 +1,100 @@
+//! The D-TAs' answers to this login's request, as `dta login start` and `dta login change` take them.
+
+use std::path::PathBuf;
+
+use base::error::{refused, usage};
+use base::{Error, Result};
+use ceremony::terminal::screens::{print_hash, print_wrapped};
+use client::config::DtaPins;
+use client::{ClientError, DtaError};
+
+use super::TRIAL;
+use super::request::REQUEST_FILE;
+use crate::registration::{Answer, Request};
+use crate::site::Site;
+use crate::steps;
+
+pub(super) struct Received {
+    pub(super) file: PathBuf,
+    pub(super) answer: Answer,
+    pub(super) dta: DtaPins,
+}
+
+pub(super) fn request_of(site: &Site) -> Result<Request> {
+    if !site.etc(REQUEST_FILE).exists() {
+        return Err(usage(format!(
+            "{} holds no request",
+            site.place("etc/dta").display()
+        ))
+        .remedy_is("run this command on the machine where you ran `dta login request`"));
+    }
+    steps::read(&site.etc(REQUEST_FILE), Request::from_armour)
+}
+
+/// One answer of each D-TA, all to this login's request.
+pub(super) fn read(site: &Site, files: &[PathBuf]) -> Result<Vec<Received>> {
+    let mut answers: Vec<Received> = Vec::new();
+    for file in files {
+        let (answer, shown) = (steps::read(file, Answer::from_armour)?, file.display());
+        let dta = answer.dta()?;
+        if answer.request != request_of(site)?.hash() {
+            return Err(refused(format!("{shown} answers another request"))
+                .remedy_is("send that operator this login's request, which `dta login request` prints again"));
+        }
+        if answers.iter().any(|one| one.dta.authority == dta.authority) {
+            return Err(refused(format!(
+                "{shown} is a second answer of the D-TA {}",
+                dta.name
+            ))
+            .remedy_is("pass one answer from each D-TA"));
+        }
+        let file = file.clone();
+        answers.push(Received { file, answer, dta });
+    }
+    Ok(answers)
+}
+
+impl Received {
+    pub(super) fn member_of<'a>(&self, config: &'a client::Config) -> Option<&'a DtaPins> {
+        (config.dtas.iter()).find(|dta| dta.authority == self.dta.authority)
+    }
+
+    pub(super) fn describe(&self) {
+        print_wrapped("", &name_and_address(&self.dta));
+        if self.answer.trial {
+            print_wrapped("TRIAL: ", TRIAL);
+        }
+        print_hash("sha256", &self.answer.hash().0);
+    }
+}
+
+pub(super) fn name_and_address(dta: &DtaPins) -> String {
+    format!("{} at https://{}", dta.name, dta.endpoint.public_authority)
+}
+
+/// A client's usual remedy is to edit `customer.toml`. Here that file comes from the answers.
+pub(super) fn explained(error: Error) -> Error {
+    let Some(ClientError::Dta { source, .. }) = error.downcast_ref() else {
+        return error;
+    };
+    let remedy = match **source {
+        DtaError::Connect(_) | DtaError::Timeout(_) | DtaError::Http(_) => {
+            "check that this machine reaches that D-TA at the address above, and run the same command again"
+        }
+        DtaError::Tls(_) => {
+            "have its operator run `dta doctor`. If its certificate is from a private CA, ask for a new answer, by `dta \
+             customer accept FILE --ca-file CA`"
+        }
+        DtaError::Certificate(_) => {
+            "whoever answers at that address does not have the node key that the answer pins. Compare the answer's \
+             words with its operator, and ask for a new answer if they differ"
+        }
+        DtaError::NotPinned(_)
+        | DtaError::OtherCommitment { .. }
+        | DtaError::ServerShare { .. } => {
+            "the D-TA serves another key than its answer pins; ask its operator for a new answer"
+        }
+        _ => return error,
+    };
+    error.remedy_is(remedy)
+}

@@ -1,0 +1,356 @@
+//! `dta login change`: a further D-TA, one in the place of another, or a D-TA's new address, CA or node key.
+//!
+//! It keeps no record of its own. `customer.toml` shows what is left to do, and `dta request split` resumes by itself.
+
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::{conflict, failed, usage};
+use ceremony::terminal::screens::print_wrapped;
+use ceremony::terminal::{console, print_json};
+use client::config::DtaPins;
+use client::{Client, Source, Survey, Wait, failure};
+use login_server::verifier::operator::Order;
+use login_server::verifier::{Config, Status, ask};
+use service::process::wait;
+
+use super::answers::{self, Received};
+use crate::questions::{PlaceArgs, name};
+use crate::site::{Kind, LOGIN_USERS, Site};
+use crate::steps::{self, Dta, heading};
+use crate::{backup, settings};
+
+/// What an answer says about a D-TA itself, and not about the login's keys there.
+const ADDRESS: [&str; 5] = [
+    "url",
+    "ca_file",
+    "node_key",
+    "node_key_p256",
+    "more_node_keys",
+];
+
+/// Add a D-TA to the login, replace one, or take a D-TA's new address, CA or node key.
+///
+/// New members make a group, in which any --threshold D-TAs are enough. Each member's operator runs `dta customer join`,
+/// and this command waits for them. Nobody has to enrol again. If it stops, run it again: it goes on where it was.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  dta login change north.answer\n  \
+    dta login change south.answer --remove north")]
+pub struct ChangeArgs {
+    /// The text of `dta customer accept` from each new or changed D-TA. Each may be a whole mail.
+    #[arg(value_name = "ANSWER")]
+    answers: Vec<PathBuf>,
+    /// Leave this member out; repeat for several.
+    #[arg(long, value_name = "NAME")]
+    remove: Vec<String>,
+    /// How many D-TAs are enough, at least 2. That many can impersonate your users [default: as now, or a majority].
+    #[arg(long, value_name = "NUMBER")]
+    threshold: Option<u8>,
+    /// Trust the answers, and make the change without asking.
+    #[arg(long)]
+    yes: bool,
+    /// Exit with 6 instead of waiting for operators, holders or a backup. Run it again later.
+    #[arg(long)]
+    no_wait: bool,
+    /// The login's name on this machine.
+    #[arg(long, default_value = "login", value_parser = name)]
+    name: String,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+pub(super) fn change(args: &ChangeArgs) -> Result {
+    args.place.existing(Some(&args.name), Some(Kind::Login))?;
+    let site = args.place.site(&args.name, &LOGIN_USERS)?;
+    let change = Change::new(&site, args.no_wait)?;
+    let (pinned, answers) = (change.pinned()?, answers::read(&site, &args.answers)?);
+    let (old, new): (Vec<_>, Vec<_>) =
+        (answers.iter()).partition(|one| one.member_of(&pinned).is_some());
+    let mut moved = Vec::new();
+    for one in old {
+        moved.extend(has_moved(&change.config.customer, one)?.then_some(one));
+    }
+    let leaving = change.leaving(&pinned, &args.remove, &answers)?;
+    let in_force = pinned.together.group().map(|group| group.threshold());
+    let parties = pinned
+        .together
+        .group()
+        .map_or(pinned.dtas.len(), |group| group.parties().into());
+    let parties = (parties + new.len()).saturating_sub(leaving.len());
+    let threshold = args.threshold.or(in_force).unwrap_or(majority(parties));
+    let splits = !new.is_empty()
+        || !leaving.is_empty()
+        || args.threshold.is_some_and(|it| Some(it) != in_force);
+
+    if splits || !moved.is_empty() {
+        heading(1, 4, "the D-TAs");
+        for one in &moved {
+            print_wrapped("", "This member has another address, CA or node key:");
+            one.describe();
+        }
+        for one in &new {
+            print_wrapped("", "This D-TA is new:");
+            one.describe();
+        }
+        leaving
+            .iter()
+            .for_each(|name| console::say(&format!("{name} leaves.")));
+        if splits {
+            print_wrapped(
+                "",
+                &format!(
+                    "{} At the end, all wipe the keys that they have now.",
+                    meaning(threshold)
+                ),
+            );
+        }
+        let question = match moved.is_empty() && new.is_empty() {
+            true => "Make this change?",
+            false => "Has each operator read the same words to you, and do you make this change?",
+        };
+        steps::confirm(
+            args.yes,
+            question,
+            "nothing was changed; if the words differ, ask for that answer again",
+        )?;
+    }
+    moved.iter().try_for_each(|one| change.repin(one))?;
+    if splits {
+        heading(2, 4, "the split");
+        let files = Vec::from_iter(new.iter().map(|one| &one.file));
+        change.split(&files, &leaving, threshold)?;
+    }
+    if !splits && moved.is_empty() && in_force.is_none() && args.answers.is_empty() {
+        return Err(
+            usage("there is nothing to change").remedy_is("pass the answer of a further D-TA")
+        );
+    }
+    heading(3, 4, "the login");
+    change.put_in_force()?;
+    if splits || moved.is_empty() && in_force.is_some() && !change.is_finished() {
+        heading(4, 4, "the finish");
+        change.finish()?;
+    }
+    change.announce()
+}
+
+/// The usual threshold for so many parties.
+pub(super) fn majority(parties: usize) -> u8 {
+    u8::try_from(parties / 2 + 1).unwrap_or(u8::MAX).max(2)
+}
+
+pub(super) fn meaning(threshold: u8) -> String {
+    format!(
+        "Any {threshold} of the D-TAs will be enough to serve the login, and to impersonate its users."
+    )
+}
+
+/// Whether the answer of a member says something else about it than `customer` does.
+pub(super) fn has_moved(customer: &Path, answer: &Received) -> Result<bool> {
+    let sections = settings::read(customer)?
+        .to_string()
+        .parse::<toml::Table>()
+        .map_err(failed)?;
+    let mut sections = sections["dta"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(toml::Value::as_table);
+    let Some(old) = sections
+        .find(|it| is_section_of(it.get("authority").and_then(|id| id.as_str()), &answer.dta))
+    else {
+        return Ok(true);
+    };
+    let new = answer.answer.table()?;
+    let ca_file = old.get("ca_file").and_then(|file| file.as_str());
+    let ca =
+        ca_file.map(|file| crate::certificate::read_cas(&customer.with_file_name("").join(file)));
+    let ca = ca
+        .transpose()?
+        .as_deref()
+        .map(service::certificates::pem_of);
+    let mut keys = ADDRESS.into_iter().filter(|key| *key != "ca_file");
+    Ok(ca != answer.answer.ca || keys.any(|key| old.get(key) != new.get(key)))
+}
+
+fn is_section_of(authority: Option<&str>, dta: &DtaPins) -> bool {
+    authority.is_some_and(|id| id.eq_ignore_ascii_case(&dta.authority.to_string()))
+}
+
+/// The steps of a change, which `dta login start` takes too.
+pub(super) struct Change<'a> {
+    site: &'a Site,
+    config: Config,
+    no_wait: bool,
+}
+
+impl<'a> Change<'a> {
+    pub(super) fn new(site: &'a Site, no_wait: bool) -> Result<Self> {
+        let config = Config::read(&site.etc("verifier.toml"))?;
+        ask::<Status>(&config, &Order::Status)?;
+        Ok(Self {
+            site,
+            config,
+            no_wait,
+        })
+    }
+
+    pub(super) fn pinned(&self) -> Result<client::Config> {
+        client::Config::load(&self.config.customer).map_err(failure::config)
+    }
+
+    /// Those of `names` that are still members. An earlier run may have removed one, and given its name to a new member.
+    fn leaving(
+        &self,
+        pinned: &client::Config,
+        names: &[String],
+        answers: &[Received],
+    ) -> Result<Vec<String>> {
+        let before = client::Config::load(&self.config.customer.with_added_extension("old"));
+        let named = |config: &client::Config, name: &str| {
+            (config.dtas.iter())
+                .find(|dta| dta.name == name)
+                .map(|dta| dta.authority)
+        };
+        let mut leaving = Vec::new();
+        for name in names {
+            let was = before.as_ref().ok().and_then(|before| named(before, name));
+            let is_answered = |id| answers.iter().any(|one| one.dta.authority == id);
+            match named(pinned, name) {
+                Some(id) if !is_answered(id) => leaving.push(name.clone()),
+                now if was.is_some() && was != now => {}
+                _ => {
+                    let all = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
+                    return Err(
+                        usage(format!("--remove: {name:?} is no member that can leave")).remedy_is(
+                            format!(
+                                "the members are {}; pass no answer of the one that leaves",
+                                all.join(", ")
+                            ),
+                        ),
+                    );
+                }
+            }
+        }
+        Ok(leaving)
+    }
+
+    /// Takes what the answer says about its D-TA, once that D-TA has answered so.
+    fn repin(&self, received: &Received) -> Result {
+        let (file, directory) = (
+            &self.config.customer,
+            self.config.customer.with_file_name(""),
+        );
+        let new = settings::document(&received.answer.section(&directory, &[])?.to_string())?;
+        let mut document = settings::read(file)?;
+        let sections = document["dta"]
+            .as_array_of_tables_mut()
+            .into_iter()
+            .flat_map(|all| all.iter_mut());
+        let mut sections = sections.filter(|it| {
+            is_section_of(
+                it.get("authority").and_then(|id| id.as_str()),
+                &received.dta,
+            )
+        });
+        let section = sections
+            .next()
+            .ok_or_else(|| failed(format!("{} has no [[dta]] table for it", file.display())))?;
+        for key in ADDRESS {
+            match new.get(key) {
+                Some(value) => section[key] = value.clone(),
+                None => drop(section.remove(key)),
+            }
+        }
+        drop(sections);
+        let text = document.to_string();
+        let mut trial = client::Config::parse(&text, &directory).map_err(failure::config)?;
+        let name = received
+            .member_of(&trial)
+            .map(|dta| dta.name.clone())
+            .unwrap_or_default();
+        // Whether its log is still the old one is another question, for `dta login accept-log`.
+        let scratch = tempfile::tempdir().map_err(failed)?;
+        trial.seen_dir = scratch.path().to_owned();
+        let client = Client::new(trial).map_err(failure::client)?;
+        let survey = wait(client.survey(Source::One(&name), &[], Wait::No))?;
+        survey
+            .and_then(Survey::answered)
+            .map_err(|error| answers::explained(failure::client(error)))?;
+        Ok(base::files::replace_like(file, text.as_bytes(), file)?)
+    }
+
+    fn split_command(&self, words: &str) -> Result<Dta> {
+        let split = Dta::new(words)?.with("--config", [&self.config.customer]);
+        Ok(if self.no_wait {
+            split.arg("--no-wait")
+        } else {
+            split
+        })
+    }
+
+    pub(super) fn split(&self, added: &[&PathBuf], leaving: &[String], threshold: u8) -> Result {
+        let before = std::fs::read(&self.config.customer).ok();
+        let split = || {
+            self.split_command("request split")?
+                .with("--threshold", [threshold.to_string()])
+                .with("--add", added)
+                .with("--remove", leaving)
+                .with("--server-share", [&self.config.server_share])
+                .run(self.site)
+        };
+        split()?;
+        // The first run has only completed the record of a split that was killed at its very end.
+        match std::fs::read(&self.config.customer).ok() == before {
+            true => split(),
+            false => Ok(()),
+        }
+    }
+
+    /// An earlier backup pins keys that the finish wipes.
+    pub(super) fn put_in_force(&self) -> Result {
+        ask::<()>(&self.config, &Order::Reload)?;
+        console::say("The verifier has reloaded its configuration.");
+        backup::make(self.site, Kind::Login)?;
+        let status: Status = ask(&self.config, &Order::Status)?;
+        if status.cluster.is_some_and(|cluster| !cluster.agrees()) {
+            return Err(conflict("other machines of this login still have the old configuration").remedy_is(format!(
+                "copy {} and the ca-*.pem files beside it to each, reload their verifiers, and run the same command again",
+                self.config.customer.display()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether the record of the last split says so.
+    pub(super) fn is_finished(&self) -> bool {
+        let record = std::fs::read(self.config.customer.with_added_extension("split"));
+        let record = serde_json::from_slice::<serde_json::Value>(&record.unwrap_or_default());
+        record.is_ok_and(|record| record["is_finished"] == true)
+    }
+
+    /// It asks nothing: the old keys were in use until the reload, and the operator has agreed to their end.
+    pub(super) fn finish(&self) -> Result {
+        self.split_command("request split --finish")?
+            .without_questions()
+            .run(self.site)
+    }
+
+    fn announce(&self) -> Result {
+        let pinned = self.pinned()?;
+        let names = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
+        let threshold = pinned.together.group().map(|group| group.threshold());
+        if self.site.is_quiet {
+            return print_json(&serde_json::json!({ "dtas": names, "threshold": threshold }));
+        }
+        let needed = threshold.map_or("all".to_owned(), |threshold| format!("any {threshold}"));
+        print_wrapped(
+            "",
+            &format!(
+                "\nThe login's D-TAs are {}, and it needs {needed} of them.",
+                names.join(", ")
+            ),
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,65 @@
+//! `dta customer join --wait`: after the join, waits for this D-TA's part, and backs it up.
+
+use std::time::Duration;
+
+use base::Result;
+use base::error::{conflict, usage};
+use ceremony::join::{JoinArgs, run_join};
+use ceremony::terminal::console;
+use control::operator::{CustomerReport, MasterKeyState, Op, SplitReport};
+
+use crate::backup;
+use crate::site::{Kind, Site};
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+pub struct WaitingJoinArgs {
+    #[command(flatten)]
+    join: JoinArgs,
+    /// Then wait until this D-TA has its part, and make the backup without which the split cannot finish.
+    #[arg(long, conflicts_with_all = ["request", "show", "abort"])]
+    wait: bool,
+}
+
+pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
+    if !wait {
+        return run_join(join);
+    }
+    let (socket, name) = (&join.socket, || join.name.clone());
+    let site = Site::behind(&socket.socket).ok_or_else(|| {
+        usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out").remedy_is(
+            "leave it out, and run `dta backup --out FILE` once the customer has its new file",
+        )
+    })?;
+    let has_a_new_part = || -> Result<bool> {
+        let customer: CustomerReport = socket.call(Op::CustomerShow { name: name() })?;
+        let mut served = customer
+            .keys
+            .iter()
+            .filter(|key| key.state != MasterKeyState::Retired);
+        Ok(served.any(|key| key.part.is_some_and(|part| part.finished_at.is_none())))
+    };
+    let split = || socket.call::<SplitReport>(Op::SplitGet { name: name() });
+    // The part may have come after an earlier run was stopped.
+    if split()? != SplitReport::default() || !has_a_new_part()? {
+        run_join(join)?;
+        console::say(
+            "Waiting for the other members. If you stop this, run the same command again.",
+        );
+    }
+    while let Some(joined) = split()?.joined {
+        if joined.must_deal && joined.consent.is_none() {
+            return Err(
+                conflict("the holders' session has ended").remedy_is("run the same command again")
+            );
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    if !has_a_new_part()? {
+        return Err(conflict("the split has ended without a part for this D-TA")
+            .remedy_is("ask the customer what has happened"));
+    }
+    console::say("This D-TA has its part.");
+    backup::make(&site, Kind::Dta).map(drop)
+}

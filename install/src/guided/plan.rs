@@ -1,0 +1,290 @@
+//! The people of a founding: who unlocks, who can recover, and who approves.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::{conflict, usage};
+use base::files::{self, Privacy};
+use ceremony::cli::plan_file::{PlanFile, read_approvals, read_people};
+use ceremony::keys::public_path;
+use ceremony::terminal::screens::print_wrapped;
+use ceremony::terminal::{Needed, console};
+use control::holder::HolderName;
+use control::plan::{Plan, SetPlan};
+
+use crate::questions::ask;
+use crate::site::Site;
+use crate::steps::{self, Dta};
+
+const HOLDERS: Needed = Needed {
+    what: "the holders",
+    instead: "pass --holder-pub for each, or --plan",
+};
+const QUORUM: Needed = Needed {
+    what: "the number of holders who are needed",
+    instead: "pass --m, and --domain-m for a domain set",
+};
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+pub(super) struct PeopleArgs {
+    /// The public file that a holder has made with `dta holder new`; repeat for each holder.
+    #[arg(long = "holder-pub", value_name = "FILE")]
+    holders: Vec<PathBuf>,
+    /// Make this holder's key in the current directory, as for a trial; repeat for several.
+    #[arg(long = "new-holder", value_name = "NAME")]
+    pub(super) new_holders: Vec<HolderName>,
+    /// How many holders are needed to unlock.
+    #[arg(long)]
+    m: Option<u8>,
+    /// The public file of a domain holder, who helps to recover the D-TA if its HSM is lost; repeat for each.
+    #[arg(long = "domain-pub", value_name = "FILE")]
+    domain: Vec<PathBuf>,
+    /// How many domain holders are needed for that.
+    #[arg(long, value_name = "M", requires = "domain")]
+    domain_m: Option<u8>,
+    /// The public file of an approver, who signs the plan before it is carried out; repeat for each, at least twice.
+    #[arg(long = "approver-pub", value_name = "FILE")]
+    approvers: Vec<PathBuf>,
+    /// For a plan with approvers: an approval, or a directory of them; repeat for several [default: this directory].
+    #[arg(long = "approval", value_name = "FILE|DIR")]
+    approvals: Vec<PathBuf>,
+}
+
+pub(super) struct Planning<'a> {
+    pub(super) site: &'a Site,
+    pub(super) args: &'a PeopleArgs,
+    pub(super) file: &'a Path,
+    /// For each of the new holders, unless they type it.
+    pub(super) passphrases: &'a [PathBuf],
+    /// Whether the operator has asked not to be asked.
+    pub(super) yes: bool,
+}
+
+impl Planning<'_> {
+    /// Writes the plan unless it exists, shows it, and asks whether to carry it out. Returns its approvals.
+    pub(super) fn agree(&self) -> Result<Vec<PathBuf>> {
+        let (shown, name) = (self.file.display(), &self.site.name);
+        match self.file.exists() {
+            true => drop(self.expect_flags_in_plan(
+                "remove it, or leave out the flags that name people to carry it out",
+            )?),
+            false => files::create(self.file, &self.draft()?, Privacy::Public)?,
+        }
+        let text = fs::read(self.file).ok();
+        Dta::new("ceremony check")?.arg(self.file).run(self.site)?;
+        let approvals = self.approvals()?;
+        print_wrapped(
+            "",
+            &format!(
+                "Each holder now checks that the signing key under their name is their own. For an admin set, say no, and \
+                 write {shown} anew with `dta ceremony plan`."
+            ),
+        );
+        let otherwise = format!(
+            "`dta found {name}` asks again; for another plan, edit or remove {shown} first"
+        );
+        steps::confirm(self.yes, "Found the D-TA by this plan?", &otherwise)?;
+        // The ceremony reads the file again, and the question may have been open for long.
+        if fs::read(self.file).ok() != text {
+            return Err(
+                conflict(format!("{shown} has changed since it was shown")).remedy_is(format!(
+                    "run `dta found {name}`, which shows it as it is now"
+                )),
+            );
+        }
+        Ok(approvals)
+    }
+
+    /// Refuses flags that the plan does not bear out. Returns the plan.
+    pub(super) fn expect_flags_in_plan(&self, remedy: &str) -> Result<Plan> {
+        let (plan, args) = (PlanFile::read(self.file)?.plan(false)?, self.args);
+        let made = args
+            .new_holders
+            .iter()
+            .map(|name| public_path(Path::new(""), name));
+        let holders = Vec::from_iter(args.holders.iter().cloned().chain(made));
+        let keys_of = |set: Option<&SetPlan>| {
+            Vec::from_iter(
+                set.into_iter()
+                    .flat_map(|set| &set.holders)
+                    .map(|it| it.sign_key),
+            )
+        };
+        let approvers = plan
+            .approval
+            .iter()
+            .flat_map(|approval| &approval.approvers);
+        let are = |files: &[PathBuf], planned: Vec<_>| {
+            let given =
+                read_people(files).map(|all| Vec::from_iter(all.iter().map(|it| it.sign_key)));
+            files.is_empty() || given.is_ok_and(|given| given == planned)
+        };
+        let is_m = |given: Option<u8>, set: Option<&SetPlan>| {
+            given.is_none_or(|m| set.is_some_and(|set| set.threshold.m() == m))
+        };
+        let (unlock, domain) = (Some(&plan.unlock), plan.domain.as_ref());
+        let flags = [
+            (
+                "--holder-pub or --new-holder",
+                are(&holders, keys_of(unlock)),
+            ),
+            ("--m", is_m(args.m, unlock)),
+            ("--domain-pub", are(&args.domain, keys_of(domain))),
+            ("--domain-m", is_m(args.domain_m, domain)),
+            (
+                "--approver-pub",
+                are(&args.approvers, approvers.map(|it| it.sign_key).collect()),
+            ),
+            (
+                "--approval",
+                args.approvals.is_empty() || plan.approval.is_some(),
+            ),
+        ];
+        match flags.into_iter().find(|(_, is_in_plan)| !is_in_plan) {
+            Some((flag, _)) => Err(conflict(format!(
+                "{} holds another plan than {flag} asks for",
+                self.file.display()
+            ))
+            .remedy_is(remedy)),
+            None => Ok(plan),
+        }
+    }
+
+    /// Refuses to go on until enough approvers have signed.
+    fn approvals(&self) -> Result<Vec<PathBuf>> {
+        let mut given = self.args.approvals.clone();
+        if PlanFile::read(self.file)?.plan(false)?.approval.is_none() {
+            return match given.is_empty() {
+                true => Ok(given),
+                false => Err(usage(
+                    "the plan names no approvers, so --approval cannot take effect",
+                )),
+            };
+        }
+        if given.is_empty() {
+            given.push(".".into());
+        }
+        let shown = self.file.display();
+        let plan = PlanFile::approved(self.file, &given)?.plan(false)?;
+        read_approvals(&given, &plan).map_err(|error| {
+            error.remedy_is(format!(
+                "send {shown} to the approvers, who each run `dta ceremony approve {shown} --holder-key FILE`. Put their \
+                 .approval files into this directory, and run the same command again"
+            ))
+        })?;
+        Ok(given)
+    }
+
+    fn draft(&self) -> Result<Vec<u8>> {
+        let args = self.args;
+        let (mut holders, mut passphrases) = (args.holders.clone(), self.passphrases.iter());
+        for name in &args.new_holders {
+            holders.push(self.new_holder(name, passphrases.next())?);
+        }
+        if holders.is_empty() {
+            HOLDERS.check()?;
+            print_wrapped(
+                "",
+                "Each holder makes a key on their own machine, with `dta holder new NAME`, and sends you \
+                 NAME.holder.pub. For a trial, type a name in place of a file.",
+            );
+            holders = self.ask_for("holder", 1, false)?;
+        }
+        let m = threshold(args.m, holders.len(), "holders must come to unlock it")?;
+        let offers = !self.yes && console::can_ask();
+        let (mut domain, mut approvers) = (args.domain.clone(), args.approvers.clone());
+        if offers && domain.is_empty() {
+            print_wrapped(
+                "",
+                "A domain set is a second group of holders. Without one, the D-TA is lost for good when its HSM breaks.",
+            );
+            domain = self.ask_for("domain holder", 1, true)?;
+        }
+        let domain_m = (!domain.is_empty()).then(|| {
+            threshold(
+                args.domain_m,
+                domain.len(),
+                "domain holders must come to recover it",
+            )
+        });
+        let domain_m = domain_m.transpose()?;
+        if offers && approvers.is_empty() {
+            print_wrapped(
+                "",
+                "Approvers sign the plan beforehand. Without two or more, everybody must trust you to have named the right holders.",
+            );
+            approvers = self.ask_for("approver", 2, true)?;
+        }
+        Dta::new("ceremony plan")?
+            .with("--authority", [&self.site.name])
+            .with("--m", [m])
+            .with("--holder-pub", holders)
+            .with("--domain-m", domain_m)
+            .with("--domain-pub", domain)
+            .with("--approver-pub", approvers)
+            .with("--hsm-config", [self.site.etc("hsm.toml")])
+            .output()
+    }
+
+    /// Asks for the public files of `fewest` people or more.
+    fn ask_for(&self, who: &str, fewest: usize, is_optional: bool) -> Result<Vec<PathBuf>> {
+        let mut people = Vec::new();
+        loop {
+            let end = match people.len() {
+                0 if is_optional => " (Enter: none)",
+                count if count >= fewest => " (Enter: no more)",
+                _ => "",
+            };
+            let prompt = format!("public file of {who} {}{end}: ", people.len() + 1);
+            let typed = console::ask_path(&prompt, HOLDERS)?;
+            match typed.parse::<HolderName>() {
+                _ if typed.is_empty() && !end.is_empty() => return Ok(people),
+                _ if typed.is_empty() => {}
+                Ok(name) if !typed.contains('.') && !Path::new(&typed).is_file() => {
+                    let public = public_path(Path::new(""), &name);
+                    let question = match public.exists() {
+                        true => format!("{} exists already. Use that key?", public.display()),
+                        false => format!("Make a key for {name} on this machine?"),
+                    };
+                    if console::ask_yes(&question)? {
+                        people.push(self.new_holder(&name, None)?);
+                    }
+                }
+                _ => match read_people(&[PathBuf::from(&typed)]) {
+                    Ok(_) => people.push(typed.into()),
+                    Err(error) => console::complain(&base::error::causes(&error), error.remedy()),
+                },
+            }
+        }
+    }
+
+    /// Returns the public file. An earlier run may have made it.
+    fn new_holder(&self, name: &HolderName, passphrase: Option<&PathBuf>) -> Result<PathBuf> {
+        let public = public_path(Path::new(""), name);
+        if public.exists() {
+            let note = format!("{name} keeps the key in {}.", public.display());
+            print_wrapped("note: ", &note);
+        } else {
+            let new = Dta::new("holder new")?.arg(name.as_str());
+            new.with("--passphrase-file", passphrase).run(self.site)?;
+        }
+        Ok(public)
+    }
+}
+
+/// How many of `n` people are needed. `what` ends the question.
+fn threshold(given: Option<u8>, n: usize, what: &str) -> Result<String> {
+    let most = n / 2 + 1;
+    let m = ask(
+        given.map(usize::from).or((n == 1).then_some(1)),
+        &format!("how many of the {n} {what} [{most}]: "),
+        QUORUM,
+        |text| match text.parse() {
+            _ if text.is_empty() => Ok(most),
+            Ok(m) if (1..=n).contains(&m) => Ok(m),
+            _ => Err(format!("expected a number from 1 to {n}")),
+        },
+    );
+    m.map(|m| m.to_string())
+}

@@ -1,0 +1,183 @@
+//! `dta login request`: makes the login's signing key, and the text for the operators of its D-TAs.
+
+use std::path::PathBuf;
+
+use base::Result;
+use base::error::{conflict, failed, usage};
+use base::files::{self, Privacy};
+use ceremony::terminal::screens::{print_hash, print_wrapped};
+use ceremony::terminal::{console, print_json};
+use login::settings::Origin;
+use login_server::verifier::Config;
+use quorum::Version1;
+use state::{CustomerId, PermitWindow};
+use wire::keys::{Algorithm, SigningKey};
+
+use super::hand_out;
+use crate::questions::{PlaceArgs, name};
+use crate::registration::Request;
+use crate::site::{LOGIN_USERS, Site, VERIFIER};
+use crate::steps;
+use client::failure;
+
+const USUAL_DAYS: u32 = 3;
+/// Where the request stays for `dta login start`, beside the key.
+pub(super) const REQUEST_FILE: &str = "request.txt";
+
+/// Make a login's signing key, and print the text that asks D-TAs to serve it.
+///
+/// Send the text to the operator of each D-TA. It holds no secret. Run again, the command prints the same text.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta login request https://login.example > login.request")]
+pub struct RequestArgs {
+    /// The address at which people and applications will reach the login. It can never change. A login that is set up
+    /// knows it.
+    #[arg(value_name = "URL")]
+    issuer: Option<Origin>,
+    /// The login's name at the D-TAs [default: its host name, with hyphens for dots].
+    #[arg(long, value_name = "NAME")]
+    customer: Option<CustomerId>,
+    /// For how many days the login may fetch permits, today included. Three days cover any one-day outage of a D-TA
+    /// [default: 3].
+    #[arg(long, value_name = "DAYS")]
+    permit_days: Option<u32>,
+    /// Write the request to this file, and not to standard output.
+    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    out: Option<PathBuf>,
+    /// The login's name on this machine.
+    #[arg(long, default_value = "login", value_parser = name)]
+    name: String,
+    #[command(flatten)]
+    place: PlaceArgs,
+}
+
+pub(super) fn request(args: &RequestArgs) -> Result {
+    console::stand_aside();
+    let site = args.place.site(&args.name, &LOGIN_USERS)?;
+    if site.etc("authority.toml").exists() {
+        return Err(
+            conflict(format!("a D-TA on this machine is called {}", site.name))
+                .remedy_is("give the login another --name"),
+        );
+    }
+    let (file, is_set_up) = (site.etc(REQUEST_FILE), site.etc("verifier.toml").exists());
+    let earlier = match (file.exists(), is_set_up) {
+        (true, _) => Some(steps::read(&file, Request::from_armour)?),
+        (false, true) => Some(of_set_up(&site, args)?),
+        (false, false) => None,
+    };
+    let issuer = (args.issuer.clone()).or(earlier.as_ref().map(|it| it.issuer.clone()));
+    let issuer = issuer.ok_or_else(|| {
+        usage("the login's address is missing").remedy_is("name it, as in https://login.example")
+    })?;
+    let customer = match (&args.customer, &earlier) {
+        (Some(customer), _) => customer.clone(),
+        (None, Some(earlier)) => earlier.customer.clone(),
+        (None, None) => usual_name(&issuer)?,
+    };
+    if customer.as_str().ends_with(mpin::pass::CUSTOMER_SUFFIX) {
+        return Err(usage(format!("the name {customer} is kept for machines"))
+            .remedy_is("choose another with --customer"));
+    }
+    let days = (args.permit_days).or(earlier.as_ref().map(|it| it.permit_window_days.days()));
+    let request = Request {
+        v: Version1,
+        customer,
+        issuer,
+        permit_window_days: PermitWindow::new(days.unwrap_or(USUAL_DAYS)).map_err(usage)?,
+        key: match is_set_up {
+            true => key_in_use(&pins(&site)?)?,
+            false => signing_key(&site)?.verifying_key().to_pem(),
+        },
+    };
+    // A login that is set up may have replaced its signing key since.
+    let earlier = earlier.map(|earlier| match is_set_up {
+        true => Request {
+            key: request.key.clone(),
+            ..earlier
+        },
+        false => earlier,
+    });
+    if let Some(earlier) = earlier.filter(|earlier| *earlier != request) {
+        let (issuer, customer) = (earlier.issuer.as_str(), &earlier.customer);
+        let days = earlier.permit_window_days.days();
+        let what = format!(
+            "this login has made another request, for {issuer} as {customer}, with --permit-days {days}"
+        );
+        return Err(conflict(what).remedy_is(match is_set_up {
+            true => "for a second login on this machine, pass another --name".to_owned(),
+            false => format!("to give that one up, remove {}", file.display()),
+        }));
+    }
+    files::replace(&file, request.to_armour().as_bytes(), Privacy::Public)?;
+    if args.place.json {
+        let (text, hash) = (request.to_armour(), request.hash());
+        return print_json(&serde_json::json!({ "request": text, "sha256": hash }));
+    }
+    hand_out(&request.to_armour(), args.out.as_deref())?;
+    print_wrapped(
+        "",
+        "Send this request to the operator of each D-TA, and read its words to them on the phone:",
+    );
+    print_hash("sha256", &request.hash().0);
+    let next = if is_set_up { "change" } else { "start" };
+    print_wrapped(
+        "Next: ",
+        &format!(
+            "each operator runs `dta customer accept FILE`. Pass their answers to `dta login {next}`."
+        ),
+    );
+    Ok(())
+}
+
+fn usual_name(issuer: &Origin) -> Result<CustomerId> {
+    let name = issuer.host().replace('.', "-").parse();
+    name.map_err(|error| usage(error).remedy_is("choose one with --customer"))
+}
+
+/// The request that a login would have made, which `dta setup` has set up without one.
+fn of_set_up(site: &Site, args: &RequestArgs) -> Result<Request> {
+    let (issuer, pins) = (
+        Config::read(&site.etc("verifier.toml"))?.issuer,
+        pins(site)?,
+    );
+    let pinned = pins
+        .dtas
+        .iter()
+        .find_map(|dta| dta.customer.as_ref()?.parse().ok());
+    Ok(Request {
+        v: Version1,
+        customer: args
+            .customer
+            .clone()
+            .or(pinned)
+            .map_or_else(|| usual_name(&issuer), Ok)?,
+        issuer,
+        key: key_in_use(&pins)?,
+        permit_window_days: PermitWindow::new(args.permit_days.unwrap_or(USUAL_DAYS))
+            .map_err(usage)?,
+    })
+}
+
+fn pins(site: &Site) -> Result<client::Config> {
+    let config = Config::read(&site.etc("verifier.toml"))?;
+    client::Config::load(&config.customer).map_err(failure::config)
+}
+
+fn key_in_use(pins: &client::Config) -> Result<String> {
+    let key = pins
+        .key
+        .as_ref()
+        .ok_or_else(|| failed("customer.toml names no `key_file`"))?;
+    Ok(key.verifying_key().to_pem())
+}
+
+/// An earlier run may have made it.
+fn signing_key(site: &Site) -> Result<SigningKey> {
+    let directory = site.place("etc/dta");
+    std::fs::create_dir_all(&directory)
+        .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
+    let new = SigningKey::generate(Algorithm::Ed25519).and_then(|key| key.to_pem());
+    site.secret("customer.key", new.map_err(failed)?.as_bytes(), VERIFIER)?;
+    client::config::read_signing_key(&site.etc("customer.key")).map_err(failure::config)
+}

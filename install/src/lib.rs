@@ -1,0 +1,32 @@
+//! The life of a D-TA or a login on its machine: set-up, doctor, certificates, the backup folder, and the restore.
+//!
+//! `site` knows where everything lies, and `steps` runs other commands of the program for the guided ones.
+#![forbid(unsafe_code)]
+#![allow(clippy::print_stdout)]
+
+pub mod backup;
+mod certificate;
+mod doctor;
+mod guided;
+mod new_log;
+mod ping;
+mod questions;
+pub mod registration;
+mod restore;
+mod settings;
+mod setup;
+mod site;
+mod steps;
+mod units;
+mod unlock;
+
+pub use certificate::{CertificateCommand, run_certificate};
+pub use doctor::{DoctorArgs, doctor};
+pub use guided::{
+    AcceptArgs, FoundArgs, LoginCommand, WaitingJoinArgs, accept, found, join, run_login,
+};
+pub use new_log::{CustomerLogArgs, accept_log};
+pub use ping::{PingArgs, ping};
+pub use questions::SetupArgs;
+pub use restore::{RestoreArgs, restore};
+pub use setup::setup;

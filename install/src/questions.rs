@@ -1,0 +1,588 @@
+//! Collects the inputs of a setup from flags or prompts. Nothing is written until all are known.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+use base::error::{conflict, failed, usage};
+use base::{Result, files};
+use ceremony::cli::SERVICE_USER;
+use ceremony::terminal::{Needed, console};
+use login::settings::Origin;
+use service::config::PublicAuthority;
+use zeroize::Zeroizing;
+
+use crate::certificate::{Handed, Listener, Renewal, Source, brought, is_trusted};
+use crate::settings::expect_copy;
+use crate::site::{Kind, Site, entries};
+
+/// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
+///
+/// It prompts for anything that the flags do not set, overwrites nothing, and finishes by running `dta doctor`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta setup east --public-authority localhost:8443 --softhsm --self-signed\n  \
+    dta setup login --issuer https://login.example --customer customer.toml --self-signed\n  \
+    dta setup login --join copy-of-the-first --self-signed",
+    group = clap::ArgGroup::new("login").conflicts_with_all(["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"]),
+    mut_arg("database", |flag| flag.requires("issuer")),
+    mut_arg("balancers", |flag| flag.requires("login")),
+    mut_arg("behind_proxy", |flag| flag.requires("login"))
+)]
+pub struct SetupArgs {
+    /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
+    #[arg(value_parser = name)]
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) dta: DtaArgs,
+    /// Set up a login service at this address, instead of a D-TA.
+    #[arg(long, value_name = "URL", requires = "customer", group = "login")]
+    pub(crate) issuer: Option<Origin>,
+    /// Its customer.toml, which names the D-TAs. It is copied, with its key.
+    #[arg(long, value_name = "FILE", requires = "issuer")]
+    pub(crate) customer: Option<PathBuf>,
+    /// Add this machine to a login service on PostgreSQL. DIR is a copy of /etc/dta/NAME from one of its machines.
+    #[arg(long, value_name = "DIR", group = "login", conflicts_with_all = ["customer", "database"])]
+    pub(crate) join: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) login: LoginArgs,
+    #[command(flatten)]
+    pub(crate) listener: ListenArgs,
+    #[command(flatten)]
+    pub(crate) place: PlaceArgs,
+}
+
+/// What only a D-TA needs.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DtaArgs {
+    /// HOST or HOST:PORT, as customers write it in their URL.
+    #[arg(long, value_name = "HOST", value_parser = public_authority)]
+    pub(crate) public_authority: Option<PublicAuthority>,
+    /// Create a SoftHSM2 token. For trials only: its keys are stored on this disk.
+    #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file"])]
+    softhsm: bool,
+    /// The PKCS#11 library of your HSM.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    module: Option<PathBuf>,
+    /// The label of its token, which must already be initialised.
+    #[arg(long, value_name = "LABEL", value_parser = label)]
+    token_label: Option<String>,
+    /// A file of mode 0600 with the token's user PIN. It is copied.
+    #[arg(long, value_name = "FILE")]
+    pin_file: Option<PathBuf>,
+    /// A dedicated directory on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
+    #[arg(long, value_name = "DIR", value_parser = plain_path)]
+    pub(crate) anchor_dir: Option<PathBuf>,
+}
+
+/// What only a login needs.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LoginArgs {
+    /// Keep its data in PostgreSQL, so that more machines can join: `postgres://USER@HOST[,HOST]/DATABASE`.
+    #[arg(long, value_name = "URL")]
+    pub(crate) database: Option<String>,
+    /// A file of mode 0600 with the database's password. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
+    pub(crate) database_password_file: Option<PathBuf>,
+    /// The certificate of the database's private CA. It is copied.
+    #[arg(long, value_name = "FILE", requires = "database", value_parser = existing)]
+    pub(crate) database_ca_file: Option<PathBuf>,
+    /// The address or network of a load balancer whose X-Forwarded-For the portal believes; repeat for several.
+    #[arg(long = "balancer", value_name = "ADDRESS")]
+    pub(crate) balancers: Vec<wire::address::IpRange>,
+    /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
+    #[arg(long, requires = "listen", conflicts_with_all = ["self_signed", "tls_cert"])]
+    pub(crate) behind_proxy: bool,
+}
+
+/// The public listener: a D-TA's proxy, or a login's portal.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListenArgs {
+    /// Where the service listens. By default it uses the public port, on all addresses unless the host is localhost.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    pub(crate) listen: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(crate) certificate: CertificateArgs,
+    /// A guided command copies a certificate that its service cannot read, and refuses an address that is in use. `dta
+    /// setup` leaves both to the operator, since it may be repeated while the service runs.
+    #[arg(skip)]
+    pub(crate) is_guided: bool,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CertificateArgs {
+    /// Create a certificate from a new private CA, which customers put in `ca_file`.
+    #[arg(long, conflicts_with_all = ["tls_cert", "tls_key", "ca_file"])]
+    self_signed: bool,
+    /// The certificate with its chain, in any order.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    tls_cert: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// The certificate of its CA, if that is a private one. It is kept for customers, the console and the doctor.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(crate) ca_file: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct PlaceArgs {
+    /// Put everything under this directory, owned by you. Does not need root.
+    #[arg(long, value_name = "DIR", default_value = "/", value_parser = plain_path)]
+    pub(crate) root: PathBuf,
+    /// Print one JSON object.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+pub(crate) struct Answers {
+    pub(crate) public_authority: PublicAuthority,
+    pub(crate) listen: SocketAddr,
+    pub(crate) module: PathBuf,
+    pub(crate) token_label: String,
+    /// `None` if setup creates a SoftHSM2 token.
+    pub(crate) pin: Option<Zeroizing<Vec<u8>>>,
+    /// The chain and key, or `None` if setup creates them.
+    pub(crate) certificate: Option<[Handed; 2]>,
+}
+
+const HOST: Needed = Needed {
+    what: "the public name",
+    instead: "pass --public-authority",
+};
+const HSM: Needed = Needed {
+    what: "an HSM",
+    instead: "pass --softhsm, or --module, --token-label and --pin-file",
+};
+const PIN: Needed = Needed {
+    what: "the token's PIN",
+    instead: "pass --pin-file",
+};
+const CERTIFICATE: Needed = Needed {
+    what: "a certificate",
+    instead: "pass --self-signed, or --tls-cert and --tls-key",
+};
+
+impl PlaceArgs {
+    /// The site with this name, or else the only one. If it is to be of one `kind`, no other counts.
+    pub(crate) fn existing(&self, name: Option<&str>, kind: Option<Kind>) -> Result<(Site, Kind)> {
+        let named = |directory: &PathBuf| {
+            let site = Site::at(directory.file_name()?.to_str()?, &self.root, self.json);
+            let own = site
+                .kind()
+                .filter(|own| kind.is_none_or(|kind| kind == *own))?;
+            Some((site, own))
+        };
+        let mut all = Vec::from_iter(entries(&self.root.join("etc/dta")).iter().filter_map(named));
+        let names = Vec::from_iter(all.iter().map(|(site, _)| site.name.as_str())).join(", ");
+        all.retain(|(site, _)| name.is_none_or(|name| name == site.name));
+        let what = if kind == Some(Kind::Login) {
+            "login"
+        } else {
+            "D-TA or login"
+        };
+        match (all.pop(), name) {
+            (Some(only), _) if all.is_empty() => {
+                // The services must be able to reach their files, regardless of root's umask.
+                rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+                Ok(only)
+            }
+            _ if names.is_empty() => Err(usage(format!("no {what} is set up on this machine"))),
+            (_, Some(name)) => Err(usage(format!("no {what} here is called {name}"))
+                .remedy_is(format!("name one of: {names}"))),
+            _ => {
+                Err(usage("this machine has several sites")
+                    .remedy_is(format!("name one of: {names}")))
+            }
+        }
+    }
+
+    pub(crate) fn site(&self, name: &str, users: &[&str]) -> Result<Site> {
+        Site::new(name, &self.root, self.json, users)
+    }
+}
+
+impl DtaArgs {
+    /// For a machine that is set up: applies each flag that can still take effect, and refuses any other that differs.
+    pub(crate) fn apply(&self, site: &Site, is_founded: bool) -> Result {
+        let shown = |path: &Option<PathBuf>| path.as_ref().map(|it| it.display().to_string());
+        site.expect_setting(
+            "--anchor-dir",
+            shown(&self.anchor_dir),
+            ("authority", "anchor_dir"),
+        )?;
+        let has_own_token = site.etc("softhsm2.conf").exists();
+        if self.softhsm && !has_own_token {
+            return Err(conflict(
+                "--softhsm cannot take effect any more: this D-TA is set up with an HSM",
+            )
+            .remedy_is("leave the flag out"));
+        }
+        let token = [
+            ("--module", "module", shown(&self.module)),
+            ("--token-label", "token_label", self.token_label.clone()),
+        ];
+        if is_founded || has_own_token {
+            for (flag, key, given) in token {
+                site.expect_setting(flag, given, ("hsm", key))?;
+            }
+            return expect_copy("--pin-file", self.pin_file.as_deref(), &site.etc("pin"));
+        }
+        let given = token.into_iter().filter(|(.., given)| given.is_some());
+        site.change(
+            "hsm",
+            &Vec::from_iter(given.map(|(_, key, given)| (key, given))),
+        )?;
+        match &self.pin_file {
+            Some(file) => site.put(
+                &site.etc("pin"),
+                &read_pin(Some(file))?,
+                (SERVICE_USER, None),
+                0o600,
+            ),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn answers(&self, site: &Site, listener: &ListenArgs) -> Result<Answers> {
+        let public_authority = ask(
+            self.public_authority.clone(),
+            "host name that customers call, with :PORT unless 443: ",
+            HOST,
+            public_authority,
+        )?;
+        let module = match self.token_label.is_some() || self.pin_file.is_some() {
+            true => Some(ask(
+                self.module.clone(),
+                "PKCS#11 library of the HSM: ",
+                HSM,
+                existing,
+            )?),
+            false => optional(
+                self.softhsm,
+                &self.module,
+                "PKCS#11 library of the HSM (Enter: a SoftHSM2 token for a trial): ",
+                HSM,
+            )?,
+        };
+        let (module, token_label, pin) = match module {
+            Some(module) => (
+                module,
+                ask(self.token_label.clone(), "label of the token: ", HSM, label)?,
+                Some(read_pin(self.pin_file.as_deref())?),
+            ),
+            None => {
+                let module = hsm::harness::softhsm_module().map_err(|error| {
+                    base::Error::from(error).remedy_is("apt-get install softhsm2")
+                })?;
+                (module, format!("dta-{}", site.name), None)
+            }
+        };
+        let certificate = listener.certificate(site, "dta-proxy")?;
+        let listen = listener.listen(public_authority.as_str())?;
+        Ok(Answers {
+            public_authority,
+            listen,
+            module,
+            token_label,
+            pin,
+            certificate,
+        })
+    }
+}
+
+/// Asks twice, because a wrong PIN costs one of the token's few tries.
+pub(crate) fn read_pin(file: Option<&Path>) -> Result<Zeroizing<Vec<u8>>> {
+    if let Some(file) = file {
+        return Ok(files::read_secret(file, 1_024)?);
+    }
+    let pin = ceremony::terminal::screens::ask_token_pin("user PIN of the token: ", PIN)?;
+    Ok(Zeroizing::new(pin.as_bytes().to_vec()))
+}
+
+impl CertificateArgs {
+    pub(crate) fn has_any(&self) -> bool {
+        self.names_a_certificate() || self.ca_file.is_some()
+    }
+
+    fn names_a_certificate(&self) -> bool {
+        self.self_signed || self.tls_cert.is_some() || self.tls_key.is_some()
+    }
+
+    /// For a service that has no certificate of its own.
+    pub(crate) fn expect_none(&self, role: &str) -> Result {
+        match self.names_a_certificate() {
+            true => Err(usage(format!(
+                "this {role} does not speak TLS, so the flags for a certificate cannot take effect"
+            ))
+            .remedy_is("leave them out")),
+            false => Ok(()),
+        }
+    }
+
+    /// The flags, with answers in the place of those that are missing.
+    pub(crate) fn asked(&self) -> Result<Self> {
+        let chain = match self.tls_key.is_some() || self.ca_file.is_some() {
+            true => Some(ask(
+                self.tls_cert.clone(),
+                "TLS certificate file: ",
+                CERTIFICATE,
+                existing,
+            )?),
+            false => optional(
+                self.self_signed,
+                &self.tls_cert,
+                "TLS certificate file (Enter: create one): ",
+                CERTIFICATE,
+            )?,
+        };
+        let key = |_| {
+            ask(
+                self.tls_key.clone(),
+                "its private key file: ",
+                CERTIFICATE,
+                existing,
+            )
+        };
+        Ok(Self {
+            self_signed: chain.is_none(),
+            tls_key: chain.as_ref().map(key).transpose()?,
+            tls_cert: chain,
+            ca_file: self.ca_file.clone(),
+        })
+    }
+
+    /// Gives a listener that is set up what these flags name, unless it has that already.
+    pub(crate) fn renew(&self, site: &Site, listener: &Listener, force: bool) -> Result {
+        if !self.has_any() {
+            return Ok(());
+        }
+        let chain = self.tls_cert.as_deref().unwrap_or(&listener.files[0]);
+        let renewal = Renewal {
+            source: match self.self_signed {
+                true => Source::SelfSigned,
+                false => Source::Files(chain, self.tls_key.as_deref()),
+            },
+            ca_file: self.ca_file.as_deref(),
+            force,
+        };
+        renewal.apply(site, listener)
+    }
+}
+
+impl LoginArgs {
+    /// For a login that is set up: refuses each flag that says something else than its files.
+    pub(crate) fn expect_in_force(&self, site: &Site) -> Result {
+        site.expect_setting(
+            "--database",
+            self.database.as_ref(),
+            ("verifier", "database.url"),
+        )?;
+        for (flag, given, key) in [
+            (
+                "--database-password-file",
+                &self.database_password_file,
+                "database.password_file",
+            ),
+            (
+                "--database-ca-file",
+                &self.database_ca_file,
+                "database.ca_file",
+            ),
+        ] {
+            let copy = site
+                .setting("verifier", key)
+                .pop()
+                .unwrap_or(key.to_owned());
+            expect_copy(flag, given.as_deref(), &site.etc(&copy))?;
+        }
+        let proxies = ("portal", "behind.proxies");
+        site.expect_setting(
+            "--behind-proxy",
+            self.behind_proxy.then_some("127.0.0.1"),
+            proxies,
+        )?;
+        (self.balancers.iter())
+            .try_for_each(|one| site.expect_setting("--balancer", Some(one), proxies))
+    }
+}
+
+impl ListenArgs {
+    /// The chain and key for the service that runs as `user`, or `None` if setup creates them.
+    pub(crate) fn certificate(
+        &self,
+        site: &Site,
+        user: &'static str,
+    ) -> Result<Option<[Handed; 2]>> {
+        let asked = self.certificate.asked()?;
+        let Some((chain, key)) = asked.tls_cert.zip(asked.tls_key) else {
+            return Ok(None);
+        };
+        let read = brought([&chain, &key], ["--tls-cert", "--tls-key"])?.chain;
+        if let Some(file) = &asked.ca_file
+            && !is_trusted(&read, Some(file))?
+        {
+            return Err(usage(format!(
+                "--ca-file lacks the CA of the certificate, {}",
+                read.anchor()
+            ))
+            .remedy_is("name the CA that callers trust, and give --tls-cert the whole chain"));
+        }
+        let hand = |file: &Path, copy| Handed::new(site, file, (copy, self.is_guided), user);
+        Ok(Some([
+            hand(&chain, "fullchain.pem"),
+            hand(&key, "privkey.pem"),
+        ]))
+    }
+
+    /// For a listener that is set up: applies the flags for its certificate, and refuses another address. A site that
+    /// `is_in_use` keeps its CA.
+    pub(crate) fn apply(&self, site: &Site, role: &str, is_in_use: bool) -> Result {
+        site.expect_setting("--listen", self.listen, (role, "listen"))?;
+        match Listener::of(&site.place("etc/dta"), role) {
+            Some(listener) => self.certificate.renew(site, &listener, !is_in_use),
+            None => self.certificate.expect_none(role),
+        }
+    }
+
+    /// Gives the service the certificate that [`Self::certificate`] has returned, or one for `host`.
+    pub(crate) fn deliver(
+        &self,
+        site: &Site,
+        given: Option<&[Handed; 2]>,
+        (role, host): (&str, &str),
+    ) -> Result {
+        let Some([chain, key]) = given else {
+            if !site.etc("tls.pem").exists() {
+                site.certify(host, &format!("dta-{role}"), &site.place("etc/dta"))?;
+            }
+            return Ok(());
+        };
+        chain.deliver(site)?;
+        key.deliver(site)?;
+        if let Some(file) = self
+            .certificate
+            .ca_file
+            .as_ref()
+            .filter(|_| site.recorded_ca().is_none())
+        {
+            site.record_ca(file)?;
+        }
+        // An earlier run may have copied other files.
+        let renewal = Renewal {
+            source: Source::Files(&chain.source, Some(&key.source)),
+            ca_file: self.certificate.ca_file.as_deref(),
+            force: false,
+        };
+        let is_copied = [chain, key].iter().any(|file| file.source != file.place);
+        match Listener::of(&site.place("etc/dta"), role) {
+            Some(listener) if is_copied || renewal.ca_file.is_some() => {
+                renewal.apply(site, &listener)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn listen(&self, public: &str) -> Result<SocketAddr> {
+        let address = self.listen.map_or_else(|| usual_address(public), Ok)?;
+        if self.is_guided {
+            expect_free(
+                address,
+                "stop what uses it, or choose another port in the public address",
+            )?;
+        }
+        Ok(address)
+    }
+}
+
+pub(crate) fn expect_free(address: SocketAddr, remedy: &str) -> Result {
+    match TcpListener::bind(address) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            Err(conflict(format!("another program listens on {address}")).remedy_is(remedy))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the flag's value, or prompts until the answer is valid.
+pub(crate) fn ask<T>(
+    given: Option<T>,
+    prompt: &str,
+    needed: Needed,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<T> {
+    if let Some(given) = given {
+        return Ok(given);
+    }
+    loop {
+        match parse(&console::ask_path(prompt, needed)?) {
+            Ok(answer) => return Ok(answer),
+            Err(why) => console::complain(&why, None),
+        }
+    }
+}
+
+/// Returns an optional file, from its flag or a prompt.
+fn optional(
+    none: bool,
+    file: &Option<PathBuf>,
+    prompt: &str,
+    needed: Needed,
+) -> Result<Option<PathBuf>> {
+    let given = (none || file.is_some()).then(|| file.clone());
+    ask(given, prompt, needed, |text| {
+        (!text.is_empty()).then(|| existing(text)).transpose()
+    })
+}
+
+pub(crate) fn usual_address(public: &str) -> Result<SocketAddr> {
+    let client::Endpoint { host, port, .. } =
+        client::Endpoint::parse(&format!("https://{public}")).map_err(failed)?;
+    let address = match host.parse::<IpAddr>() {
+        Ok(address) if address.is_loopback() || address.is_ipv6() => address,
+        _ if host == "localhost" => [127, 0, 0, 1].into(),
+        _ => [0; 4].into(),
+    };
+    Ok((address, port).into())
+}
+
+/// Restricts the name, because it is used in paths, unit names and a token's label.
+pub(crate) fn name(text: &str) -> Result<String, String> {
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_good =
+        (1..=28).contains(&text.len()) && text.bytes().all(is_plain) && !text.starts_with('-');
+    is_good
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected 1 to 28 characters from a-z 0-9 -, such as east".to_owned())
+}
+
+fn label(text: &str) -> Result<String, String> {
+    (1..=32)
+        .contains(&text.len())
+        .then(|| text.to_owned())
+        .ok_or_else(|| "a token's label must be 1 to 32 bytes long".to_owned())
+}
+
+fn public_authority(text: &str) -> Result<PublicAuthority, String> {
+    text.to_owned().try_into()
+}
+
+pub(crate) fn existing(text: &str) -> Result<PathBuf, String> {
+    std::path::absolute(text)
+        .ok()
+        .filter(|_| Path::new(text).is_file())
+        .ok_or_else(|| format!("there is no file {text:?}"))
+}
+
+/// Restricts the path, because it appears between quotes in unit files.
+pub(crate) fn plain_path(text: &str) -> Result<PathBuf, String> {
+    let path = std::path::absolute(text).map_err(|error| error.to_string())?;
+    match path
+        .to_string_lossy()
+        .chars()
+        .find(|c| c.is_control() || "\"\\%".contains(*c))
+    {
+        Some(bad) => Err(format!("systemd would misread {bad:?} in this path")),
+        None => Ok(path),
+    }
+}

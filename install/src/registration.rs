@@ -1,0 +1,212 @@
+//! The two texts by which a login becomes a customer of a D-TA: its request, and the operator's answer.
+//!
+//! Neither is signed, because the two sides have no key of each other yet. People compare each text's hash by voice.
+
+use std::path::Path;
+
+use base::error::{Context, refused};
+use base::files::{self, Privacy};
+use base::{Error, Hash, Result, json, sha256};
+use client::config::DtaPins;
+use control::armour::{ArmourError, Armoured, LONGEST_ARMOUR};
+use login::settings::Origin;
+use quorum::Version1;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use state::{CustomerId, PermitWindow};
+use wire::keys::VerifyingKey;
+
+/// What a login asks of each D-TA.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    pub(crate) v: Version1,
+    pub(crate) customer: CustomerId,
+    pub(crate) issuer: Origin,
+    /// The public half of the login's signing key, in PEM.
+    pub(crate) key: String,
+    pub(crate) permit_window_days: PermitWindow,
+}
+
+/// What a login needs in order to call one D-TA.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Answer {
+    pub(crate) v: Version1,
+    /// The hash of the request.
+    pub(crate) request: Hash,
+    /// One `[[dta]]` table of `customer.toml`.
+    pub(crate) pins: String,
+    /// The certificate of the proxy's CA in PEM, unless that is a public CA.
+    pub(crate) ca: Option<String>,
+    /// Whether the D-TA keeps its keys in SoftHSM2.
+    pub(crate) trial: bool,
+}
+
+impl Request {
+    pub fn from_armour(text: &[u8]) -> Result<Self> {
+        let remedy = "pass the text that `dta login request` has printed";
+        let request: Self = read(Armoured::LoginRequest, text, remedy)?;
+        request.signing_key()?;
+        Ok(request)
+    }
+
+    pub fn to_armour(&self) -> String {
+        Armoured::LoginRequest.write(&json::canonical(self))
+    }
+
+    pub(crate) fn hash(&self) -> Hash {
+        sha256(&json::canonical(self))
+    }
+
+    pub(crate) fn signing_key(&self) -> Result<VerifyingKey> {
+        VerifyingKey::from_pem(&self.key).map_err(refused)
+    }
+}
+
+impl Answer {
+    pub fn from_armour(text: &[u8]) -> Result<Self> {
+        let remedy = "pass the text that `dta customer accept` has printed at the D-TA";
+        let answer: Self = read(Armoured::LoginAnswer, text, remedy)?;
+        answer.dta()?;
+        Ok(answer)
+    }
+
+    pub fn to_armour(&self) -> String {
+        Armoured::LoginAnswer.write(&json::canonical(self))
+    }
+
+    pub(crate) fn hash(&self) -> Hash {
+        sha256(&json::canonical(self))
+    }
+
+    /// An answer speaks for one D-TA. It may add no other, change no setting of the login, and name no file there.
+    pub(crate) fn table(&self) -> Result<toml::Table> {
+        let only = |mut file: toml::Table| match (file.remove("dta")?, file.is_empty()) {
+            (toml::Value::Array(all), true) if all.len() == 1 => all[0].as_table().cloned(),
+            _ => None,
+        };
+        let table = self.pins.parse().ok().and_then(only);
+        table
+            .filter(|table| !table.contains_key("ca_file"))
+            .ok_or_else(|| refused("the answer must hold one `[[dta]]` table and nothing else"))
+    }
+
+    /// `None` if the file holds no answer at all.
+    pub fn in_file(file: &Path) -> Result<Option<Self>> {
+        let text = files::read(file, LONGEST_ARMOUR as u64)?;
+        match Armoured::LoginAnswer.read(&text) {
+            Err(ArmourError::NoBegin(_)) => Ok(None),
+            _ => Self::from_armour(&text)
+                .map(Some)
+                .context(format!("cannot use {}", file.display())),
+        }
+    }
+
+    /// The `[[dta]]` table for a `customer.toml` in `directory`, with a name that is not `taken`. Writes the CA's file there,
+    /// named after its content, so that it replaces nothing.
+    pub fn section(&self, directory: &Path, taken: &[String]) -> Result<toml::Table> {
+        let mut table = self.table_among(taken)?;
+        if let Some(ca) = &self.ca {
+            let file = format!("ca-{}.pem", hex::encode(&sha256(ca.as_bytes()).0[..8]));
+            let content = ca.as_bytes();
+            files::replace(&directory.join(&file), content, Privacy::Public)?;
+            table.insert("ca_file".into(), file.into());
+        }
+        Ok(table)
+    }
+
+    /// Operators choose their D-TAs' names without asking each other.
+    pub(crate) fn table_among(&self, taken: &[String]) -> Result<toml::Table> {
+        let (mut table, own) = (self.table()?, self.dta()?.name);
+        let numbered = (taken.len() + 1..).map(|number| format!("{own}-{number}"));
+        let free = [own.clone()]
+            .into_iter()
+            .chain(numbered)
+            .find(|name| !taken.contains(name));
+        table.insert("name".into(), free.unwrap_or_default().into());
+        Ok(table)
+    }
+
+    pub(crate) fn dta(&self) -> Result<DtaPins> {
+        self.table()?;
+        let mut config = client::Config::parse(&self.pins, Path::new("")).map_err(refused)?;
+        Ok(config.dtas.remove(0))
+    }
+}
+
+fn read<T: DeserializeOwned>(kind: Armoured, text: &[u8], other_kind: &'static str) -> Result<T> {
+    let explained = |error: ArmourError| -> Error {
+        let remedy = match error {
+            ArmourError::OtherKind { .. } | ArmourError::NoBegin(_) => Some(other_kind),
+            _ => error.remedy(),
+        };
+        refused(error).with_remedy(remedy)
+    };
+    serde_json::from_slice(&kind.read(text).map_err(explained)?).map_err(|error| {
+        refused(error.to_string().escape_debug().to_string())
+            .remedy_is("use the same release of dta on both sides")
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const REQUEST: &str = r#"{"customer":"login-example","issuer":"https://login.example","key":"-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=\n-----END PUBLIC KEY-----\n","permit_window_days":3,"v":1}"#;
+
+    fn request(document: &str) -> Result<Request> {
+        Request::from_armour(Armoured::LoginRequest.write(document.as_bytes()).as_bytes())
+    }
+
+    #[test]
+    fn version_1_of_a_request_is_pinned() {
+        let read = request(REQUEST).unwrap();
+        assert_eq!(read.hash(), sha256(REQUEST.as_bytes()));
+        assert_eq!(
+            read.to_armour(),
+            Armoured::LoginRequest.write(REQUEST.as_bytes())
+        );
+    }
+
+    #[test]
+    fn a_request_with_a_bad_value_is_refused_and_cannot_write_to_the_terminal() {
+        for (old, new, said) in [
+            ("\"v\":1", "\"v\":2", "version 2 is not supported"),
+            (":3", ":32", "31"),
+            ("login-example", "Login", "a-z, 0-9"),
+            ("https://login", "http://login", "expected https://HOST"),
+            ("MCow", "", "key"),
+            ("\"v\"", "\"\\u001b[2J\"", "unknown field"),
+        ] {
+            let refusal = request(&REQUEST.replace(old, new)).unwrap_err().to_string();
+            let is_plain = !refusal.contains(char::is_control);
+            assert!(refusal.contains(said) && is_plain, "{refusal}");
+        }
+    }
+
+    #[test]
+    fn an_answer_speaks_for_one_d_ta_and_names_no_file() {
+        for pins in [
+            "",
+            "[[dta]]\n[[dta]]",
+            "key_file = 'other.key'\n[[dta]]",
+            "[[dta]]\nca_file = '/etc/shadow'",
+            "[[dta]]\n[group]",
+        ] {
+            let answer = Answer {
+                v: Version1,
+                request: sha256(b""),
+                pins: pins.to_owned(),
+                ca: None,
+                trial: false,
+            };
+            let refusal = Answer::from_armour(answer.to_armour().as_bytes()).unwrap_err();
+            assert!(
+                refusal.to_string().contains("one `[[dta]]` table"),
+                "{pins}"
+            );
+        }
+    }
+}

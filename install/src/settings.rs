@@ -1,0 +1,108 @@
+//! Reads and changes single keys of a site's configuration, and holds the flags of a repeated command against them.
+
+use std::path::Path;
+
+use base::Result;
+use base::error::{conflict, failed};
+use base::files;
+use base::text::LONGEST_FILE;
+use subtle::ConstantTimeEq;
+use toml_edit::{DocumentMut, Item, Value};
+
+use crate::site::Site;
+
+pub(crate) fn document(text: &str) -> Result<DocumentMut> {
+    base::text::parse(text, str::parse::<DocumentMut>).map_err(failed)
+}
+
+pub(crate) fn read(file: &Path) -> Result<DocumentMut> {
+    document(&files::read_text(file, LONGEST_FILE)?)
+}
+
+/// A value, or each value of an array.
+pub(crate) fn values(item: &mut Item) -> Vec<&mut Value> {
+    match item.as_value_mut() {
+        Some(Value::Array(all)) => all.iter_mut().collect(),
+        one => one.into_iter().collect(),
+    }
+}
+
+/// The texts under a key such as `database.url`.
+pub(crate) fn texts(document: &DocumentMut, key: &str) -> Vec<String> {
+    let found = (key.split('.')).try_fold(document.as_item(), |item, name| item.get(name));
+    let mut found = found.cloned().unwrap_or_default();
+    let all = values(&mut found).into_iter();
+    all.filter_map(|one| one.as_str().map(str::to_owned))
+        .collect()
+}
+
+impl Site {
+    /// The texts under a key of `ROLE.toml`.
+    pub(crate) fn setting(&self, role: &str, key: &str) -> Vec<String> {
+        let document = read(&self.etc(&format!("{role}.toml")));
+        document.map(|it| texts(&it, key)).unwrap_or_default()
+    }
+
+    /// Sets or removes keys of `ROLE.toml`, and keeps its comments. Returns whether that has changed the file.
+    pub(crate) fn change(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
+        let file = self.etc(&format!("{role}.toml"));
+        let (mut document, mut is_changed) = (read(&file)?, false);
+        for (key, text) in keys {
+            if texts(&document, key).first() != text.as_ref() {
+                is_changed = true;
+                match text {
+                    Some(text) => document[key] = toml_edit::value(text),
+                    None => drop(document.remove(key)),
+                }
+            }
+        }
+        if is_changed {
+            files::replace_like(&file, document.to_string().as_bytes(), &file)?;
+        }
+        Ok(is_changed)
+    }
+
+    /// Refuses a flag that was `given` with another value than `ROLE.toml` has under `key`.
+    pub(crate) fn expect_setting(
+        &self,
+        flag: &str,
+        given: Option<impl ToString>,
+        (role, key): (&str, &str),
+    ) -> Result {
+        let (given, in_force) = (given.map(|it| it.to_string()), self.setting(role, key));
+        if given.is_none_or(|given| in_force.contains(&given)) {
+            return Ok(());
+        }
+        let file = self.etc(&format!("{role}.toml"));
+        let has = match in_force.is_empty() {
+            true => format!("no `{key}`"),
+            false => format!("`{key}` = {}", in_force.join(", ")),
+        };
+        let what = format!(
+            "{flag} cannot take effect any more: {} has {has}",
+            file.display()
+        );
+        Err(conflict(what)
+            .remedy_is("leave the flag out, or edit that file and restart its service"))
+    }
+}
+
+/// Refuses a flag that names a file with other content than the `copy` that an earlier run has made.
+pub(crate) fn expect_copy(flag: &str, given: Option<&Path>, copy: &Path) -> Result {
+    if given.map_or(Ok(true), |given| has_same_text(given, copy))? {
+        return Ok(());
+    }
+    let what = format!(
+        "{flag} cannot take effect any more: {} is not a copy of that file",
+        copy.display()
+    );
+    Err(conflict(what)
+        .remedy_is("leave the flag out, or replace that file and restart its service"))
+}
+
+/// Compares in constant time, since both may be secrets. `copy` need not exist.
+pub(crate) fn has_same_text(given: &Path, copy: &Path) -> Result<bool> {
+    let given = files::read_text(given, LONGEST_FILE)?;
+    let copy = files::read_text(copy, LONGEST_FILE);
+    Ok(copy.is_ok_and(|copy| copy.trim().as_bytes().ct_eq(given.trim().as_bytes()).into()))
+}

@@ -1,0 +1,311 @@
+//! What the guided commands share: running a step, asking for consent, and starting services.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use base::error::{conflict, failed, refused};
+use base::{Error, Exit, Result, files};
+use ceremony::terminal::screens::print_wrapped;
+use ceremony::terminal::{Needed, console};
+use control::armour::LONGEST_ARMOUR;
+use serde_json::Value;
+
+use crate::site::{Kind, Site, entries};
+
+const CONSENT: Needed = Needed {
+    what: "your consent",
+    instead: "pass --yes, or run this command in a terminal",
+};
+/// Where systemd does not run the services, this variable may say how they are started.
+const START_WITH: &str = "DTA_START_WITH";
+/// How long a service that systemd has started may take to answer.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+
+/// One run of this program.
+pub(crate) struct Dta(Command);
+
+impl Dta {
+    pub(crate) fn new(words: &str) -> Result<Self> {
+        let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+        command.args(words.split(' '));
+        Ok(Self(command))
+    }
+
+    pub(crate) fn arg(mut self, value: impl AsRef<std::ffi::OsStr>) -> Self {
+        self.0.arg(value);
+        self
+    }
+
+    /// Repeats the flag for each value.
+    pub(crate) fn with<T: AsRef<std::ffi::OsStr>>(
+        self,
+        flag: &str,
+        values: impl IntoIterator<Item = T>,
+    ) -> Self {
+        values
+            .into_iter()
+            .fold(self, |dta, value| dta.arg(flag).arg(value))
+    }
+
+    pub(crate) fn without_questions(self) -> Self {
+        match console::can_ask() {
+            true => self.arg("--non-interactive"),
+            false => self,
+        }
+    }
+
+    /// Gives it the terminal.
+    pub(crate) fn run(mut self, site: &Site) -> Result {
+        if site.is_quiet {
+            self.0.stdout(std::io::stderr());
+        } else {
+            self.0.stdout(Stdio::inherit());
+        }
+        self.output().map(drop)
+    }
+
+    /// Returns what it writes to standard output.
+    pub(crate) fn output(mut self) -> Result<Vec<u8>> {
+        let words = self.0.get_args().map(|word| match word.to_string_lossy() {
+            word if word.contains([' ', '\'']) => format!("\"{word}\""),
+            word => word.into_owned(),
+        });
+        print_wrapped("$ dta ", &Vec::from_iter(words).join(" "));
+        if !console::can_ask() {
+            self.0.arg("--non-interactive");
+        }
+        let ran = self.0.stdin(Stdio::inherit()).stderr(Stdio::inherit());
+        let ran = ran.output().map_err(failed)?;
+        let exit = match ran.status.code() {
+            Some(0) => return Ok(ran.stdout),
+            Some(2) => Exit::Usage,
+            Some(3) => Exit::Sealed,
+            Some(4) => Exit::Refused,
+            Some(5) => Exit::Hsm,
+            Some(6) => Exit::Conflict,
+            Some(7) => Exit::AuditBlocked,
+            _ => Exit::Failed,
+        };
+        Err(stopped(exit))
+    }
+
+    /// Shows nothing, and returns whether it has succeeded, with its standard output.
+    pub(crate) fn quietly(mut self) -> Result<(bool, Vec<u8>)> {
+        let ran = self.0.output().map_err(failed)?;
+        Ok((ran.status.success(), ran.stdout))
+    }
+}
+
+fn stopped(exit: Exit) -> Error {
+    Error::new(exit, "this step did not finish")
+        .remedy_is("mend what it says above, and run the same command again; it goes on from here")
+}
+
+pub(crate) fn heading(number: usize, of: usize, title: &str) {
+    console::say(&format!("\n== {number} of {of}: {title}"));
+}
+
+/// Reads a text that came from the other side.
+pub(crate) fn read<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
+    let text = files::read(file, LONGEST_ARMOUR as u64)?;
+    if text.is_empty() {
+        return Err(refused(format!("{} is empty", file.display()))
+            .remedy_is("the command that was to write it has failed; ask for the text again"));
+    }
+    parse(&text).map_err(|error| error.context(format!("cannot use {}", file.display())))
+}
+
+/// `otherwise` is what a person who says no can do next.
+pub(crate) fn confirm(is_given: bool, question: &str, otherwise: &str) -> Result {
+    if !is_given {
+        CONSENT.check()?;
+        if !console::ask_yes(question)? {
+            return Err(refused("you said no").remedy_is(otherwise));
+        }
+    }
+    Ok(())
+}
+
+/// Whether no check of the doctor fails, and its findings of these levels: level, topic, what, and remedy.
+fn findings(site: &Site, levels: &[&str]) -> Result<(bool, Vec<[String; 4]>)> {
+    let doctor = Dta::new("doctor --json")?.arg(&site.name);
+    let (is_well, report) = doctor.with("--root", [&site.root]).quietly()?;
+    let report: Value = serde_json::from_slice(&report).unwrap_or_default();
+    let all = report["findings"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|finding| {
+            ["level", "topic", "what", "remedy"]
+                .map(|key| finding[key].as_str().unwrap_or_default().to_owned())
+        });
+    Ok((
+        is_well,
+        all.filter(|[level, ..]| levels.contains(&level.as_str()))
+            .collect(),
+    ))
+}
+
+/// Shows the doctor's findings of these levels, and fails if a check has failed.
+pub(crate) fn check(site: &Site, levels: &[&str]) -> Result {
+    let (is_well, findings) = findings(site, levels)?;
+    for [level, topic, what, remedy] in findings {
+        let label = if level == "fail" {
+            "error: "
+        } else {
+            "warning: "
+        };
+        print_wrapped(label, &format!("{topic}: {what}"));
+        print_wrapped("  try: ", &remedy);
+    }
+    is_well.then_some(()).ok_or_else(|| stopped(Exit::Failed))
+}
+
+pub(crate) fn say_what_is_open(site: &Site) -> Result {
+    let (_, open) = findings(site, &["next"])?;
+    if !open.is_empty() {
+        console::say("\nStill open, as `dta doctor` will remind you:");
+    }
+    for [_, topic, what, remedy] in open {
+        print_wrapped("  - ", &format!("{topic}: {what}"));
+        print_wrapped("    try: ", &remedy);
+    }
+    Ok(())
+}
+
+/// Has the doctor log in to the HSM as the service's user, and then through the service itself, in its sandbox. A
+/// ceremony needs the HSM alone, so the service is stopped again.
+pub(crate) fn try_hsm(site: &Site) -> Result {
+    check(site, &["fail"])?;
+    if !site.has_systemd() {
+        return Ok(());
+    }
+    let unit = site.unit("hsm");
+    let tried = systemctl(&["start", &unit]).and_then(|()| check(site, &["fail"]));
+    stop(site, &[&unit]).and(tried)
+}
+
+/// Moves what a killed step has left into a new directory here, and returns that. `None` if nothing is left.
+pub(crate) fn put_aside(site: &Site, left: Vec<PathBuf>) -> Result<Option<PathBuf>> {
+    if left.is_empty() {
+        return Ok(None);
+    }
+    let aside = PathBuf::from(format!(
+        "{}-stopped-{}",
+        site.name,
+        base::time::unix_seconds()
+    ));
+    files::make_directories(&aside)?;
+    // The state may be on another disk.
+    succeed(
+        Command::new("mv")
+            .arg("-t")
+            .arg(&aside)
+            .arg("--")
+            .args(left),
+    )?;
+    Ok(Some(aside))
+}
+
+pub(crate) fn lets_people_in(site: &Site) -> bool {
+    let status = Dta::new("user status").map(|it| it.with("--config", [site.etc("verifier.toml")]));
+    status
+        .and_then(Dta::quietly)
+        .is_ok_and(|(is_ready, _)| is_ready)
+}
+
+/// Whether it does, within the time that a service may take.
+pub(crate) fn comes_true(is_true: impl Fn() -> bool) -> bool {
+    let began = Instant::now();
+    while !is_true() {
+        if began.elapsed() > READY_WITHIN {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    true
+}
+
+/// Has a running service read its configuration again. Returns false if that is left to the operator.
+pub(crate) fn reload(site: &Site, unit: &str, is_running: bool) -> Result<bool> {
+    if site.has_systemd() {
+        systemctl(&["try-reload-or-restart", unit])?;
+    } else if is_running {
+        print_wrapped(
+            "note: ",
+            &format!("systemd does not run {unit} here, so reload or restart that process."),
+        );
+    }
+    Ok(site.has_systemd())
+}
+
+pub(crate) fn stop(site: &Site, units: &[&str]) -> Result {
+    match site.has_systemd() {
+        true => succeed(Command::new("systemctl").arg("stop").args(units)),
+        false => Ok(()),
+    }
+}
+
+/// Has systemd start `units`, now and at every boot, and waits until `is_ready`. Without systemd, the operator starts
+/// `roles` by hand.
+pub(crate) fn start(
+    site: &Site,
+    units: &[&str],
+    roles: &[&str],
+    is_ready: impl Fn() -> bool,
+) -> Result {
+    if site.has_systemd() {
+        systemctl(&[&["enable", "--now"], units].concat())?;
+        // A target starts even if one of its services fails.
+        let services = roles.iter().map(|role| site.unit(role));
+        succeed(Command::new("systemctl").arg("start").args(services))?;
+        if !comes_true(is_ready) {
+            return Err(
+                failed("the services have started, but are not ready").remedy_is(format!(
+                    "run `dta doctor {}`, and then the same command again",
+                    site.name
+                )),
+            );
+        }
+    } else if let Ok(how) = std::env::var(START_WITH) {
+        // They may have been started a moment ago.
+        let sockets = entries(&site.place(&format!(
+            "run/{}",
+            site.kind().map_or("dta", Kind::directory)
+        )));
+        if sockets.is_empty() || !comes_true(is_ready) {
+            return Err(conflict("the services are not running yet")
+                .remedy_is(format!("run `{how}`, and then the same command again")));
+        }
+    } else if !is_ready() {
+        console::say("systemd does not run these services here. Start them in this order:");
+        for role in roles {
+            let variables = site.etc(&format!("{role}.env"));
+            let before = match variables.exists() {
+                true => format!("set -a; . {}; set +a; ", variables.display()),
+                false => String::new(),
+            };
+            let config = site.etc(&format!("{role}.toml"));
+            console::say(&format!(
+                "  {before}dta {role} --config {} &",
+                config.display()
+            ));
+        }
+        return Err(conflict("the services are not running yet")
+            .remedy_is("start them, and run the same command again"));
+    }
+    Ok(())
+}
+
+pub(crate) fn systemctl(words: &[&str]) -> Result {
+    print_wrapped("$ systemctl ", &words.join(" "));
+    succeed(Command::new("systemctl").args(words))
+}
+
+pub(crate) fn succeed(command: &mut Command) -> Result {
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        _ => Err(stopped(Exit::Failed)),
+    }
+}

@@ -1,0 +1,18 @@
+//! The configuration in a backup folder: parsing never panics, and what was parsed round-trips.
+#![no_main]
+
+use install::backup::Configuration;
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|bytes: &[u8]| {
+    match Configuration::parse(bytes) {
+        Ok(read) => {
+            let again = Configuration::parse(&read.to_json());
+            assert_eq!(
+                again.expect("what was written can be read").to_json(),
+                read.to_json()
+            );
+        }
+        Err(error) => dta_fuzz::say(&error),
+    }
+});

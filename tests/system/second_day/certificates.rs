@@ -1,0 +1,246 @@
+//! Certificates as OpenSSL and CAs hand them out, their renewal, and what the doctor sees of them.
+
+use rustix::process::Signal;
+
+use super::*;
+
+/// `certify NAME ISSUER DAYS EXTENSIONS` makes NAME.key unless it exists, and NAME.crt.
+const TOOLS: &str = r#"umask 077
+certify() {
+  [ -e $1.key ] || openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1.key
+  signer="-CA $2.crt -CAkey $2.key"; [ $1 != $2 ] || signer="-signkey $1.key"
+  printf "$4\n" >extensions
+  openssl req -new -key $1.key -subj /CN=$1 | openssl x509 -req $signer -days $3 -extfile extensions -out $1.crt
+}
+ca=basicConstraints=critical,CA:TRUE server='subjectAltName=DNS:localhost\nextendedKeyUsage=serverAuth'
+"#;
+
+/// Runs a script in the directory of the CA.
+fn at_the_ca(machine: &Machine, script: &str) {
+    machine.sh(&format!("cd ..; {TOOLS}{script}")).ok();
+}
+
+/// A D-TA with a certificate from an issuing CA, and a customer who trusts the root.
+fn site() -> (World, Machine) {
+    let world = World::new();
+    at_the_ca(
+        &world.machine("ca", "none"),
+        "certify root root 800 $ca; certify issuing root 400 $ca; certify tls issuing 90 $server; cat tls.crt issuing.crt >tls.pem",
+    );
+    let east = world.dta_with(
+        "east",
+        "--tls-cert ../tls.pem --tls-key ../tls.key --ca-file ../root.crt",
+    );
+    east.sh("dta request new-key --out acme.key; dta customer add acme --key acme.pub --key-file acme.key --ca-file ../root.crt >customer.toml").ok();
+    (world, east)
+}
+
+fn is_served(east: &Machine) {
+    wait_for("the customer", || east.sh("dta request key").code == 0);
+}
+
+#[test]
+fn a_running_proxy_keeps_its_certificate_for_a_worse_one_and_the_doctor_says_why() {
+    let (_world, east) = site();
+    says(
+        east.findings("certificate"),
+        "ok: `tls_cert` is served, and has 89 days left; callers who trust ca.pem accept it",
+    );
+    for (renewal, said) in [
+        (
+            "certify tls issuing 80 $server; cat tls.crt",
+            "lacks the certificate of its issuer CN=issuing",
+        ),
+        (
+            "cp issuing.key lapsed.key; openssl req -new -key lapsed.key -subj /CN=issuing | openssl x509 -req -CA root.crt -CAkey root.key -days -1 -extfile ca.ext | cat tls.crt -",
+            "has an issuer, CN=issuing, that has expired",
+        ),
+        (
+            "openssl req -x509 -key tls.key -subj /CN=localhost -addext subjectAltName=DNS:localhost",
+            "is a CA's certificate",
+        ),
+    ] {
+        at_the_ca(
+            &east,
+            &format!("echo $ca >ca.ext; {{ {renewal}; }} >new.pem; mv new.pem tls.pem"),
+        );
+        let refusals = || east.servers[2].log().matches(said).count();
+        wait_for(said, || refusals() == 1);
+        east.servers[2].signal(Signal::HUP);
+        wait_for("the reload", || refusals() > 1);
+        is_served(&east);
+        says(
+            east.findings("certificate"),
+            &format!(
+                "warn: the proxy still serves an old certificate, with 89 days left: the new one {said}"
+            ),
+        );
+    }
+    // Joined without a last line break.
+    at_the_ca(
+        &east,
+        "{ head -c -1 issuing.crt; cat tls.crt; } >new.pem; mv new.pem tls.pem",
+    );
+    wait_for("the renewal", || {
+        east.findings("certificate")
+            .contains("ok: `tls_cert` is served, and has 79 days")
+    });
+    is_served(&east);
+}
+
+#[test]
+fn one_command_renews_and_certbot_can_call_it() {
+    let (_world, east) = site();
+    let install = |flags: &str| east.sh(&format!("dta certificate install --root . {flags}"));
+    at_the_ca(
+        &east,
+        "certify new issuing 60 $server; mkdir live; cat issuing.crt new.crt >live/fullchain.pem; cp new.key live/privkey.pem",
+    );
+    let hook = "RENEWED_LINEAGE=../live dta certificate install --root .";
+    // The configuration names the operator's own files, so the first renewal changes it.
+    says(east.sh(hook).ok(), "reload or restart that process");
+    east.servers[2].signal(Signal::HUP);
+    wait_for("the reload", || {
+        east.findings("certificate")
+            .contains("is served, and has 59 days")
+    });
+    at_the_ca(
+        &east,
+        "rm new.key; certify new issuing 70 $server; cat new.crt issuing.crt >live/fullchain.pem; cp new.key live/privkey.pem",
+    );
+    says(
+        east.sh(hook).ok(),
+        "The proxy of east serves the new certificate, which has 69 days left",
+    );
+    is_served(&east);
+    // `dta setup` knows the copies.
+    let host = east
+        .sh("sed -n 's/^public_authority = \"\\(.*\\)\"/\\1/p' etc/dta/east/proxy.toml")
+        .ok();
+    east.sh(&format!(
+        "sed -i 's/^# monitor_listen/monitor_listen/' etc/dta/east/*.toml
+         dta setup east --root . --softhsm --tls-cert ../live/fullchain.pem --tls-key ../live/privkey.pem --public-authority {host}"
+    ))
+    .ok();
+
+    at_the_ca(
+        &east,
+        "certify other other 800 $ca; certify foreign other 90 $server; certify elsewhere issuing 90 subjectAltName=DNS:a.example
+         cat foreign.crt other.crt >foreign.pem
+         openssl pkcs12 -export -in new.crt -inkey new.key -certfile issuing.crt -passout pass: -out new.p12
+         openssl crl2pkcs7 -nocrl -certfile live/fullchain.pem -out new.p7b; openssl pkcs7 -in new.p7b -outform DER -out der.p7b
+         openssl pkcs8 -topk8 -in new.key -passout pass:example -out locked.key
+         openssl pkcs8 -topk8 -in new.key -passout pass:example -outform DER -out locked.der
+         openssl ec -in new.key -aes128 -passout pass:example -out legacy.key; openssl req -new -key new.key -subj /CN=a -out new.csr",
+    );
+    let whole = "--tls-cert ../live/fullchain.pem --tls-key";
+    for (flags, code, said) in [
+        (
+            "--tls-cert ../new.crt --force",
+            4,
+            "lacks the certificate of its issuer",
+        ),
+        (
+            "--tls-cert ../elsewhere.crt --tls-key ../elsewhere.key",
+            4,
+            "for none of these names: localhost",
+        ),
+        (
+            "--tls-cert ../foreign.pem --tls-key ../foreign.key",
+            4,
+            "with --force",
+        ),
+        (
+            "--tls-cert ../foreign.pem --tls-key ../foreign.key --ca-file ../root.crt --force",
+            4,
+            "--ca-file lacks the CA",
+        ),
+        ("east --self-signed", 4, "callers trust another CA"),
+        ("--tls-cert ../new.p12", 1, "openssl pkcs12 -in"),
+        ("--tls-cert ../new.p7b", 1, "openssl pkcs7 -inform PEM"),
+        ("--tls-cert ../der.p7b", 1, "openssl pkcs7 -inform DER"),
+        ("--tls-cert ../new.csr", 1, "a request for a certificate"),
+        (
+            &format!("{whole} ../locked.key"),
+            1,
+            "encrypted with a passphrase",
+        ),
+        (
+            &format!("{whole} ../locked.der"),
+            1,
+            "encrypted with a passphrase",
+        ),
+        (&format!("{whole} ../legacy.key"), 1, "openssl pkey -in"),
+        (
+            &format!("{whole} ../root.key"),
+            1,
+            "belongs to no certificate",
+        ),
+    ] {
+        says(install(flags).failed(code), said);
+    }
+    says(east.findings("certificate"), "is served, and has 69 days");
+    at_the_ca(
+        &east,
+        "openssl pkcs12 -in new.p12 -nodes -passin pass: -out both.pem",
+    );
+    install("--tls-cert ../both.pem").ok();
+
+    says(
+        install(
+            "--tls-cert ../foreign.crt --tls-key ../foreign.key --ca-file ../other.crt --force",
+        )
+        .ok(),
+        "must trust the new CA",
+    );
+    east.servers[2].signal(Signal::HUP);
+    east.sh("sed -i s/root.crt/other.crt/ customer.toml").ok();
+    is_served(&east);
+    says(
+        east.findings("certificate"),
+        "is served, and has 89 days left; callers who trust ca.pem",
+    );
+}
+
+#[test]
+fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_an_answer() {
+    let (world, east) = site();
+    let west = world.dta("west");
+    let login = world.login(&[&east, &west]);
+    at_the_ca(
+        &east,
+        "certify console issuing 1 $server; cat issuing.crt >>console.crt",
+    );
+    login.sh("printf 'tls_cert = \"%s\"\\ntls_key = \"%s\"\\n' $PWD/../console.crt $PWD/../console.key >>etc/dta/login/console.toml").ok();
+    says(
+        login.findings("certificate"),
+        "warn: the console's `tls_cert` expires within a day",
+    );
+
+    west.sh("dta certificate install west --root . --self-signed --force")
+        .ok();
+    west.servers[2].signal(Signal::HUP);
+    wait_for("the reload", || {
+        west.findings("certificate").contains("is served")
+    });
+    login.servers[0].signal(Signal::HUP);
+    wait_for("the refusal", || {
+        login
+            .findings("D-TA")
+            .contains("pass that to `dta login change`")
+    });
+    west.answer();
+    says(
+        login
+            .sh("dta login start ../east.answer ../west.answer --root .")
+            .failed(6),
+        "dta login change ../west.answer",
+    );
+    says(
+        login
+            .sh("dta login change ../west.answer --root . --yes")
+            .ok(),
+        "another address, CA or node key",
+    );
+    login.enrol("add", "bob");
+}

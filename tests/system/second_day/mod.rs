@@ -1,0 +1,209 @@
+//! A site after its first day: restores, renewals, a third D-TA, and flags that come too late.
+//!
+//! Each machine is a directory, and a lost one comes back in another. `tests/package/year.sh` does the same under systemd.
+
+mod certificates;
+mod flags;
+mod growing;
+mod restoring;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::common::process::{Ran, Server, dta, free_port, wait_for};
+use crate::common::{PASSPHRASE, write_private};
+use crate::guided::{WAITING, json, start};
+
+const VERIFIER: &str = "--config etc/dta/login/verifier.toml";
+
+/// The directory of all machines. Files that people carry or keep lie in it, as `../NAME`.
+struct World(tempfile::TempDir);
+
+struct Machine {
+    root: PathBuf,
+    name: String,
+    servers: Vec<Server>,
+}
+
+impl World {
+    fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        write_private(&directory.path().join("pass"), PASSPHRASE);
+        write_private(&directory.path().join("pin"), "904711");
+        Self(directory)
+    }
+
+    /// An empty machine, for the site of this name.
+    fn machine(&self, directory: &str, name: &str) -> Machine {
+        let root = self.0.path().join(directory);
+        fs::create_dir(&root).unwrap();
+        Machine {
+            root,
+            name: name.to_owned(),
+            servers: Vec::new(),
+        }
+    }
+
+    /// An unlocked trial, whose holder has `../NAME.holder`, and a share in `../NAME-shares`.
+    fn dta(&self, name: &str) -> Machine {
+        self.dta_with(name, "--self-signed")
+    }
+
+    fn dta_with(&self, name: &str, flags: &str) -> Machine {
+        let mut machine = self.machine(name, name);
+        machine
+            .sh(&format!(
+                "cd ..; dta holder new {name} --passphrase-file pass"
+            ))
+            .ok();
+        let found = format!(
+            "dta found {name} --root . --public-authority localhost:{} --softhsm {flags} --yes --out ../{name}-shares \
+             --holder-pub ../{name}.holder.pub {}",
+            free_port(),
+            machine.holder()
+        );
+        machine.sh(&found).failed(WAITING);
+        machine.start();
+        machine.sh(&found).ok();
+        machine
+    }
+
+    /// A login that has asked these D-TAs, and has their answers in `../NAME.answer`. Returns its command to start.
+    fn login_to_be(&self, dtas: &[&Machine]) -> (Machine, String) {
+        let login = self.machine("login", "login");
+        let issuer = format!("https://localhost:{}", free_port());
+        login
+            .sh(&format!(
+                "dta login request {issuer} --root . --out ../login.request"
+            ))
+            .ok();
+        dtas.iter().for_each(|dta| dta.answer());
+        let answers = dtas.iter().map(|dta| format!("../{}.answer ", dta.name));
+        let begin = format!(
+            "dta login start {} --root . --self-signed --admin kim --yes --console http://localhost:{} \
+             --recovery-key ../recovery-key",
+            String::from_iter(answers),
+            free_port()
+        );
+        (login, begin)
+    }
+
+    /// A running login, at which `../kim.device` is enrolled.
+    fn login(&self, dtas: &[&Machine]) -> Machine {
+        let (mut login, begin) = self.login_to_be(dtas);
+        login.sh(&begin).failed(WAITING);
+        login.start();
+        login.sh(&begin).ok();
+        login.sh("cp etc/dta/login/ca.pem ../login-ca.pem").ok();
+        login.enrol("invite", "kim");
+        login
+    }
+
+    fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
+
+impl Machine {
+    /// Runs a script in the machine's directory, with `dta` as a command.
+    fn script(&self, script: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-ec", &format!("dta() {{ \"$0\" \"$@\"; }}\n{script}")])
+            .arg(dta());
+        let socket = self
+            .root
+            .join(format!("run/dta/{}/operator.sock", self.name));
+        shell.current_dir(&self.root).env("DTA_SOCKET", socket);
+        shell
+    }
+
+    fn sh(&self, script: &str) -> Ran {
+        self.script(script).output().unwrap().into()
+    }
+
+    fn holder(&self) -> String {
+        format!(
+            "--holder-key ../{}.holder --passphrase-file ../pass",
+            self.name
+        )
+    }
+
+    /// Does what systemd would.
+    fn start(&mut self) {
+        let is_login = self.name == "login";
+        let roles = if is_login {
+            ["verifier", "portal", "console"]
+        } else {
+            ["hsm", "authority", "proxy"]
+        };
+        self.servers = start(&self.root, &self.name, roles).into();
+        if is_login {
+            wait_for("the lists", || {
+                self.sh(&format!("dta user status {VERIFIER}")).code == 0
+            });
+        }
+    }
+
+    fn answer(&self) {
+        self.sh(&format!(
+            "dta customer accept ../login.request --yes --out ../{}.answer",
+            self.name
+        ))
+        .ok();
+    }
+
+    /// Keeps what the set-up has said to keep in `../NAME-kept`, and destroys the machine.
+    fn lose(mut self) {
+        let name = self.name.clone();
+        self.sh(&format!(
+            "rm -rf ../{name}-kept; mkdir ../{name}-kept; cp -a var/backups/*/{name} ../{name}-kept/folder
+             [ {name} = login ] || cp -a var/lib/dta-hsm etc/dta/{name}/pin etc/dta/{name}/tls.key ../{name}-kept"
+        ))
+        .ok();
+        self.servers.clear();
+        fs::remove_dir_all(&self.root).unwrap();
+    }
+
+    /// `how` is `add` or `invite`.
+    fn enrol(&self, how: &str, user: &str) {
+        self.sh(&format!(
+            "dta user {how} {user} {VERIFIER} >invitation
+             dta device enroll --invitation invitation --device ../{user}.device --pin-file ../pin --ca-file ../login-ca.pem"
+        ))
+        .ok();
+    }
+
+    fn log_in(&self, user: &str) -> Ran {
+        self.sh(&format!(
+            "dta device login --device ../{user}.device --pin-file ../pin"
+        ))
+    }
+
+    /// The doctor's findings on a topic, each as `level: what; remedy`.
+    fn findings(&self, topic: &str) -> String {
+        let report: Value =
+            serde_json::from_str(&self.sh("dta doctor --root . --json").stdout).unwrap();
+        let all = report["findings"].as_array().unwrap().iter();
+        let line = |one: &Value| {
+            let [level, what, remedy] =
+                ["level", "what", "remedy"].map(|key| one[key].as_str().unwrap_or_default());
+            format!("{level}: {what}; {remedy}\n")
+        };
+        all.filter(|one| one["topic"] == topic).map(line).collect()
+    }
+
+    fn status(&self) -> Value {
+        json(self.sh(&format!("dta user status --json {VERIFIER}")))
+    }
+}
+
+/// Whatever the screen's width has done to its lines.
+#[track_caller]
+fn says(said: impl AsRef<str>, part: &str) {
+    let said = Vec::from_iter(said.as_ref().split_whitespace()).join(" ");
+    assert!(said.contains(part), "no {part:?} in: {said}");
+}

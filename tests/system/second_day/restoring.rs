@@ -1,0 +1,495 @@
+//! The backup folder, and `dta restore`.
+
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use super::*;
+use crate::common::pty::{Place, Pty};
+
+/// An empty machine to which a trial's HSM is connected, and the command that restores the D-TA there.
+fn replacement(world: &World, directory: &str, name: &str) -> (Machine, String) {
+    let machine = world.machine(directory, name);
+    machine
+        .sh(&format!(
+            "mkdir -p var/lib; cp -a ../{name}-kept/dta-hsm var/lib"
+        ))
+        .ok();
+    let restore = format!(
+        "dta restore ../{name}-kept/folder --root . --yes --pin-file ../{name}-kept/pin --tls-key ../{name}-kept/tls.key \
+         --share ../{name}-shares {}",
+        machine.holder()
+    );
+    (machine, restore)
+}
+
+fn restored(world: &World, directory: &str, name: &str) -> Machine {
+    let (mut machine, restore) = replacement(world, directory, name);
+    machine.sh(&restore).failed(WAITING);
+    machine.start();
+    says(machine.sh(&restore).ok(), "is back, and unlocked");
+    machine
+}
+
+fn restored_login(world: &World, directory: &str) -> Machine {
+    let mut login = world.machine(directory, "login");
+    let restore = "dta restore ../login-kept/folder --root . --recovery-key ../recovery-key --yes";
+    let first = login.sh(restore);
+    says(&first.stdout, "What a restore loses: - all sessions");
+    first.failed(WAITING);
+    login.start();
+    says(
+        login.sh(restore).ok(),
+        "The login is back at https://localhost",
+    );
+    login
+}
+
+/// Makes the log grow, and a customer see that. The customer's files are in `../acme`.
+fn fetch_shares(dta: &Machine) -> Ran {
+    dta.sh("[ -e ../acme ] || { mkdir ../acme; cp etc/dta/east/ca.pem ../acme; cd ../acme; dta request new-key --out acme.key
+              dta customer add acme --key acme.pub --key-file acme.key --ca-file ca.pem >customer.toml; }
+            cd ../acme; for n in 1 2 3 4 5 6; do dta request client-share --identity $(printf %064d $n); done")
+}
+
+fn entries_seen(world: &World, directory: &str) -> u64 {
+    let all = fs::read_dir(world.path().join(directory))
+        .unwrap()
+        .map(|one| one.unwrap().path());
+    let notes = all.filter(|file| file.extension().is_some_and(|end| end == "checkpoint"));
+    let size = |file| {
+        fs::read_to_string(file)
+            .unwrap()
+            .lines()
+            .nth(1)
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+    notes.map(size).min().unwrap()
+}
+
+#[test]
+fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
+    let world = World::new();
+    let (mut east, west) = (world.dta("east"), world.dta("west"));
+    let mut login = world.login(&[&east, &west]);
+    login
+        .sh(&format!(
+            "dta app add wiki --public --redirect https://wiki.example/ {VERIFIER}"
+        ))
+        .ok();
+    for round in 1..=2 {
+        // East's backup lacks this revocation.
+        let lost = format!("lost{round}");
+        login.enrol("add", &lost);
+        login
+            .sh(&format!("dta user revoke {lost} --all {VERIFIER}"))
+            .ok();
+        let seen = |login: &Machine| {
+            entries_seen(
+                &world,
+                &format!("{}/var/lib/dta-login/login/seen", login.root.display()),
+            )
+        };
+        wait_for("a longer log than a new one", || {
+            login.sh(&format!("dta user status {VERIFIER}")).ok();
+            login.enrol("invite", "kim");
+            login.sh("rm ../kim.device").ok();
+            seen(&login) > 12
+        });
+        login.enrol("invite", "kim");
+        east.lose();
+        east = restored(&world, &format!("east{round}"), "east");
+        login.servers[0].signal(Signal::HUP);
+        wait_for("the refusal", || {
+            login
+                .findings("D-TA")
+                .contains("dta login accept-log --dta east")
+        });
+        let unasked = login.sh("dta login accept-log --root .");
+        says(&unasked.stdout, "east says that it was restored at");
+        says(unasked.failed(2), "pass --yes");
+        says(
+            login
+                .sh("dta login accept-log --root . --dta east --yes")
+                .ok(),
+            "The new log of east is accepted",
+        );
+        says(
+            login.sh("dta login accept-log --root .").ok(),
+            "no new log to accept",
+        );
+        wait_for("the revocations", || {
+            east.sh("dta customer revocations localhost")
+                .ok()
+                .lines()
+                .filter(|line| line.len() > 64)
+                .count()
+                == round
+        });
+        assert_eq!(login.status()["dtas"]["east"], Value::Null);
+        says(
+            login.sh(&format!("dta user events {VERIFIER}")).ok(),
+            "log-accepted",
+        );
+        login
+            .sh("dta request key --config etc/dta/login/customer.toml")
+            .ok();
+
+        login.sh("dta backup folder --root .").ok();
+        login.lose();
+        login = restored_login(&world, &format!("login{round}"));
+        login.log_in("kim").ok();
+        login.log_in(&lost).failed(4);
+        login.enrol("add", &format!("new{round}"));
+        login.sh("rm ../kim.device").ok();
+        says(login.sh(&format!("dta app list {VERIFIER}")).ok(), "wiki");
+        for machine in [&east, &login] {
+            machine.sh("dta doctor --root .").ok();
+            says(machine.findings("backup"), "ok: the last one is 0 h old");
+        }
+    }
+    // Auditors keep both lost logs.
+    let verified = east.sh("for old in var/backups/dta/east/old-logs/*; do dta audit verify --json --log $old/log --vkey $old/authority.vkey; done");
+    assert_eq!(verified.ok().lines().count(), 2);
+}
+
+#[test]
+fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_old_evidence() {
+    let world = World::new();
+    let east = world.dta("east");
+    fetch_shares(&east).ok();
+    east.sh("dta backup folder --root .").ok();
+    wait_for("a checkpoint", || {
+        fetch_shares(&east).code == 0 && entries_seen(&world, "acme/seen") > 15
+    });
+    let (seen, customer) = (
+        entries_seen(&world, "acme/seen"),
+        world.machine("customer", "none"),
+    );
+    let accept = |flags: &str| customer.sh(&format!("cd ../acme; dta request accept-log {flags}"));
+    says(accept("").ok(), "no new log to accept");
+    east.lose();
+    let east = restored(&world, "east2", "east");
+    says(
+        fetch_shares(&east).failed(4),
+        "run `dta request accept-log`",
+    );
+
+    let place = Place {
+        directory: &world.path().join("acme"),
+        environment: &[],
+        term: "dumb",
+    };
+    let mut declined = Pty::start(place, &["request", "accept-log"]);
+    declined
+        .expect("says that it was restored")
+        .expect(&format!("{seen} entries"));
+    declined.answer("confirmed it? [y/N] ", "n");
+    assert_eq!(declined.end().code, 4);
+    fetch_shares(&east).failed(4);
+
+    let accepted = json(accept("--dta east --yes --json"))["accepted"][0].take();
+    assert_eq!(
+        (&accepted["seen"], &accepted["began"]["cause"]),
+        (&seen.into(), &"restore".into())
+    );
+    fetch_shares(&east).ok();
+    // The old evidence still convicts a log that lacks those entries, and fits none of the new one.
+    let evidence = "--vkey etc/dta/east/authority.vkey --seen ../acme/seen/old-logs/*/*.checkpoint";
+    east.sh(&format!(
+        "dta audit verify --log var/lib/dta/east/audit {evidence}"
+    ))
+    .failed(4);
+
+    // The same beginning does not excuse a second loss.
+    customer
+        .sh("cd ../acme/seen; cp old-logs/*/*.checkpoint .")
+        .ok();
+    says(accept("--dta east --yes").failed(4), "gives no reason");
+    says(
+        accept("--dta east --yes --without-reason").ok(),
+        "NO REASON",
+    );
+}
+
+#[test]
+fn a_log_goes_on_if_it_has_survived_or_the_anchor_shows_that_its_copy_is_whole() {
+    let world = World::new();
+    let mut east = world.dta("east");
+    fetch_shares(&east).ok();
+    east.sh("dta backup folder --root .").ok();
+    fetch_shares(&east).ok();
+    east.servers.clear();
+    east.sh("cp -a var/lib/dta/east/audit ../old-audit; cp -a var/lib/dta-anchor/east ../anchor")
+        .ok();
+    east.lose();
+    let (probe, restore) = replacement(&world, "probe", "east");
+    let unasked = |flags: &str| {
+        probe
+            .sh(&format!("{} {flags}", restore.replace("--yes", "")))
+            .stdout
+    };
+    says(unasked("--anchor-dir ../anchor"), "A new log begins");
+    probe.sh("cp -a ../east-kept/folder ../whole; cp ../whole/log/checkpoint ../anchor/$(ls ../anchor)").ok();
+    says(
+        unasked("--anchor-dir ../anchor"),
+        "The log in ../east-kept/folder/log goes on",
+    );
+    says(
+        unasked("--anchor-dir ../anchor --log-is-lost"),
+        "A new log begins",
+    );
+    assert!(!probe.root.join("etc").exists());
+
+    let (mut east, restore) = replacement(&world, "east2", "east");
+    let restore = format!("{restore} --audit ../old-audit --json");
+    east.sh(&restore).failed(WAITING);
+    east.start();
+    assert_eq!(json(east.sh(&restore))["new_log"], false);
+    fetch_shares(&east).ok();
+    assert!(!east.root.join("var/backups/dta/east/old-logs").exists());
+    says(east.sh(&restore).failed(6), "is on this machine already");
+}
+
+#[test]
+fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
+    let world = World::new();
+    let (east, west) = (world.dta("east"), world.dta("west"));
+    let login = world.login(&[&east, &west]);
+    login
+        .sh("dta backup folder --root . --recovery-key ../second-key")
+        .ok();
+    let secrets =
+        "-e 'PRIVATE KEY' -e AGE-SECRET -f etc/dta/east/pin -f ../login/etc/dta/login/server-share";
+    east.sh(&format!(
+        "! grep -r {secrets} var/backups ../login/var/backups"
+    ))
+    .ok();
+    east.lose();
+    login.lose();
+    let empty = world.machine("empty", "none");
+    let key = "--recovery-key ../second-key";
+    let newest = |ending: &str| format!("$(ls copy/*.{ending} | tail -n 1)");
+    for (name, damage, flags, code, said) in [
+        ("east", "true".to_owned(), "", 0, "This folder would do"),
+        ("login", "true".to_owned(), key, 0, "with 1 users"),
+        ("login", "true".to_owned(), "", 2, "pass --recovery-key"),
+        (
+            "login",
+            "true".to_owned(),
+            "--recovery-key ../recovery-key",
+            4,
+            "does not open",
+        ),
+        (
+            "login",
+            "true".to_owned(),
+            "--recovery-key ../recovery-key --backup $(ls copy/*.db | head -n 1)",
+            0,
+            "would do",
+        ),
+        (
+            "login",
+            "true".to_owned(),
+            "--recovery-key ../pass",
+            4,
+            "holds no recovery key",
+        ),
+        ("east", "true".to_owned(), key, 2, "needs no --recovery-key"),
+        (
+            "login",
+            format!("truncate -s -1 {}", newest("db")),
+            key,
+            4,
+            "is cut off or changed",
+        ),
+        (
+            "login",
+            format!("truncate -s -1 {}", newest("age")),
+            key,
+            4,
+            "is damaged",
+        ),
+        (
+            "login",
+            "rm copy/*.age".to_owned(),
+            key,
+            4,
+            "had no recovery key",
+        ),
+        (
+            "east",
+            format!("rm {}", newest("backup")),
+            "",
+            4,
+            "take an earlier backup with --backup",
+        ),
+        (
+            "east",
+            format!("truncate -s -9 {}", newest("config")),
+            "",
+            4,
+            "is damaged",
+        ),
+        (
+            "east",
+            format!(
+                "sed -i s,etc/dta/east/ca.pem\\\",etc/passwd\\\", {}",
+                newest("config")
+            ),
+            "",
+            4,
+            "not this site's",
+        ),
+        (
+            "east",
+            "truncate -s 900 copy/log/journal".to_owned(),
+            "",
+            4,
+            "audit log does not verify",
+        ),
+        (
+            "east",
+            "mkdir copy/east; mv copy/nightly* copy/east".to_owned(),
+            "",
+            4,
+            "name copy/east",
+        ),
+    ] {
+        let ran = empty.sh(&format!("rm -rf copy; cp -a ../{name}-kept/folder copy; {damage}; dta restore copy --check --root . {flags}"));
+        assert_eq!(ran.code, code, "{damage} {flags}: {ran:?}");
+        says(ran.stdout + &ran.stderr, said);
+        assert_eq!(empty.sh("ls -A").ok(), "copy\n");
+    }
+}
+
+#[test]
+fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command() {
+    let world = World::new();
+    world.dta("east").lose();
+    let (mut east, restore) = replacement(&world, "east2", "east");
+    east.sh("mv var/lib/dta-hsm away").ok();
+    let first = east.sh(&restore);
+    says(&first.stdout, "libsofthsm2.so");
+    says(first.failed(1), "copy that directory back");
+    east.sh("cp -aT away var/lib/dta-hsm").ok();
+    says(
+        east.sh(&restore.replace("east-kept/pin", "pin")).stdout,
+        "PIN",
+    );
+    for step in ["[3/6]", "[5/6]"] {
+        let mut killed = east.script(&restore);
+        let mut killed = killed
+            .process_group(0)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(killed.stdout.take().unwrap()).lines();
+        // A quick machine may have finished that step before the last kill.
+        lines.find(|line| line.as_ref().unwrap().contains(step));
+        let _ = kill_process_group(Pid::from_child(&killed), Signal::KILL);
+        killed.wait().unwrap();
+    }
+    east.sh(&restore).failed(WAITING);
+    east.start();
+    says(
+        east.sh(&format!("{restore} --anchor-dir other")).failed(6),
+        "--anchor-dir cannot take effect",
+    );
+
+    let place = Place {
+        directory: &east.root,
+        environment: &[],
+        term: "dumb",
+    };
+    east.sh("cp ../east-shares/*.share .").ok();
+    let mut attended = Pty::start(place, &["restore", "../east-kept/folder", "--root", "."]);
+    attended
+        .answer("next holder: ", "../east.holder")
+        .answer("Forget the old log? [y/N] ", "y");
+    attended
+        .answer("Passphrase for", PASSPHRASE)
+        .answer("Share file, or paper", "");
+    attended
+        .answer("Give your share? [y/N] ", "y")
+        .expect("is back, and unlocked");
+    assert_eq!(attended.end().code, 0);
+}
+
+#[test]
+fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_an_earlier_site() {
+    let world = World::new();
+    let (east, west) = (world.dta("east"), world.dta("west"));
+    let mut login = world.login(&[&east, &west]);
+    // As 0.4.0 has left it, with a key of its own outside its directory.
+    let port = free_port();
+    login.servers.clear();
+    login
+        .sh(&format!(
+            "cd etc/dta/login; rm -r recovery.pub ../../../var/backups; mv id-token-es256.pem ../../..
+             sed -i 's,\"id-token-es256,\"../../../id-token-es256,; s/^# monitor_listen.*/  monitor_listen = \"127.0.0.1:{port}\"/' verifier.toml"
+        ))
+        .ok();
+    login.start();
+    let age = |name: &str| {
+        let all = login
+            .sh(&format!("curl -s http://127.0.0.1:{port}/metrics"))
+            .ok();
+        let line = all
+            .lines()
+            .find(|line| line.starts_with(&format!("dta_backup_{name}_age_seconds")));
+        line.unwrap()
+            .rsplit(' ')
+            .next()
+            .unwrap()
+            .parse::<f64>()
+            .unwrap()
+    };
+    says(login.findings("monitoring"), "next: nothing reads");
+    assert_eq!([age("folder"), age("copy")], [f64::INFINITY; 2]);
+    says(login.findings("monitoring"), "ok: /metrics was read");
+    says(login.findings("mail"), "next: none is sent");
+    says(
+        login.sh("dta backup folder --root .").ok(),
+        "holds only the database",
+    );
+    let finding = login.findings("backup");
+    says(&finding, "warn: no backup has the login's secrets");
+    says(
+        login.sh(finding.rsplit("; ").next().unwrap()).ok(),
+        "keep elsewhere",
+    );
+    says(login.findings("backup"), "ok: ");
+    says(login.findings("recovery key"), "still on this machine");
+    says(login.findings("copy"), "next: nothing copies");
+    login
+        .sh("dta backup copied --root .; mv login.recovery-key ../recovery-key")
+        .ok();
+    assert!(age("folder") < 86_400.0 && age("copy") < 86_400.0);
+    assert_eq!(login.findings("recovery key"), "");
+
+    login.sh("touch -d '3 days ago' var/backups/*/*/last-*; touch -d '31 days ago' var/backups/*/*/nightly-*").ok();
+    says(login.findings("backup"), "warn: the last one is 72 h old");
+    says(
+        login.findings("copy"),
+        "warn: the backups last left the machine 72 h ago",
+    );
+    assert!(age("folder") > 250_000.0 && age("copy") > 250_000.0);
+    assert_eq!(
+        login
+            .sh("dta backup folder --root . >&2; ls var/backups/*/*/nightly-*")
+            .ok()
+            .lines()
+            .count(),
+        2
+    );
+
+    login.lose();
+    let login = restored_login(&world, "login2");
+    login.log_in("kim").ok();
+    says(login.findings("copy"), "next: nothing copies");
+}
