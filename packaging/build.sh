@@ -29,7 +29,7 @@ out=target/deb root=target/deb/root
 doc=$root/usr/share/doc/dta
 rm -rf "$out"
 install -D "$program" "$root/usr/bin/dta"
-install -Dt "$root/usr/lib/dta" packaging/chore
+install -Dt "$root/usr/lib/dta" packaging/{chore,certbot-hook}
 install -Dt "$root/DEBIAN" packaging/{postinst,prerm}
 install -Dm644 -t "$root/lib/systemd/system" systemd/*.{service,socket,target,timer}
 install -Dm644 systemd/dta.sysusers "$root/usr/lib/sysusers.d/dta.conf"

@@ -18,7 +18,7 @@ const CONSENT: Needed = Needed {
     instead: "pass --yes, or run this command in a terminal",
 };
 /// Where systemd does not run the services, this variable may say how they are started.
-const START_WITH: &str = "DTA_START_WITH";
+pub(crate) const START_WITH: &str = "DTA_START_WITH";
 /// How long a service that systemd has started may take to answer.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 

@@ -457,7 +457,7 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
         .expect("a number from 1 to 2");
     second.answer("unlock it [2]: ", "");
     second
-        .expect("lost for good")
+        .expect("when its HSM breaks")
         .answer("domain holder 1 (Enter: none): ", "");
     second
         .expect("Approvers sign")

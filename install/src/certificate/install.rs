@@ -91,7 +91,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         }
     }
     if chosen.is_empty() {
-        return Err(match hosts.is_empty() {
+        let error = match hosts.is_empty() {
             true => refused("no such service with a certificate is set up on this machine")
                 .remedy_is("`dta doctor` lists what is"),
             false => refused(format!(
@@ -99,7 +99,12 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
                 hosts.join(", ")
             ))
             .remedy_is("get one that has the name as a subject alternative name"),
-        });
+        };
+        if args.tls_cert.is_some() || args.self_signed || args.name.is_some() {
+            return Err(error);
+        }
+        // certbot calls its hooks for every certificate of the machine.
+        print_wrapped("note: ", &error.to_string());
     }
     // All are checked before the first is changed.
     let mut checked = Vec::new();

@@ -15,6 +15,12 @@ use super::{Level, Visit};
 use crate::certificate::{Listener, is_trusted};
 use crate::ping;
 use crate::site::Kind;
+use crate::steps::START_WITH;
+
+/// Whether the login runs, and its ports can be tried from here. Under Compose, each container has its own health check.
+fn shares_the_network(verifier: &verifier::Config) -> bool {
+    verifier.operator_socket.exists() && std::env::var_os(START_WITH).is_none()
+}
 
 impl Visit<'_> {
     pub(super) fn login_service(&mut self) {
@@ -55,7 +61,7 @@ impl Visit<'_> {
         let (Some(verifier), user) = (verifier, self.user("console")) else {
             return;
         };
-        if verifier.operator_socket.exists() && ping::knock_at("console", config.listen).is_err() {
+        if shares_the_network(verifier) && ping::knock_at("console", config.listen).is_err() {
             let start = match user {
                 Some(_) => format!("systemctl enable --now dta-console@{}", self.name),
                 None => format!(
@@ -147,7 +153,7 @@ impl Visit<'_> {
         {
             self.certificate_in_front(verifier.page());
         }
-        if verifier.operator_socket.exists()
+        if shares_the_network(verifier)
             && TcpStream::connect_timeout(&config.listen, Duration::from_secs(2)).is_err()
         {
             self.say(

@@ -1,7 +1,7 @@
 # One D-TA: its HSM process, its authority and its proxy. docs/operations/containers.md has the commands.
 #
 # The file .env beside this one can set:
-#   DTA_NAME        the name that you give to `dta setup`
+#   DTA_NAME        the name that you give to `dta found`
 #   DTA_PORT        the port in the D-TA's public name
 #   DTA_HSM_IMAGE   the image dta with your HSM's PKCS#11 library added
 
@@ -39,6 +39,7 @@ services:
       - run:/run/dta
       - state:/var/lib/dta
       - anchor:/var/lib/dta-anchor
+      - backups:/var/backups:ro
 
   proxy:
     <<: *server
@@ -59,6 +60,8 @@ services:
     user: root
     working_dir: /root
     healthcheck: { disable: true }
+    environment:
+      DTA_START_WITH: docker compose up --detach
     # `dta doctor` looks for the proxy on the published port.
     network_mode: host
     volumes:
@@ -68,8 +71,10 @@ services:
       - state:/var/lib/dta
       - anchor:/var/lib/dta-anchor
       - tokens:/var/lib/dta-hsm
+      - backups:/var/backups
 
 volumes:
+  backups:
   etc:
   run:
   state:

@@ -19,6 +19,7 @@ services:
       - etc:/etc/dta:ro
       - run:/run/dta-login
       - state:/var/lib/dta-login
+      - backups:/var/backups:ro
 
   portal:
     <<: *server
@@ -46,7 +47,6 @@ services:
 
   console:
     <<: *server
-    profiles: [console]
     user: dta-console
     command: [console, --config, /etc/dta/login/console.toml]
     depends_on: [verifier]
@@ -55,7 +55,7 @@ services:
     # It calls the login by its public name, and no application needs to reach it.
     network_mode: bridge
     volumes:
-      - ./console:/etc/dta/login:ro
+      - etc:/etc/dta:ro
       - run:/run/dta-login:ro
 
   # Runs one command of an operator: `docker compose run --rm tools user list`. It sees this directory as /root.
@@ -65,12 +65,15 @@ services:
     user: root
     working_dir: /root
     healthcheck: { disable: true }
+    environment:
+      DTA_START_WITH: docker compose up --detach
     networks: [apps]
     volumes:
       - .:/root
       - etc:/etc/dta
       - run:/run/dta-login
       - state:/var/lib/dta-login
+      - backups:/var/backups
 
 # portal.toml and nginx.conf name these addresses too.
 networks:
@@ -84,6 +87,7 @@ networks:
       config: [{ subnet: 10.89.7.0/24 }]
 
 volumes:
+  backups:
   etc:
   run:
   state:

@@ -41,7 +41,7 @@ dta ceremony drill --submit carol-drill.txt
 systemctl stop dta@east.target
 mv "$MACHINE/var/lib/dta/east" "$MACHINE/mnt/old"
 mkdir -m 700 "$MACHINE/var/lib/dta/east"
-follow 'ceremony/restore.md#Steps' 1 2
+follow 'ceremony/restore.md#By hand' 1 2
 unlock ceremony
 
 # Dave replaces Bob.

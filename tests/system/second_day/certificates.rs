@@ -39,6 +39,12 @@ fn is_served(east: &Machine) {
     wait_for("the customer", || east.sh("dta request key").code == 0);
 }
 
+/// A certificate of so many days has one less from its second second on.
+fn has_days(said: &str, before: &str, days: u32) -> bool {
+    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    (days - 1..=days).any(|days| said.contains(&format!("{before} {days} days left")))
+}
+
 #[test]
 fn a_running_proxy_keeps_its_certificate_for_a_worse_one_and_the_doctor_says_why() {
     let (_world, east) = site();
@@ -101,17 +107,14 @@ fn one_command_renews_and_certbot_can_call_it() {
     says(east.sh(hook).ok(), "reload or restart that process");
     east.servers[2].signal(Signal::HUP);
     wait_for("the reload", || {
-        east.findings("certificate")
-            .contains("is served, and has 59 days")
+        has_days(&east.findings("certificate"), "is served, and has", 60)
     });
     at_the_ca(
         &east,
         "rm new.key; certify new issuing 70 $server; cat new.crt issuing.crt >live/fullchain.pem; cp new.key live/privkey.pem",
     );
-    says(
-        east.sh(hook).ok(),
-        "The proxy of east serves the new certificate, which has 69 days left",
-    );
+    let serves = "The proxy of east serves the new certificate, which has";
+    assert!(has_days(&east.sh(hook).ok(), serves, 70));
     is_served(&east);
     // `dta setup` knows the copies.
     let host = east
@@ -179,7 +182,14 @@ fn one_command_renews_and_certbot_can_call_it() {
     ] {
         says(install(flags).failed(code), said);
     }
-    says(east.findings("certificate"), "is served, and has 69 days");
+    assert!(has_days(
+        &east.findings("certificate"),
+        "is served, and has",
+        70
+    ));
+    // certbot calls its hooks for every certificate of the machine.
+    at_the_ca(&east, "cp elsewhere.crt live/fullchain.pem");
+    says(east.sh(hook).ok(), "for none of these names");
     at_the_ca(
         &east,
         "openssl pkcs12 -in new.p12 -nodes -passin pass: -out both.pem",
@@ -196,10 +206,9 @@ fn one_command_renews_and_certbot_can_call_it() {
     east.servers[2].signal(Signal::HUP);
     east.sh("sed -i s/root.crt/other.crt/ customer.toml").ok();
     is_served(&east);
-    says(
-        east.findings("certificate"),
-        "is served, and has 89 days left; callers who trust ca.pem",
-    );
+    let found = east.findings("certificate");
+    assert!(has_days(&found, "is served, and has", 90), "{found}");
+    says(found, "callers who trust ca.pem");
 }
 
 #[test]
@@ -214,7 +223,7 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
     login.sh("printf 'tls_cert = \"%s\"\\ntls_key = \"%s\"\\n' $PWD/../console.crt $PWD/../console.key >>etc/dta/login/console.toml").ok();
     says(
         login.findings("certificate"),
-        "warn: the console's `tls_cert` expires within a day",
+        "warn: the console's `tls_cert` expires within",
     );
 
     west.sh("dta certificate install west --root . --self-signed --force")

@@ -81,7 +81,7 @@ fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
     );
     says(login.sh(&change).ok(), "it needs any 2 of them");
     login
-        .sh("dta request key --config etc/dta/login/customer.toml.old")
+        .sh("dta request server-share --out old --config etc/dta/login/customer.toml.old")
         .failed(4);
     drop(west);
     login.log_in("kim").ok();

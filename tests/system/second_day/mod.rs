@@ -171,8 +171,8 @@ impl Machine {
     /// `how` is `add` or `invite`.
     fn enrol(&self, how: &str, user: &str) {
         self.sh(&format!(
-            "dta user {how} {user} {VERIFIER} >invitation
-             dta device enroll --invitation invitation --device ../{user}.device --pin-file ../pin --ca-file ../login-ca.pem"
+            "dta user {how} {user} {VERIFIER} >invitation; rm -f ../{user}.device
+             dta device enroll --invitation invitation --device ../{user}.device --pin-file ../pin --ca-file $(realpath ../login-ca.pem)"
         ))
         .ok();
     }

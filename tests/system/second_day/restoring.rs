@@ -97,10 +97,8 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
         wait_for("a longer log than a new one", || {
             login.sh(&format!("dta user status {VERIFIER}")).ok();
             login.enrol("invite", "kim");
-            login.sh("rm ../kim.device").ok();
             seen(&login) > 12
         });
-        login.enrol("invite", "kim");
         east.lose();
         east = restored(&world, &format!("east{round}"), "east");
         login.servers[0].signal(Signal::HUP);
@@ -145,7 +143,6 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
         login.log_in("kim").ok();
         login.log_in(&lost).failed(4);
         login.enrol("add", &format!("new{round}"));
-        login.sh("rm ../kim.device").ok();
         says(login.sh(&format!("dta app list {VERIFIER}")).ok(), "wiki");
         for machine in [&east, &login] {
             machine.sh("dta doctor --root .").ok();
@@ -223,7 +220,7 @@ fn a_log_goes_on_if_it_has_survived_or_the_anchor_shows_that_its_copy_is_whole()
     fetch_shares(&east).ok();
     east.sh("dta backup folder --root .").ok();
     fetch_shares(&east).ok();
-    east.servers.clear();
+    east.servers[1].terminate();
     east.sh("cp -a var/lib/dta/east/audit ../old-audit; cp -a var/lib/dta-anchor/east ../anchor")
         .ok();
     east.lose();

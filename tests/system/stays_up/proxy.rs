@@ -68,7 +68,8 @@ fn a_certificate_that_ends_has_ended_or_names_another_host_is_said() {
             fs::rename(pki.path(file), site.dta.path(file)).unwrap();
         }
         // A running proxy would keep its better certificate.
-        site.dta.restart_proxy_with("");
+        site.dta.proxy.take().unwrap().terminate();
+        site.dta.start_proxy();
         logs(&site, &format!("the certificate `tls_cert` {said}"));
         assert_eq!(site.metric("dta_certificate_valid"), [valid]);
     }
