@@ -19,29 +19,31 @@ ok() { echo "ok $*"; }
 says() { local said; said=$("${@:2}" 2>&1) || true; grep -q -- "$1" <<<"$said" || { echo "$said"; false; }; }
 await() { local end=$((SECONDS + 90)); while ((SECONDS < end)); do "$@" >/dev/null 2>&1 && return; sleep 0.3; done; "$@"; }
 
-# guide HEADING N: runs the Nth block of commands below that heading.
+# guide HEADING N [SED]: runs the Nth block of commands below that heading, changed by that script.
 guide() {
   local commands
   commands=$(awk -v heading="$1" -v wanted="$2" '
     /^```/ { block += !open && here && /console/; open = !open; next }
     !open && /^#/ { here = substr($0, index($0, " ") + 1) == heading }
-    open && here && block == wanted && /^# / { print substr($0, 3) }' "$source/docs/operations/containers.md")
+    open && here && block == wanted && /^# / { print substr($0, 3) }' "$source/docs/operations/containers.md" | sed "${3:-}")
   [ -n "$commands" ]
   eval "$commands" >"$log" 2>&1
 }
 guide_toml() { sed -n '/^```toml/,/^```$/ { /=/p }' "$source/docs/operations/containers.md"; }
 # The guide's `docker`, with what a person would type at the prompts.
 docker() {
-  [ "$1" = compose ] || { podman "$@"; return; }
+  local words=("$@") waits=0 status=0
   case "$*" in
-    *"tools holder new"* | *"tools unlock"*) set -- "$@" --passphrase-file passphrase ;;
-    *"tools ceremony run"*) set -- "$@" --holder-key alice.holder --passphrase-file passphrase ;;
+    *" found "*"--new-holder"*) waits=6 words+=(--yes --passphrase-file passphrase) ;;
+    *" found "*) words+=(--holder-key alice.holder --passphrase-file passphrase) ;;
+    *" customer accept "*) words+=(--yes) ;;
+    *" login start "*"--console"*) waits=6 words+=(--yes --ca-file tls/fullchain.pem) ;;
+    *" login start "*"--database"*) waits=6 words+=(--yes --ca-file tls/fullchain.pem) ;;
   esac
-  docker-compose "${@:2}" </dev/null || return
-  # The authority is still sealed here.
-  [[ $* != "compose up"* ]] || for name in $(podman ps --quiet --filter label=com.docker.compose.project=dta); do await podman healthcheck run "$name"; done
+  if [ "$1" = compose ]; then docker-compose "${words[@]:1}" </dev/null || status=$?; else podman "${words[@]/#-it/-i}" </dev/null || status=$?; fi
+  [ "$status" = "$waits" ] || return $((status ? status : 1))
 }
-container() { podman ps --all --quiet --filter "label=com.docker.compose.service=$1"; }
+container() { podman ps --all --quiet --filter "label=com.docker.compose.service=$1" | head -n 1; }
 outside() { curl --silent --show-error --cacert ~/person/ca.pem --resolve login.example:443:192.0.2.10 "https://login.example$1" "${@:2}"; }
 # A person's device, outside all container networks.
 device() { podman run --rm --network host --user root -v "$HOME/person:/root" -w /root dta device "$@"; }
@@ -86,15 +88,34 @@ openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=login.example -addext basicC
 cp ~/tls/fullchain.pem ~/person/ca.pem
 cp -r ~/tls ~/containers/login
 
+# The second D-TA shares this machine, so it has another port.
+cp -a ~/containers/dta ~/containers/west
+printf 'DTA_NAME=west\nDTA_PORT=7443\n' >~/containers/west/.env
+sed -i 's/:8443"/:7443"/' ~/containers/west/compose.yaml
+as_west='s/found east/found west/; s/east.answer/west.answer/; s/8443/7443/g; s,containers/dta,containers/west,'
+guide "A D-TA" 1 "$as_west"
 guide "A D-TA" 1
-guide "A D-TA" 2
-dta backup --out east.backup >"$log" 2>&1
 dta doctor >"$log" 2>&1
-ok "a D-TA is founded and unlocked with $(docker-compose version --short), and the doctor is content: $(dta --version 2>/dev/null)"
+ok "two D-TAs are founded and unlocked with $(docker-compose version --short), and the doctor is content: $(dta --version 2>/dev/null)"
 
+# Each D-TA answers the request in the current directory.
+answer() {
+  local here=$PWD
+  for folder in dta west; do
+    cd ~/containers/$folder
+    cp "$here/login.request" .
+    dta() { docker compose run --rm tools "$@"; }
+    guide "The login on one machine" 2 "$([ $folder = dta ] || echo "$as_west")"
+    mv ./*.answer "$here"
+  done
+  cd "$here"
+}
+echo CONSOLE_ADDRESS=192.0.2.10 >~/containers/login/.env
 guide "The login on one machine" 1
-await dta user status
-guide "The login on one machine" 2
+answer
+guide "The login on one machine" 3
+enrol kim
+guide "The login on one machine" 4
 secret=$(sed -n 's/.*client secret  *//p' "$log")
 enrol alice
 says "tries left" device login --device alice.device --pin-file wrong-pin
@@ -110,20 +131,11 @@ ok "the portal refuses plain HTTP from the host, pages for a neighbour, and the 
 # The guide's two keys for a back channel land in the last table, which is the wiki's.
 docker compose run --rm --entrypoint cp tools /etc/dta/login/verifier.toml . 2>"$log"
 guide_toml >>verifier.toml
-printf '%s\n' '[help_desk]' 'group = "helpdesk"' >>verifier.toml
 docker compose run --rm --entrypoint cp tools verifier.toml /etc/dta/login 2>"$log"
 docker compose kill -s HUP verifier 2>"$log"
-dta app add console --public --group helpdesk --redirect https://console.example:8444/ >"$log" 2>&1
-dta user set alice --add-group helpdesk >"$log" 2>&1
-mkdir console
-cp ~/tls/fullchain.pem console/console.pem
-cp ~/tls/privkey.pem console/console.key
-sed 's/^listen = .*/listen = "0.0.0.0:8444"/; s/^# ca_file = .*/ca_file = "console.pem"/' "$source/docs/samples/console.toml" >console/console.toml
-echo CONSOLE_ADDRESS=192.0.2.10 >.env
-guide "The console" 1
 await podman healthcheck run "$(container console)"
-says "Sign out" device login --device alice.device --pin-file pin --at https://console.example:8444/
-ok "a member of the help desk enters the console"
+says "Sign out" device login --device kim.device --pin-file pin --at https://console.example:8444/
+ok "the administrator enters the console"
 
 sign_in alice http://portal:8080
 dta user disable alice >"$log" 2>&1
@@ -131,7 +143,7 @@ await podman exec wiki grep 'POST /logout' /tmp/logouts
 dta user enable alice >"$log" 2>&1
 ok "the neighbour hears of a logout in plain HTTP"
 
-dta user backup --out login.db >"$log" 2>&1
+dta backup folder >"$log" 2>&1
 dta doctor >"$log" 2>&1
 uid=10001
 for role in authority hsm proxy verifier portal console; do
@@ -151,14 +163,21 @@ for role in console portal verifier proxy authority hsm; do
   podman stop "$(container "$role")" >/dev/null
   says '^0$' podman inspect --format '{{.State.ExitCode}}' "$(container "$role")"
 done
-docker compose --profile console down >"$log" 2>&1
+docker compose down >"$log" 2>&1
 cd ~/containers/dta
-{ docker compose down; docker compose up --detach; dta unlock --share ceremony/*-1-1.share --holder-key alice.holder; } >"$log" 2>&1
+{ docker compose down; docker compose up --detach; dta found east; } >"$log" 2>&1
 cd ~/containers/login
 docker compose up --detach >"$log" 2>&1
 await dta user status
 device login --device alice.device --pin-file pin >"$log" 2>&1
 ok "each role stops cleanly, and new containers carry on from the volumes"
+
+{ docker compose run --rm --entrypoint cp tools -r /var/backups/dta-login/login copy; docker compose down --volumes; } >"$log" 2>&1
+restore=(restore copy --recovery-key login.recovery-key --yes)
+says "docker compose up" dta "${restore[@]}"
+{ docker compose up --detach; dta "${restore[@]}"; } >"$log" 2>&1
+device login --device alice.device --pin-file pin >"$log" 2>&1
+ok "the login comes back from its backup folder, without its volumes"
 docker compose down >"$log" 2>&1
 
 # shellcheck source=tests/package/kubernetes.sh

@@ -16,7 +16,9 @@ as_postgres pg_ctl start --pgdata "$work/postgres" --log "$work/postgres/log" -o
 (umask 077; openssl rand -hex 24 >db.password)
 as_postgres psql --host "$work/postgres" <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat db.password)'; CREATE DATABASE login OWNER verifier"
 cp ~/tls/fullchain.pem db-ca.pem
-guide "The login on Kubernetes" 1
+guide "The login on Kubernetes" 1 's/--out/--customer pods &/'
+(answer)
+guide "The login on Kubernetes" 2
 
 mkdir "$work/secret"
 install -D -m 440 -g 10004 -t "$work/secret/..2030_01_01" first/etc/dta/login/*

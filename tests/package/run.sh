@@ -8,10 +8,11 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 
 if [ "${1:-install}" = install ]; then
   [ "$(id -u)" = 0 ] || { echo "error: a Debian root can only be made by root" >&2; exit 1; }
-  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,postgresql bookworm "$work/debian" >"$work/log" ||
+  debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect,rsync,postgresql bookworm "$work/debian" >"$work/log" ||
     { tail "$work/log"; exit 1; }
   cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"
   tests/package/tutorial.sh "$work/debian"
+  tests/package/year.sh "$work/debian"
   cat >"$work/debian/etc/systemd/system/inside.service" <<UNIT
 [Unit]
 SuccessAction=exit

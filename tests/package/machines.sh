@@ -1,0 +1,87 @@
+# shellcheck shell=bash
+# The machines of tutorial.sh and year.sh. Each is a container with its own systemd, disk and address.
+# The script's first argument is a Debian with systemd, expect and rsync, and with the package in /root. It stays unchanged.
+set -Eeuo pipefail
+# The machines see only each other, and end with the script.
+[ $$ = 1 ] || exec unshare --pid --fork --kill-child --mount-proc --net "$0" "$@"
+root=$(realpath "$1") source=$(realpath "$(dirname "$0")/../..")
+work=$(mktemp -d /var/tmp/dta-machines.XXXXXX)
+export work
+declare -A address=([east]=192.0.2.1 [west]=192.0.2.2 [login]=192.0.2.3 [north]=192.0.2.4)
+machines=() groups=() name=''
+finish() {
+  kill -KILL -1 || true
+  wait
+  [ ${#groups[@]} = 0 ] || for _ in {1..50}; do find "${groups[@]}" -depth -type d -delete && break; sleep 0.1; done
+  for name in "${machines[@]}"; do umount --lazy "$work/$name" || true; done
+  rm -rf --one-file-system "$work"
+} 2>/dev/null
+trap finish EXIT
+exec 3>&2
+trap '{ echo "failed in line $LINENO"; tail -n 40 "$work"/*.log; on "$name" journalctl --lines 25 --unit "dta\*"; } >&3 2>&3' ERR
+ok() { echo "ok $*"; }
+await() { for _ in {1..600}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
+on() { nsenter --all --target "$(<"$work/$1.pid")" env -i PATH=/usr/sbin:/usr/bin HOME=/root TERM=dumb bash -ec "cd; ${*:2}"; }
+export -f on
+
+mkdir -p /run/netns /run/systemd/nspawn
+for directory in /run/netns /run/systemd/nspawn; do mount -t tmpfs tmpfs "$directory"; done
+ip link set lo up
+ip link add lan up type bridge
+ip address add 192.0.2.100/24 dev lan
+
+# boot NAME [FLAG...]: an empty machine with only the package. The flags are systemd-nspawn's.
+boot() {
+  name=$1
+  if [ ! -e "/run/netns/$name" ]; then
+    machines+=("$name")
+    ip netns add "$name"
+    ip link add "$name" master lan up type veth peer eth0 netns "$name"
+    ip -n "$name" address add "${address[$name]}/24" dev eth0
+    for link in lo eth0; do ip -n "$name" link set "$link" up; done
+  fi
+  mkdir "$work/$name"{,.disk,.scratch}
+  mount -t overlay overlay -o "lowerdir=$root,upperdir=$work/$name.disk,workdir=$work/$name.scratch" "$work/$name"
+  { echo "127.0.0.1 localhost"; for other in "${!address[@]}"; do echo "${address[$other]} $other.example"; done; } >"$work/$name/etc/hosts"
+  # Each systemd needs a control group of its own.
+  local own=()
+  for mount in $(findmnt --noheadings --list --output TARGET --types cgroup2; findmnt --noheadings --list --output TARGET --options name=systemd); do
+    own+=("$mount/${work##*/}-$name-${#groups[@]}")
+  done
+  mkdir "${own[@]}"
+  groups+=("${own[@]}")
+  (
+    for group in "${own[@]}"; do echo 0 >"$group/cgroup.procs"; done
+    exec systemd-nspawn --directory "$work/$name" --register=no --keep-unit --console=pipe --capability=CAP_IPC_LOCK \
+      --network-namespace-path "/run/netns/$name" "${@:2}" --boot -- systemd.mask=postgresql.service
+  ) </dev/null >"$work/$name.boot" 2>&1 &
+  echo $! >"$work/$name.nspawn"
+  await pgrep --parent $! --exact systemd
+  pgrep --parent $! --exact systemd >"$work/$name.pid"
+  await on "$name" systemctl is-active multi-user.target
+  on "$name" 'apt-get install --yes ./dta_*.deb softhsm2' >"$work/install.log" 2>&1
+}
+
+# destroy NAME: without a warning to its processes, and with its disk.
+destroy() {
+  kill -KILL "$(<"$work/$1.pid")"
+  wait "$(<"$work/$1.nspawn")" || true
+  umount "$work/$1"
+  rm -rf --one-file-system "$work/$1"{,.disk,.scratch}
+}
+
+# Stands in for mail: each text that a machine has written reaches the other machines, quoted.
+deliver() {
+  for file in "$work/$1"/root/*.{request,answer}; do
+    for other in "${machines[@]}"; do
+      [ ! -e "$file" ] || [ -e "$work/$other/root/${file##*/}" ] || sed 's/^/> /; s/$/\r/' "$file" >"$work/$other/root/${file##*/}"
+    done
+  done
+}
+
+# typed MACHINE LINE [PROMPT ANSWER]...: runs the line at a terminal. See keyboard.exp.
+typed() {
+  cp "$source/tests/package/keyboard.exp" "$work/$1/root"
+  echo "$1# $2"
+  on "$1" expect keyboard.exp "$(printf '%q ' "${@:2}")" 2>&1 | stdbuf -oL tr -d '\r'
+}

@@ -1,0 +1,187 @@
+#!/usr/bin/env bash
+# A site's first year, by the manual's own commands: a set-up for real users, a renewal, a third D-TA, and the loss of each
+# machine in turn.
+#   year.sh ROOT   machines.sh says what ROOT is
+# shellcheck source=tests/package/machines.sh
+. "$(dirname "$0")/machines.sh"
+log=$work/year.log
+mkdir "$work"/{ca,people,phone}
+
+# lines PAGE HEADING: the commands below that heading, each with its prompt.
+lines() {
+  awk -v heading="$2" '
+    /^```/ { open = !open; next }
+    !open && /^#/ { here = substr($0, index($0, " ") + 1) ~ heading }
+    open && here && /^[a-z]*# /' "$source/docs/$1"
+}
+# follow MACHINE LINE [PROMPT ANSWER]...: types a command of the manual, with this machine's name in the place of east's.
+follow() {
+  local line=${2#*# }
+  name=$1
+  [[ $line == *"login start"* ]] || line=${line//east/$name}
+  echo "$line" >>"$work/counted"
+  typed "$name" "$line" "${@:3}" >>"$log" && deliver "$name"
+}
+# done_in MOST WHAT: ends a step, which may have taken so many commands. All must be well after it.
+done_in() {
+  local count
+  count=$(wc -l <"$work/counted")
+  rm "$work/counted"
+  [ "$count" -le "$1" ]
+  all_is_well
+  ok "$2: $count commands"
+}
+
+visit() {
+  CHROMIUM=$(command -v chromium) LOGIN_ADDRESS=${address[login]} node "$source/login/page/tests/year.js" "$work/profiles/$1" "$2" >"$work/browser.log" 2>&1
+}
+visitors=0
+all_is_well() {
+  name=login
+  visit kim https://login.example/
+  visit "new$((++visitors))" "$(on login dta user add "new$visitors" 2>>"$log")"
+  for name in "${machines[@]}"; do
+    # The jobs of the timers that are running. Each fails this script if it fails.
+    local timers
+    timers=$(on "$name" "systemctl list-units --plain --no-legend --state active 'dta-*.timer' | sed 's/\.timer.*/.service/'")
+    grep -q backup <<<"$timers"
+    on "$name" "rm -f /var/backups/dta*/$name/last-copy; systemctl start" $timers
+    await on "$name" "test -e /var/backups/dta*/$name/last-copy"
+    on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name; ! systemctl --failed | grep dta" >"$work/copy.log"
+    # These machines have no time service.
+    await on "$name" "dta doctor >doctor; cat doctor; ! grep -E '^(warn|FAIL)' doctor | grep -v '^warn *clock'" >"$work/doctor.log"
+  done
+}
+
+# certify NAME DAYS: a chain for that machine, from the site's issuing CA. It comes as people paste it together.
+certify() (
+  cd "$work/ca"
+  umask 077
+  sign() { # NAME ISSUER DAYS EXTENSION
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" -keyout "$1.key" -out "$1.pem" -days "$3" \
+      ${2:+-CA "$2.pem" -CAkey "$2.key"} ${4:+-addext "$4" -addext basicConstraints=CA:FALSE} 2>/dev/null
+  }
+  [ -e ca.pem ] || { sign ca '' 3000; sign issuing ca 2000; }
+  local names=DNS:$1.example
+  [ "$1" != login ] || names+=,DNS:console.example
+  sign "$1" issuing "$2" "subjectAltName=$names"
+  printf '%s%s' "$(<issuing.pem)" "$(<"$1.pem")" >"$work/$1/root/fullchain.pem"
+  cp "$1.key" "$work/$1/root/privkey.pem"
+  cp ca.pem "$work/$1/root"
+)
+
+# deliver_machine NAME: what is not on the machine's disk outlives it: the HSM, the copies of the backups, and the people.
+deliver_machine() {
+  mkdir -p "$work/$1".{hsm,copies}
+  boot "$1" --bind "$work/$1.hsm:/var/lib/dta-hsm/$1" --bind "$work/$1.copies:/mnt/backups" --bind "$work/phone:/phone" --tmpfs /mnt/anchor:mode=755
+  certify "$1" 90
+  # SoftHSM2 stands for a vendor's library, which only the members of its Unix group can use.
+  [ "$1" = login ] || on "$1" "echo directories.tokendir = /var/lib/dta-hsm/$1 >/etc/softhsm/softhsm2.conf"
+}
+TLS=("certificate file" fullchain.pem "certificate file (*)" fullchain.pem "key file" privkey.pem)
+PIN=("PIN of the token" 86420975 "PIN again" 86420975 "PIN*again" 86420975)
+
+# Three holders, of whom two unlock; two domain holders; two approvers.
+found_for_real() {
+  deliver_machine "$1"
+  local answers=("unless 443" "$1.example" "library*" /usr/lib/softhsm/libsofthsm2.so "label of the token" vault "${PIN[@]}" "${TLS[@]}")
+  on "$1" "softhsm2-util --init-token --free --label vault --pin 86420975 --so-pin 13579086; chown -R dta-hsm: /var/lib/dta-hsm/$1
+    umask 077; echo 'a horse that counts to seven' >passphrase
+    for who in ann ben cy dee don xena yves; do dta holder new \$who --passphrase-file passphrase; done" >>"$log" 2>&1
+  mapfile -t found < <(lines tutorial.md "For real users" | grep ^east)
+  ! typed "$1" "$(sed "s/^east# //; s/east/$1/g" <<<"${found[0]}")" "${answers[@]}" >"$work/group.log" || false
+  grep -q usermod "$work/group.log"
+  on "$1" usermod -aG softhsm dta-hsm
+  ! follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
+    "domain holder 1*" dee.holder.pub "domain holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub || false
+  on "$1" "for who in xena yves; do dta ceremony approve $1-plan.toml --holder-key \$who.holder --passphrase-file passphrase; done" >>"$log" 2>&1
+  follow "$1" "${found[1]}" "${UNLOCK[@]}"
+}
+UNLOCK=("ey file*" ann.holder "ey file*" ben.holder)
+have_backups_copied() { while read -r line; do follow "$1" "$line" </dev/null; done < <(lines operations/backups.md "Copy the folder"); }
+
+found_for_real east
+found_for_real west
+deliver_machine login
+follow login "$(lines tutorial.md "^3")"
+for dta in east west; do follow "$dta" "$(lines tutorial.md "^4" | head -n 1)"; done
+follow login "$(lines tutorial.md "For real users" | grep ^login)" "first administrator" kim "${TLS[@]}"
+visit kim "$(grep -o 'https://login.example/.*#code=.*' "$log")"
+mv "$work/login/root/login.recovery-key" "$work/people"
+on login "cp login.request /phone"
+for machine in east west; do have_backups_copied "$machine"; done
+while read -r line; do follow login "$line" </dev/null; done < <(lines operations/backups.md "Copy the folder" | sed 's/--check/& --recovery-key \/phone\/key/' | { cp "$work/people/login.recovery-key" "$work/phone/key"; cat; })
+done_in 20 "two D-TAs and a login are set up for real users, and their backups leave the machines"
+
+mapfile -t renew < <(lines operations/certificates.md "Renew one")
+for machine in east login; do
+  certify "$machine" 200
+  follow "$machine" "${renew[0]}"
+done
+certify west 200
+on west mkdir -p /etc/letsencrypt/renewal-hooks/deploy
+follow west "${renew[1]}"
+on west RENEWED_LINEAGE=/root /etc/letsencrypt/renewal-hooks/deploy/dta >>"$log"
+[ "$(grep -c 'serves the new certificate' "$log")" = 4 ]
+done_in 3 "each machine's certificates are renewed"
+
+deliver_machine north
+mapfile -t third < <(lines login/third-dta.md .)
+for line in "${third[@]:0:3}"; do
+  follow "${line%%#*}" "$line"
+  deliver login
+done
+# Stands in for the phone call: the first two lines of words below a line of somebody's screen.
+read_out() {
+  await grep -A 3 "$2" "$work/$1.log" >/dev/null
+  await test "$(grep -m 1 -A 2 "$2" "$work/$1.log" | wc -l)" = 3
+  grep -m 1 -A 2 "$2" "$work/$1.log" | tail -n 2 | xargs >"$work/phone/draft"
+  mv "$work/phone/draft" "$work/phone/$1"
+}
+log=$work/login.log follow login "${third[3]}" &
+calls=($!)
+read_out login '^split '
+for line in "${third[@]:4}"; do
+  others=()
+  for other in east west north; do [ "$other" = "${line%%#*}" ] || others+=("other party * of 2" "$other" "operator reads to you" "</phone/$other"); done
+  log=$work/${line%%#*}.log follow "${line%%#*}" "$line" "${others[@]}" "ords*" "</phone/login" "${UNLOCK[@]}" &
+  calls+=($!)
+done
+for dta in east west north; do read_out "$dta" 'words of your D-TA'; done
+for call in "${calls[@]}"; do wait "$call"; done
+grep -qF "$(sed -n '/^```text/ { n; p }' "$source/docs/login/third-dta.md")" "$work/login.log"
+cp "$work/counted" "$work/so-far"
+have_backups_copied north
+mv "$work/so-far" "$work/counted"
+done_in 9 "a third D-TA makes a group of 2 of 3"
+
+for dta in east west north; do
+  # The holders have their own files. A trial's HSM, PIN and CA are on its disk, so its operator has kept copies.
+  mkdir "$work/people/$dta"
+  cp "$work/$dta"/root/{*.holder*,"$dta"-ceremony/*.share} "$work/people/$dta"
+  answers=("${PIN[@]}" "${TLS[@]}" "next holder" ann.holder "next holder" ben.holder)
+  if [ "$dta" = north ]; then
+    cp "$work"/north/etc/dta/north/{tls.pem,tls.key} "$work/people/north"
+    pin=$(<"$work/north/etc/dta/north/pin")
+    answers=("PIN of the token" "$pin" "PIN*again" "$pin" "certificate file*" tls.pem "key file" tls.key "next holder" nina.holder)
+  fi
+  destroy "$dta"
+  visit kim https://login.example/
+  deliver_machine "$dta"
+  on "$dta" usermod -aG softhsm dta-hsm
+  cp "$work/people/$dta"/* "$work/$dta/root"
+  follow "$dta" "$(lines ceremony/restore.md "Restore from the folder")" "${answers[@]}"
+  follow login "$(lines ceremony/restore.md "If the log is lost")"
+  on "$dta" "dta audit verify --log /var/backups/dta/$dta/old-logs/*/log --vkey /etc/dta/$dta/authority.vkey" >>"$log" 2>&1
+  done_in 2 "$dta is destroyed, and comes back from its folder"
+done
+
+destroy login
+deliver_machine login
+rm "$work"/login/root/*.pem
+cp "$work/people/login.recovery-key" "$work/login/root"
+follow login "$(lines login/backup.md "Restore on an empty")"
+rm "$work/login/root/login.recovery-key"
+on login systemctl is-active --quiet dta-console@login
+done_in 1 "the login is destroyed, and comes back from its folder"
+cp "$log" "$source/target"
