@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # The machines of tutorial.sh and year.sh. Each is a container with its own systemd, disk and address.
 # The script's first argument is a Debian with systemd, expect and rsync, and with the package in /root. It stays unchanged.
+# What the machines have printed is left in target/machines.
 set -Eeuo pipefail
 # The machines see only each other, and end with the script.
 [ $$ = 1 ] || exec unshare --pid --fork --kill-child --mount-proc --net "$0" "$@"
@@ -10,6 +11,8 @@ export work
 declare -A address=([east]=192.0.2.1 [west]=192.0.2.2 [login]=192.0.2.3 [north]=192.0.2.4)
 machines=() groups=() name=''
 finish() {
+  rm -rf "$source/target/machines"
+  install -Dt "$source/target/machines" "$work"/*.log || true
   kill -KILL -1 || true
   wait
   [ ${#groups[@]} = 0 ] || for _ in {1..50}; do find "${groups[@]}" -depth -type d -delete && break; sleep 0.1; done
@@ -18,9 +21,9 @@ finish() {
 } 2>/dev/null
 trap finish EXIT
 exec 3>&2
-trap '{ echo "failed in line $LINENO"; tail -n 40 "$work"/*.log; on "$name" journalctl --lines 25 --unit "dta\*"; } >&3 2>&3' ERR
+trap '{ echo "failed in line $LINENO"; tail -n 40 $(ls -tr "$work"/*.log | tail -n 4); on "$name" journalctl --lines 12 --unit "dta\*"; } >&3 2>&3' ERR
 ok() { echo "ok $*"; }
-await() { for _ in {1..600}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
+await() { for _ in {1..300}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
 on() { nsenter --all --target "$(<"$work/$1.pid")" env -i PATH=/usr/sbin:/usr/bin HOME=/root TERM=dumb bash -ec "cd; ${*:2}"; }
 export -f on
 
@@ -60,6 +63,7 @@ boot() {
   pgrep --parent $! --exact systemd >"$work/$name.pid"
   await on "$name" systemctl is-active multi-user.target
   on "$name" 'apt-get install --yes ./dta_*.deb softhsm2' >"$work/install.log" 2>&1
+  rm "$work/install.log"
 }
 
 # destroy NAME: without a warning to its processes, and with its disk.

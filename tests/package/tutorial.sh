@@ -16,8 +16,6 @@ for line in "${commands[@]}"; do
   typed "$name" "${line#*# }" "unless 443" east.example "of holder 1" alice "first administrator" kim >>"$work/tutorial.log"
   deliver "$name"
 done
-mkdir -p "$source/target"
-cp "$work/tutorial.log" "$source/target"
 ok "${#commands[@]} commands of the tutorial ran on three machines, and edited no file"
 
 # The page leaves lines out, and puts "..." for whatever differs from run to run.

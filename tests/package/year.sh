@@ -79,7 +79,7 @@ deliver_machine() {
   [ "$1" = login ] || on "$1" "echo directories.tokendir = /var/lib/dta-hsm/$1 >/etc/softhsm/softhsm2.conf"
 }
 TLS=("certificate file" fullchain.pem "certificate file (*)" fullchain.pem "key file" privkey.pem)
-PIN=("PIN of the token" 86420975 "PIN again" 86420975 "PIN*again" 86420975)
+PIN=("PIN of the token" 86420975 "Type it again" 86420975)
 
 # Three holders, of whom two unlock; two domain holders; two approvers.
 found_for_real() {
@@ -87,17 +87,16 @@ found_for_real() {
   local answers=("unless 443" "$1.example" "library*" /usr/lib/softhsm/libsofthsm2.so "label of the token" vault "${PIN[@]}" "${TLS[@]}")
   on "$1" "softhsm2-util --init-token --free --label vault --pin 86420975 --so-pin 13579086; chown -R dta-hsm: /var/lib/dta-hsm/$1
     umask 077; echo 'a horse that counts to seven' >passphrase
-    for who in ann ben cy dee don xena yves; do dta holder new \$who --passphrase-file passphrase; done" >>"$log" 2>&1
+    for who in ann ben cy dee don xena yves; do dta holder new \$who --passphrase-file passphrase; done" >"$work/people.log" 2>&1
   mapfile -t found < <(lines tutorial.md "For real users" | grep ^east)
   ! typed "$1" "$(sed "s/^east# //; s/east/$1/g" <<<"${found[0]}")" "${answers[@]}" >"$work/group.log" || false
   grep -q usermod "$work/group.log"
   on "$1" usermod -aG softhsm dta-hsm
   ! follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
     "domain holder 1*" dee.holder.pub "domain holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub || false
-  on "$1" "for who in xena yves; do dta ceremony approve $1-plan.toml --holder-key \$who.holder --passphrase-file passphrase; done" >>"$log" 2>&1
-  follow "$1" "${found[1]}" "${UNLOCK[@]}"
+  on "$1" "for who in xena yves; do dta ceremony approve $1-plan.toml --holder-key \$who.holder --passphrase-file passphrase; done" >"$work/people.log" 2>&1
+  follow "$1" "${found[1]}"
 }
-UNLOCK=("ey file*" ann.holder "ey file*" ben.holder)
 have_backups_copied() { while read -r line; do follow "$1" "$line" </dev/null; done < <(lines operations/backups.md "Copy the folder"); }
 
 found_for_real east
@@ -132,10 +131,9 @@ for line in "${third[@]:0:3}"; do
   deliver login
 done
 # Stands in for the phone call: the first two lines of words below a line of somebody's screen.
+has_words() { grep -m 1 -A 2 "$2" "$work/$1.log" | tail -n 2 | xargs >"$work/phone/draft" && [ "$(wc -w <"$work/phone/draft")" = 12 ]; }
 read_out() {
-  await grep -A 3 "$2" "$work/$1.log" >/dev/null
-  await test "$(grep -m 1 -A 2 "$2" "$work/$1.log" | wc -l)" = 3
-  grep -m 1 -A 2 "$2" "$work/$1.log" | tail -n 2 | xargs >"$work/phone/draft"
+  await has_words "$@"
   mv "$work/phone/draft" "$work/phone/$1"
 }
 log=$work/login.log follow login "${third[3]}" &
@@ -144,7 +142,8 @@ read_out login '^split '
 for line in "${third[@]:4}"; do
   others=()
   for other in east west north; do [ "$other" = "${line%%#*}" ] || others+=("other party * of 2" "$other" "operator reads to you" "</phone/$other"); done
-  log=$work/${line%%#*}.log follow "${line%%#*}" "$line" "${others[@]}" "ords*" "</phone/login" "${UNLOCK[@]}" &
+  log=$work/${line%%#*}.log follow "${line%%#*}" "$line" "${others[@]}" "first 12 words" "</phone/login" \
+    "Key file*" ann.holder "Key file*" ben.holder &
   calls+=($!)
 done
 for dta in east west north; do read_out "$dta" 'words of your D-TA'; done
@@ -163,7 +162,7 @@ for dta in east west north; do
   if [ "$dta" = north ]; then
     cp "$work"/north/etc/dta/north/{tls.pem,tls.key} "$work/people/north"
     pin=$(<"$work/north/etc/dta/north/pin")
-    answers=("PIN of the token" "$pin" "PIN*again" "$pin" "certificate file*" tls.pem "key file" tls.key "next holder" nina.holder)
+    answers=("PIN of the token" "$pin" "Type it again" "$pin" "certificate file*" tls.pem "key file" tls.key "next holder" nina.holder)
   fi
   destroy "$dta"
   visit kim https://login.example/
@@ -184,4 +183,3 @@ follow login "$(lines login/backup.md "Restore on an empty")"
 rm "$work/login/root/login.recovery-key"
 on login systemctl is-active --quiet dta-console@login
 done_in 1 "the login is destroyed, and comes back from its folder"
-cp "$log" "$source/target"

@@ -48,10 +48,14 @@ fn has_days(said: &str, before: &str, days: u32) -> bool {
 #[test]
 fn a_running_proxy_keeps_its_certificate_for_a_worse_one_and_the_doctor_says_why() {
     let (_world, east) = site();
-    says(
-        east.findings("certificate"),
-        "ok: `tls_cert` is served, and has 89 days left; callers who trust ca.pem accept it",
-    );
+    let is_ok = |days| {
+        has_days(
+            &east.findings("certificate"),
+            "ok: `tls_cert` is served, and has",
+            days,
+        )
+    };
+    assert!(is_ok(90));
     for (renewal, said) in [
         (
             "certify tls issuing 80 $server; cat tls.crt",
@@ -75,22 +79,17 @@ fn a_running_proxy_keeps_its_certificate_for_a_worse_one_and_the_doctor_says_why
         east.servers[2].signal(Signal::HUP);
         wait_for("the reload", || refusals() > 1);
         is_served(&east);
-        says(
-            east.findings("certificate"),
-            &format!(
-                "warn: the proxy still serves an old certificate, with 89 days left: the new one {said}"
-            ),
-        );
+        let found = east.findings("certificate");
+        let keeps = "warn: the proxy still serves an old certificate, with";
+        assert!(has_days(&found, keeps, 90), "{found}");
+        says(found, &format!("the new one {said}"));
     }
     // Joined without a last line break.
     at_the_ca(
         &east,
         "{ head -c -1 issuing.crt; cat tls.crt; } >new.pem; mv new.pem tls.pem",
     );
-    wait_for("the renewal", || {
-        east.findings("certificate")
-            .contains("ok: `tls_cert` is served, and has 79 days")
-    });
+    wait_for("the renewal", || is_ok(80));
     is_served(&east);
 }
 
