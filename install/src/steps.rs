@@ -260,21 +260,13 @@ pub(crate) fn start(
         // A target starts even if one of its services fails.
         let services = roles.iter().map(|role| site.unit(role));
         succeed(Command::new("systemctl").arg("start").args(services))?;
-        if !comes_true(is_ready) {
-            return Err(
-                failed("the services have started, but are not ready").remedy_is(format!(
-                    "run `dta doctor {}`, and then the same command again",
-                    site.name
-                )),
-            );
-        }
     } else if let Ok(how) = std::env::var(START_WITH) {
         // They may have been started a moment ago.
         let sockets = entries(&site.place(&format!(
             "run/{}",
             site.kind().map_or("dta", Kind::directory)
         )));
-        if sockets.is_empty() || !comes_true(is_ready) {
+        if sockets.is_empty() {
             return Err(conflict("the services are not running yet")
                 .remedy_is(format!("run `{how}`, and then the same command again")));
         }
@@ -294,6 +286,13 @@ pub(crate) fn start(
         }
         return Err(conflict("the services are not running yet")
             .remedy_is("start them, and run the same command again"));
+    }
+    if !comes_true(is_ready) {
+        let remedy = format!(
+            "run `dta doctor {}`, and then the same command again",
+            site.name
+        );
+        return Err(failed("the services have started, but are not ready").remedy_is(remedy));
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ docker() {
   if [ "$1" = compose ]; then docker-compose "${words[@]:1}" </dev/null || status=$?; else podman "${words[@]/#-it/-i}" </dev/null || status=$?; fi
   [ "$status" = "$waits" ] || return $((status ? status : 1))
 }
-container() { podman ps --all --quiet --filter "label=com.docker.compose.service=$1" | head -n 1; }
+container() { podman ps --all --quiet --filter "label=com.docker.compose.service=$1" --filter 'name=^(dta|login)'; }
 outside() { curl --silent --show-error --cacert ~/person/ca.pem --resolve login.example:443:192.0.2.10 "https://login.example$1" "${@:2}"; }
 # A person's device, outside all container networks.
 device() { podman run --rm --network host --user root -v "$HOME/person:/root" -w /root dta device "$@"; }
