@@ -21,6 +21,8 @@ guide "The login on Kubernetes" 1 's/--out/--customer pods &/'
 guide "The login on Kubernetes" 2
 
 mkdir "$work/secret"
+# kubectl takes only the files of a directory.
+find first/etc/dta/login -mindepth 1 -maxdepth 1 -type d -exec rm -r {} +
 install -D -m 440 -g 10004 -t "$work/secret/..2030_01_01" first/etc/dta/login/*
 ln -s ..2030_01_01 "$work/secret/..data"
 for file in first/etc/dta/login/*; do ln -s "..data/${file##*/}" "$work/secret"; done
