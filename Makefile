@@ -70,12 +70,13 @@ test-login: test-tools ## only the login's tests, on SQLite and on PostgreSQL
 test-login-core: test-tools ## only those of login/core, on both databases
 	@packaging/scripts/test.sh login-core
 
-test-long: test-tools program ## every test with 1,000 or more repetitions, plus a timing test, other HSMs and OpenID clients, the package, old processors and the image
+test-long: test-tools program ## every test with 1,000 or more repetitions, plus a timing test, other HSMs, OpenID clients and a witness, the package, old processors and the image
 	@packaging/scripts/prerequisites.sh long-tests
 	@DTA_TEST_LONG=1 packaging/scripts/test.sh
 	cargo test --release --locked -p mpin --test all timing -- --ignored --nocapture | tee /dev/stderr | grep -c " 1 passed; 0 failed" >/dev/null
 	@packaging/scripts/hsms.sh
 	@packaging/scripts/relying-parties.sh
+	@packaging/scripts/logs.sh
 	@packaging/build.sh
 	@tests/package/run.sh
 	@tests/package/processors.sh

@@ -135,7 +135,7 @@ fn report(accepted: &[LogReview], json: bool) -> Result {
 }
 
 impl Decision {
-    /// Those of the D-TAs that answer. It is an error if none does.
+    /// Those of the D-TAs that answer. One that does not is an error, unless another has something to accept.
     fn reviews(&self, client: &Client) -> Result<Vec<LogReview>> {
         let names = match &self.dta {
             Some(name) => vec![name.as_str()],
@@ -148,7 +148,11 @@ impl Decision {
                 Err(error) => failures.push(failure::client(error)),
             }
         }
-        if reviews.is_empty() {
+        if !failures.is_empty()
+            && !reviews
+                .iter()
+                .any(|it| it.is_refused || it.began.is_some() && it.seen.is_some())
+        {
             return Err(failures.swap_remove(0));
         }
         for error in failures {

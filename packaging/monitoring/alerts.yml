@@ -191,6 +191,27 @@ groups:
           summary: "Nobody can log in."
           remedy: "Run dta doctor."
 
+      - alert: DtaLoginUnknownRequest
+        expr: dta_login_unknown_requests > 0
+        labels: {severity: page}
+        annotations:
+          summary: "Somebody else has used the login's signing key."
+          remedy: "Run dta user status, and have every D-TA's operators revoke the key that it names."
+
+      - alert: DtaLoginLogRefused
+        expr: dta_login_log_refused == 1
+        labels: {severity: page}
+        annotations:
+          summary: "The audit log of a D-TA contradicts what that D-TA has shown before."
+          remedy: "Run dta user status, and call that D-TA's operators and auditors."
+
+      - alert: DtaLoginLogUnchecked
+        expr: dta_login_log_unchecked_seconds > 3600 and dta_login_log_refused == 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "For an hour, the login could not prove or read the audit log of a D-TA."
+          remedy: "Run dta user status. Have that D-TA's operators upgrade it, or run dta audit verify."
+
       - alert: DtaLoginPermitsLow
         expr: dta_login_permits_left_seconds < 20 * 3600
         for: 10m

@@ -29,6 +29,11 @@ tests:
       - {series: 'dta_issuing{role="portal"}', values: '1x39 0x80'}
       - {series: 'dta_login_permits_left_seconds', values: '90000x39 60000x80'}
       - {series: 'dta_login_dta_up', values: '1x39 0x80'}
+      - {series: 'dta_login_unknown_requests', values: '0x39 1x80'}
+      - {series: 'dta_login_log_refused{name="one"}', values: '0x39 1x80'}
+      - {series: 'dta_login_log_unchecked_seconds{name="one"}', values: '0x39 4000x80'}
+      - {series: 'dta_login_log_refused{name="two"}', values: '0x119'}
+      - {series: 'dta_login_log_unchecked_seconds{name="two"}', values: '3000x39 4000x80'}
       - {series: 'dta_login_verifiers_differ', values: '0x39 1x80'}
       - {series: 'dta_login_import_failed', values: '0x39 1x80'}
       - {series: 'dta_login_import_overdue{instance="other"}', values: '0x39 1x80'}
@@ -64,6 +69,9 @@ tests:
           - {labels: '{alertname="DtaDrillOverdue"}', value: 1}
           - {labels: '{alertname="DtaSealKeyOwed"}', value: 1}
           - {labels: '{alertname="DtaLoginDown"}', value: 1}
+          - {labels: '{alertname="DtaLoginUnknownRequest"}', value: 1}
+          - {labels: '{alertname="DtaLoginLogRefused"}', value: 1}
+          - {labels: '{alertname="DtaLoginLogUnchecked"}', value: 1}
           - {labels: '{alertname="DtaLoginPermitsLow"}', value: 1}
           - {labels: '{alertname="DtaLoginAuthorityAway"}', value: 1}
           - {labels: '{alertname="DtaLoginImportFailed"}', value: 2}

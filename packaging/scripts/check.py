@@ -22,7 +22,7 @@ from pathlib import Path
 SUITES = {"": ("tests/system/", "dta::system"), "ceremony/": ("ceremony/tests/all/", "ceremony::all")}
 GOLDEN = "tests/golden/"
 
-LOGIN = "logins guided second_day odd_member memory brought::operators install"
+LOGIN = "logins checked_log guided second_day odd_member memory brought::operators install"
 # The code that decides what a login stores, and how.
 STORAGE = """crates/sql/* login/core/src/store/* login/core/src/records.rs login/core/src/ids.rs
     login/core/src/secrets.rs login/core/src/registry* login/server/src/verifier/database.rs
@@ -30,7 +30,7 @@ STORAGE = """crates/sql/* login/core/src/store/* login/core/src/records.rs login
 EVERY_CEREMONY = """terminal never_asks scripts hardware_keys any_hsm::whole_path brought::holders ceremony/exits
     ceremony/verify"""
 FOUNDING = "ceremony_flow dry_pass three_sets share_objects guided ceremony/found ceremony/sets"
-UNLOCKING = "unlock remote_unlock answer seen_log share_objects secrets moments brought::night"
+UNLOCKING = "unlock remote_unlock answer seen_log checked_log::customers share_objects secrets moments brought::night"
 CHANGES = """reshare reshare_screens reshare_two_hsms remote_reshare paper_names hsm_screens hsm_gone several_hsms
     answer"""
 JOINING = "splits availability answer"
@@ -86,7 +86,7 @@ AREAS = [
     ceremony("holder", "share_objects seen_log", FOUNDING),
     Area(
         "src/audit_cli/*",
-        "audit_files audit_log audit_older audit_reading audit_report audit_witness compat",
+        "audit_files audit_log audit_older audit_reading audit_report audit_witness checked_log seen_log compat",
         "rdeps(dta)",
     ),
     Area("crates/tunnel/*", "tunnel odd_member logins::group brought::customers compat::logins", "rdeps(tunnel)"),

@@ -249,6 +249,7 @@ log_in() {
 }
 
 verifier_knows() { grep -qw "$1" <<<"$(dta user status)"; }
+verifier_hears() { kill -HUP "$(<"$DEMO/verifier.pid")"; sleep 0.5; verifier_knows "$1"; }
 
 servers() {
   local name=$1 dir=$DEMO/$1 port=$2
@@ -356,6 +357,8 @@ dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/c
   { cat "$DEMO/setup.log" >&2; die "the login was not set up"; }
 # A real D-TA may be using the monitoring ports, and a socket's full path may be too long.
 sed -i '/^monitor_listen/d; /_socket = /s|= .*/\([a-z]*.sock\).|= "\1"|' "$ETC"/{verifier,portal}.toml
+# Only commands that use the verifier's own customer.toml tell it of their requests.
+sed -i "s|^customer = .*|customer = \"$(realpath "$DEMO/shop/customer.toml")\"|" "$ETC/verifier.toml"
 why "Two processes: the private verifier, and the public portal with the PIN page."
 start verifier dta verifier --config "$ETC/verifier.toml"
 await verifier ready dta user status >/dev/null
@@ -406,8 +409,7 @@ why "D-TA three only receives, and needs its operator alone."
 join three
 why "The customer carries the encrypted messages. Each D-TA gets a part of the same key, which nobody ever has."
 run "${SPLIT[@]}"
-why "The verifier gets the new customer.toml, with its own names for key and certificate, and reloads."
-sed 's|"shop.key"|"customer.key"|; s|"../ca.pem"|"dta-1-ca.pem"|' "$DEMO/shop/customer.toml" >"$ETC/customer.toml"
+why "The verifier reloads the new customer.toml."
 run kill -HUP "$(<"$DEMO/verifier.pid")"
 await verifier "aware of D-TA three" verifier_knows three
 why "Once every member has a backup with its part, the old secrets are wiped."
@@ -431,6 +433,15 @@ servers one "$PORT_ONE"
 unlock one 1:alice 2:bob 4:dave
 run dta request key --config "$DEMO/shop/customer.toml"
 
+chapter "12. Somebody uses a copy of the login's key"
+why "A thief has copied the signing key, and fetches the server share with it. The D-TAs cannot tell who asks."
+mkdir "$DEMO/thief"
+run cp "$DEMO/shop/shop.key" "$DEMO/shop/customer.toml" "$DEMO/thief"
+run dta request server-share --config "$DEMO/thief/customer.toml" --out "$DEMO/thief/server.share"
+why "Each minute, the login compares the D-TAs' logs with its own notes. A reload saves us the wait."
+await verifier "aware of the thief" verifier_hears ALARM
+run dta user status
+
 chapter "Every step passed ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
 
@@ -439,16 +450,17 @@ cat <<TEXT
 
 Everything stays up until Ctrl-C. In another terminal, from this directory:
 
-  export PATH="$BIN:\$PATH"
+  export PATH="$BIN:\$PATH" DTA_LOGIN_CONFIG=$DTA_LOGIN_CONFIG
   # log in by hand, the PIN is 4711
   dta device login --device $DEMO/shop/alice.device --server $SERVER --config $DEMO/shop/customer.toml
   # lock one D-TA: the other two still issue shares and permits. Lock a second, and nobody can log in tomorrow
   dta lock --socket $DEMO/one/operator.sock
   dta request client-share --config $DEMO/shop/customer.toml --identity $IDENTITY
-  # how many more D-TAs may be away
-  dta user status --config $DTA_LOGIN_CONFIG
+  # how many more D-TAs may be away; the second command ends the alarm about the thief
+  dta user status
+  dta user acknowledge
   # a new invitation for the browser
-  dta user invite alice --config $DTA_LOGIN_CONFIG
+  dta user invite alice
   # read what was logged
   dta audit show --log $DEMO/one/state/audit --vkey $DEMO/one/out/authority.vkey
   # inspect a holder's share file

@@ -22,6 +22,13 @@ const VERIFIER_KEY: Kind = Kind {
     remedy: "pass the `authority.vkey` file that the authority published",
 };
 
+/// One of the checkpoints in a directory.
+pub(super) const CHECKPOINT: Kind = Kind {
+    what: "checkpoint",
+    limit: 65_536,
+    remedy: "keep that file, and compare it with another copy; move it away to check the others",
+};
+
 /// A proof from `dta audit prove`.
 pub(super) const PROOF: Kind = Kind {
     what: "proof",

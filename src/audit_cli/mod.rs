@@ -1,7 +1,7 @@
 //! `dta audit`: the auditor's commands. They work offline, from the log files and the public key.
 //!
-//! They do not lock or change the log, and do not need the authority. The exceptions: `unblock` clears the latch, and
-//! `export-key` and `vkey` ask the authority for a key.
+//! They do not lock or change the log, and do not need the authority. The exceptions: `unblock` clears the latch,
+//! `export-key` and `vkey` ask the authority for a key, and `follow` calls its proxy.
 
 mod archive;
 mod csv;
@@ -9,6 +9,7 @@ mod export;
 mod export_key;
 mod filter;
 mod find;
+mod follow;
 mod input;
 mod out;
 mod prove;
@@ -76,6 +77,10 @@ pub(crate) enum AuditCommand {
     ///
     /// Example: dta audit vkey > authority.vkey
     Vkey(vkey::VkeyArgs),
+    /// Follow a log over the network, check that it only grows, and have witnesses cosign it. Run it from a timer.
+    ///
+    /// Example: `dta audit follow --url https://east.example --vkey authority.vkey --dir followed`
+    Follow(follow::FollowArgs),
     /// Create a witness key, and cosign checkpoints as a witness.
     #[command(subcommand)]
     Witness(witness::WitnessCommand),
@@ -95,6 +100,7 @@ pub(crate) fn run(command: AuditCommand) -> Result {
         AuditCommand::Find(args) => find::find(args),
         AuditCommand::Report(args) => report::report(args),
         AuditCommand::Vkey(args) => vkey::vkey(&args),
+        AuditCommand::Follow(args) => follow::follow(&args),
         AuditCommand::Witness(command) => witness::run(command),
     })
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base::{Error, Exit, Result};
-use client::{Client, Config, DayRange, Issued, Source};
+use client::{Client, DayRange, Issued, Source};
 use mpin::{ClientShare, Day, Identity, Suite, TimePermit};
 use wire::api::{IdentityHex, PermitDate};
 
@@ -18,8 +18,7 @@ pub(super) struct Dtas<'a> {
 impl<'a> Dtas<'a> {
     /// Reads the configuration; nothing is sent yet.
     pub(super) fn of(config: &Path, key: &'a KeyChoice) -> Result<Self> {
-        let config = Config::load(config).map_err(failure::config)?;
-        let client = Client::new(config).map_err(failure::client)?;
+        let client = crate::request::connect::open(config)?;
         Ok(Self { client, key })
     }
 

@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 
 use base::error::failed;
 use login::api::DeviceView;
+use login::dta_logs::Findings;
 use login::imports::shared_address;
 use login::mail::moment;
 use login::roster::Roster;
@@ -12,7 +13,8 @@ use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
 use login_server::verifier::standing::{KEEPS_OUT, OTHER_KEY, OTHER_KEY_REMEDY, not_in_force};
 use login_server::verifier::summary::{
-    FEW_LISTS, NO_LOSS, VERIFIERS_DIFFER, import_trouble, oddity, risk, room,
+    FEW_LISTS, NO_LOSS, REVOKE_IT, VERIFIERS_DIFFER, blind_spots, import_trouble, oddity, risk,
+    room, theft, unknown_request,
 };
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
@@ -277,6 +279,7 @@ pub(super) fn status(
         spare,
         lacks_lists,
         unapplied,
+        logs,
         cluster,
     }: &Status,
 ) {
@@ -341,6 +344,21 @@ pub(super) fn status(
             println!("          try: {remedy}");
         }
     }
+    if let Some(logs) = logs {
+        unknown_requests(&logs.findings);
+        if logs.findings.open() > 0 {
+            println!("          try: {REVOKE_IT}");
+        }
+        if let Some(time) = logs.findings.cannot_tell_at {
+            println!(
+                "logs      cannot tell who made some requests before {}",
+                moment(time)
+            );
+        }
+        blind_spots(logs)
+            .iter()
+            .for_each(|spot| println!("warning   {spot}"));
+    }
     if !unapplied.is_empty() {
         println!("warning   {}", not_in_force(unapplied));
     }
@@ -363,6 +381,13 @@ pub(super) fn status(
     }
     for odd in cluster.verifiers.iter().filter_map(oddity) {
         println!("warning   {odd}");
+    }
+}
+
+pub(super) fn unknown_requests(findings: &Findings) {
+    theft(findings).inspect(|alarm| println!("ALARM     {alarm}"));
+    for request in &findings.unknown {
+        println!("          {}", unknown_request(request));
     }
 }
 

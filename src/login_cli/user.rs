@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use base::error::{failed, refused};
 use base::files;
 use base::{Error, Exit, Result};
-use ceremony::terminal::console;
+use ceremony::terminal::{Needed, console};
 use login::ids::Epoch;
 use login::mail::PhoneNumber;
 use login::roster::Roster;
@@ -183,6 +183,13 @@ enum Command {
     /// After a restore, let people in although a D-TA has not given its list. A device that only it knows as revoked gets in.
     #[command(after_help = "Example: dta user resume")]
     Resume,
+    /// End the alarm about requests under the login's signing key that the login has not made. It shows them, and asks.
+    #[command(after_help = "Example: dta user acknowledge")]
+    Acknowledge {
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Begin again without users, because the database and its backups are lost.
     #[command(after_help = "Example: dta user new-database")]
     NewDatabase,
@@ -408,6 +415,7 @@ fn carry_out(common: &Common, command: Command) -> Result {
             )
         }
         Command::Resume => common.order(&Order::Resume, report::status).map(drop),
+        Command::Acknowledge { yes } => acknowledge(common, yes),
         Command::NewDatabase => {
             database::begin_anew(&Loaded::read(&common.path()?)?)?;
             common.print(&json!({ "users": 0 }), |_| {
@@ -583,4 +591,29 @@ fn time(text: &str) -> Result<Seconds, &'static str> {
 
 fn number(text: &str) -> Result<PhoneNumber, &'static str> {
     text.to_owned().try_into()
+}
+
+/// Only what it has shown is acknowledged, whatever the verifier finds meanwhile.
+fn acknowledge(common: &Common, yes: bool) -> Result {
+    let status: login_server::verifier::Status = ask(&common.config()?, &Order::Status)?;
+    let findings = status.logs.unwrap_or_default().findings;
+    common.print(&findings, report::unknown_requests)?;
+    if findings.open() == 0 {
+        eprintln!("there is no unknown request to acknowledge");
+        return Ok(());
+    }
+    if !yes {
+        let consent = Needed {
+            what: "your consent",
+            instead: "pass --yes, or run this command in a terminal",
+        };
+        consent.check()?;
+        if !console::ask_yes("Is that key revoked, or do you know who has made these requests?")? {
+            return Err(base::error::refused("the alarm stays")
+                .remedy_is(login_server::verifier::summary::REVOKE_IT));
+        }
+    }
+    ask::<serde::de::IgnoredAny>(&common.config()?, &Order::Acknowledge(findings.found))?;
+    eprintln!("acknowledged");
+    Ok(())
 }

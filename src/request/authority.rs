@@ -7,7 +7,8 @@ use base::time::unix_seconds;
 use base::{Error, Exit, Result};
 use ceremony::terminal::print_json;
 use client::config::KeyPin;
-use client::{Client, ClientError, Config, DtaError, Offer, Wait};
+use client::{Client, ClientError, Config, DtaError, Offer, Unproved, Wait};
+use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
 use wire::api::{
@@ -36,8 +37,18 @@ pub(super) fn run(args: &KeyArgs) -> Result {
             .map(|dta| (dta.name.clone(), dta.customer.clone(), dta.authority)),
     );
     let client = &Client::new(config).map_err(failure::client)?;
-    let mut survey =
-        wait(client.survey(args.target.source(), &[], Wait::ForEach))?.map_err(failure::client)?;
+    let (mut survey, mut proofs) = wait(async {
+        let survey = client
+            .survey(args.target.source(), &[], Wait::ForEach)
+            .await?;
+        let prove = |offer: &'_ Offer| {
+            let dta = offer.dta.clone();
+            async move { (dta.clone(), client.prove_log(&dta).await) }
+        };
+        let proofs = join_all(survey.offers.iter().map(prove)).await;
+        Ok((survey, BTreeMap::from_iter(proofs)))
+    })?
+    .map_err(failure::client)?;
     let needs = survey.usual_needs();
     let (spare, mut absent) = (
         survey.spare(&needs),
@@ -47,13 +58,18 @@ pub(super) fn run(args: &KeyArgs) -> Result {
     for (dta, customer, authority) in &called {
         let mut finding = absent.remove(dta).map(failure::client);
         if let Some(offer) = survey.offers.iter().find(|offer| offer.dta == *dta) {
-            let report = Report::of(
+            let mut report = Report::of(
                 offer,
                 *authority,
                 client.pinned(dta).map_err(failure::client)?,
             );
             let hindrance = client.group().and_then(|_| survey.hindrance(offer, &needs));
             finding = report.finding(customer.as_deref(), client.group().is_some(), hindrance);
+            match proofs.remove(dta) {
+                Some(Err(error)) => finding = Some(failure::client(error)),
+                Some(Ok(unproved)) => report.unproved = unproved.filter(Unproved::is_overdue),
+                None => {}
+            }
             text += &report.describe();
             reports.push(report);
         }
@@ -107,6 +123,9 @@ struct Report {
     keys: Vec<KeyReport>,
     /// Seconds that this machine's clock is ahead of the D-TA's.
     clock_difference: i64,
+    /// Only once proofs of its log have been missing for an hour.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unproved: Option<Unproved>,
 }
 
 #[derive(Debug, Serialize)]
@@ -156,6 +175,7 @@ impl Report {
             clock_difference: unix_seconds()
                 .cast_signed()
                 .saturating_sub_unsigned(offer.time),
+            unproved: None,
         }
     }
 
@@ -222,6 +242,9 @@ impl Report {
             "  clock        yours is {} s {side} the D-TA's\n",
             self.clock_difference.unsigned_abs()
         );
+        if let Some(unproved) = &self.unproved {
+            text += &format!("  WARNING      {}\n", super::unproved(&self.dta, unproved));
+        }
         for key in &self.keys {
             let pin = match key.pin {
                 Pin::Same => "pinned",

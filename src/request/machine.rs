@@ -9,7 +9,7 @@ use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::{Hex, Result};
 use ceremony::terminal::{console, print_json};
-use client::{Client, Config, DayRange, Issued, Permit, Source, Wait};
+use client::{Client, DayRange, Issued, Permit, Source, Wait};
 use mpin::pass::{CUSTOMER_SUFFIX, SUITE};
 use mpin::{ClientShare, Commitment, Identity, ServerShare};
 use serde::{Deserialize, Serialize};
@@ -107,9 +107,7 @@ struct Current {
 type Waiting = HashMap<IdentityHex, Vec<(Name, Current)>>;
 
 pub(crate) fn run(args: &MachineCommand) -> Result {
-    let client = Config::load(&args.config)
-        .map_err(failure::config)
-        .and_then(|config| Client::new(config).map_err(failure::client))?;
+    let client = super::connect::open(&args.config)?;
     let terms = |needs| wait(terms(&client, needs))?;
     match &args.command {
         Command::Public(key) => {

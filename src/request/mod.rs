@@ -5,9 +5,11 @@
 #![allow(clippy::print_stdout)]
 
 mod authority;
+pub(crate) mod connect;
 mod identity;
 mod key_pair;
 pub mod list;
+mod log;
 pub(crate) mod machine;
 mod output;
 mod revoke;
@@ -22,7 +24,7 @@ use std::path::PathBuf;
 use base::Result;
 use ceremony::terminal::console;
 pub(crate) use client::failure;
-use client::{Client, Config, Source, Which};
+use client::{Client, Source, Unproved, Which};
 use mpin::Encoding;
 pub(crate) use service::process::wait;
 use wire::api::KeyVersion;
@@ -85,6 +87,7 @@ pub(crate) enum RequestCommand {
     )]
     SignKey(sign_key::SignKeyArgs),
     Split(splitting::SplitArgs),
+    Log(log::LogArgs),
     AcceptLog(install::CustomerLogArgs),
     /// Check each D-TA: whether it answers, its clock, your name there, and its keys against your pins.
     #[command(after_help = "Example: dta request key --config customer.toml --dta alpha")]
@@ -105,6 +108,7 @@ pub(crate) fn run(command: RequestCommand) -> Result {
         RequestCommand::Ticket(args) => ticket::ticket(&args),
         RequestCommand::SignKey(args) => sign_key::run(&args),
         RequestCommand::Split(args) => splitting::run(&args),
+        RequestCommand::Log(args) => log::run(&args),
         RequestCommand::AcceptLog(args) => install::accept_log(&args),
         RequestCommand::Key(args) => authority::run(&args),
     }
@@ -127,8 +131,7 @@ impl Target {
     }
 
     fn client(&self) -> Result<Client> {
-        let config = Config::load(&self.config).map_err(failure::config)?;
-        Client::new(config).map_err(failure::client)
+        connect::open(&self.config)
     }
 }
 
@@ -167,6 +170,17 @@ struct Form {
     /// Write to this new file (mode 0600) instead: hexadecimal digits, or JSON with --json.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+}
+
+/// The error for a D-TA whose proofs have been missing for too long.
+pub(crate) fn unproved(dta: &str, Unproved { since, why, .. }: &Unproved) -> base::Error {
+    let since = login::mail::moment(since.cast_signed());
+    base::error::failed(format!(
+        "D-TA {dta} has not proved its log since {since}: {why}"
+    ))
+    .remedy_is(
+        "have its operators upgrade it, or run `dta audit verify`. Your evidence stays until then",
+    )
 }
 
 /// Waits for a call, and names on standard error each member of a group that it did without.

@@ -1,5 +1,5 @@
-//! Measures how a flood affects another customer's latency. One run alternates between no flood, a customer's flood and
-//! a strangers' flood, and also reports the disk's latency.
+//! Measures how a flood affects another customer's latency. One run alternates between no flood, a customer's flood, a
+//! strangers' flood and a customer's statements, and also reports the disk's latency.
 //!
 //! The measured customer sends a request every few milliseconds, over one TLS connection from its own address. The
 //! floods use many connections and send as fast as they are answered. They run at the lowest priority, so that their
@@ -29,6 +29,9 @@ const REQUESTS: usize = 250;
 const ROUNDS: usize = 4;
 /// The pause between two measured requests.
 const PAUSE: Duration = Duration::from_millis(8);
+/// The permits in the log, unless `DTA_BENCH_PERMITS` overrides it.
+const PERMITS: usize = 1_000_000;
+const STATEMENT: [&str; 3] = ["log", "--since", "2020-01-01"];
 
 fn main() {
     let mut dta = Dta::unlocked_as_installed("bench", common::process::dta());
@@ -39,9 +42,22 @@ fn main() {
         // Lift the rate limit, so that the flood gets shares and not refusals.
         customer.lift_rate(&dta);
     }
+    let permits = std::env::var("DTA_BENCH_PERMITS").map_or(PERMITS, |text| text.parse().unwrap());
+    log_permits(&mut dta, &flood, permits);
+    let began = Instant::now();
+    flood.request(&STATEMENT).ok();
+    println!(
+        "a statement over {permits} permits: {:.2?}",
+        began.elapsed()
+    );
     let rounds = std::env::var("DTA_BENCH_ROUNDS").map_or(ROUNDS, |text| text.parse().unwrap());
-    let mut kinds =
-        [Kind::Idle, Kind::Customer, Kind::Strangers].map(|kind| (kind, Times::default()));
+    let mut kinds = [
+        Kind::Idle,
+        Kind::Customer,
+        Kind::Strangers,
+        Kind::Statements,
+    ]
+    .map(|kind| (kind, Times::default()));
     let mut disk = [Times::default(), Times::default()];
     for _ in 0..rounds {
         for (kind, times) in &mut kinds {
@@ -50,7 +66,7 @@ fn main() {
                 match kind {
                     Kind::Idle => sync_disk(&dta, &mut disk[0]),
                     Kind::Customer => sync_disk(&dta, &mut disk[1]),
-                    Kind::Strangers => {}
+                    Kind::Strangers | Kind::Statements => {}
                 }
             });
             times.answered += answered;
@@ -81,6 +97,7 @@ enum Kind {
     Idle,
     Customer,
     Strangers,
+    Statements,
 }
 
 impl Kind {
@@ -89,6 +106,7 @@ impl Kind {
             Self::Idle => "while nobody else asks",
             Self::Customer => "while another customer floods",
             Self::Strangers => "while strangers flood",
+            Self::Statements => "while another customer reads the log",
         }
     }
 
@@ -96,8 +114,18 @@ impl Kind {
     fn during(self, dta: &Dta, customer: &Customer, measured: impl FnOnce()) -> usize {
         let over = Arc::new(AtomicBool::new(false));
         let answered = AtomicUsize::new(0);
-        let connections = if matches!(self, Self::Idle) { 0 } else { FLOOD };
+        let connections = if matches!(self, Self::Idle | Self::Statements) {
+            0
+        } else {
+            FLOOD
+        };
         std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while matches!(self, Self::Statements) && !over.load(Ordering::Relaxed) {
+                    customer.request(&STATEMENT).ok();
+                    answered.fetch_add(1, Ordering::Relaxed);
+                }
+            });
             for number in 0..connections {
                 let (over, answered) = (Arc::clone(&over), &answered);
                 scope.spawn(move || {
@@ -130,6 +158,24 @@ impl Kind {
         });
         answered.into_inner()
     }
+}
+
+/// Logs them in chunks of 256, as a nightly job would have fetched them.
+fn log_permits(dta: &mut Dta, customer: &Customer, count: usize) {
+    customer
+        .request(&["time-permit", "--identity", &new_identity()])
+        .ok();
+    // A change returns only once the log is signed.
+    customer.lift_rate(dta);
+    dta.authority = None;
+    let mut entry = dta.last_event(&["time-permits"]);
+    entry["identities"] = json!([(); 256].map(|()| new_identity()).to_vec());
+    dta.append_to_the_log((0..count / 256).map(|number| {
+        entry["nonce"] = format!("{number:022}").into();
+        entry.clone()
+    }));
+    dta.start_authority();
+    dta.unlock(&[1, 2]);
 }
 
 fn draft(dta: &Dta, customer: &Customer) -> Draft {

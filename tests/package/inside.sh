@@ -26,7 +26,7 @@ sed -n '/^## A trial/,/^## A real/ s/^# //p' guide.md >commands
 grep -q '^share ' guide.log
 ok "$(wc -l <commands) commands of the guide lead to the first share"
 
-said=$(systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,archive,sync}@east.{service,timer} \
+said=$(systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,archive,sync,log,follow}@east.{service,timer} \
   dta-{hsm,authority,proxy}@east.service dta-{authority,proxy}@east.socket 2>&1) || true
 [ -z "$said" ] || { echo "$said"; false; }
 ok "systemd-analyze verify has nothing to say"
@@ -58,6 +58,16 @@ install -m600 -o dta-sync acme.key /etc/dta/acme
 systemctl start dta-sync@acme.service
 [ -n "$(ls /var/lib/dta-sync/acme)" ]
 ok "the customer's service syncs, and keeps what it has seen"
+
+install -Dm644 -t /etc/dta/nobody customer.toml
+install -m600 -o nobody acme.key /etc/dta/nobody
+install -dm700 -o nobody /etc/dta/nobody/seen
+systemctl start dta-log@nobody.service
+ls /etc/dta/nobody/seen/*.statement >/dev/null
+echo "FLAGS=--url $(sed -n 's/^url = "\(.*\)"/\1/p' customer.toml) --ca-file /etc/dta/east/ca.pem" >/etc/dta/east/follow.env
+systemctl start dta-follow@east.service
+dta audit verify --log /var/lib/dta/east/audit --vkey /etc/dta/east/authority.vkey --seen /var/lib/dta-follow/east
+ok "a customer's timer checks the log, and an outsider's follows it"
 
 says "$(sha256sum </usr/bin/dta | cut -d' ' -f1)" dta audit show --log /var/lib/dta/east/audit --event start --json
 ok "the log names the SHA-256 of the packaged program: $(dta --version)"

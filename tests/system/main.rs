@@ -27,6 +27,7 @@ mod bulk;
 mod ceremony_flow;
 mod cheap_keys;
 mod check;
+mod checked_log;
 mod clocks;
 mod compat;
 mod docs;

@@ -191,6 +191,34 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
         self
     }
 
+    fn leaves_notes_and_evidence(mut self) -> Self {
+        self.dtas.iter().for_each(Dta::sign_all);
+        let statement: serde_json::Value = self
+            .customer
+            .request(&["log", "--json"])
+            .ok()
+            .parse()
+            .unwrap();
+        assert_eq!(statement["dtas"][0]["cannot_tell"], serde_json::json!({}));
+        let call = format!("client-share {}", new_identity());
+        self.dtas[0].snapshot();
+        self.dtas[0].unlock(&[1, 2]);
+        self.dtas[0].sign_all();
+        self.calls(&call).ok();
+        self.dtas[0].fork();
+        // The package cannot tell, but sets the old checkpoint aside.
+        for _ in 0..2 {
+            self.calls(&call).ok();
+            self.dtas[0].sign_all();
+        }
+        self.customer.request(&["log"]).failed(4);
+        says(self.calls(&call).failed(1), "its log was rewritten");
+        self.customer
+            .sh("dta request accept-log --dta east --yes --without-reason")
+            .ok();
+        self
+    }
+
     fn believes_nothing_but_its_pins(mut self) {
         // Each D-TA gets the other's pin.
         let mixed = |key: &str| {
@@ -244,6 +272,7 @@ fn the_python_package_works_from_an_empty_folder() {
     Developer::installs(PYTHON)
         .gets_what_dta_request_gets()
         .signs_with_p256()
+        .leaves_notes_and_evidence()
         .believes_nothing_but_its_pins();
 }
 
@@ -252,6 +281,7 @@ fn the_javascript_package_works_from_an_empty_folder() {
     Developer::installs(JAVASCRIPT)
         .gets_what_dta_request_gets()
         .signs_with_p256()
+        .leaves_notes_and_evidence()
         .believes_nothing_but_its_pins();
 }
 

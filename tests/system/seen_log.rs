@@ -1,39 +1,8 @@
 //! Anybody who has seen the log detects a later truncation, however careful.
 
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-
+use crate::common::Dta;
 use crate::common::customer::{Customer, new_identity};
-use crate::common::{Dta, copy_directory};
-
-/// What a whole disk holds at one moment: state, log and anchor.
-const DISK: [&str; 2] = ["state", "anchor"];
-
-impl Dta {
-    /// Saves the current contents of the disks.
-    fn snapshot(&mut self) {
-        self.authority.as_mut().unwrap().terminate();
-        for part in DISK {
-            copy_directory(&self.path(part), &self.path(&format!("old-{part}")));
-        }
-        self.start_authority();
-    }
-
-    /// Restores the snapshot, as if nothing had happened since.
-    fn put_the_snapshot_back(&mut self) {
-        self.authority.as_mut().unwrap().terminate();
-        for part in DISK {
-            std::fs::remove_dir_all(self.path(part)).unwrap();
-            copy_directory(&self.path(&format!("old-{part}")), &self.path(part));
-            let owner_only = std::fs::Permissions::from_mode(0o700);
-            std::fs::set_permissions(self.path(part), owner_only).unwrap();
-        }
-        // With the HSM's PIN, the attacker can remove the token's checkpoint too, so only outsiders can notice.
-        let label = format!("dta-log-{}", &self.authority_id()[..16]);
-        self.hsm.client().put_data(&label, b"{}").unwrap();
-        self.start_authority();
-    }
-}
+use crate::common::rollback::size_of;
 
 #[test]
 fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
@@ -109,13 +78,6 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     assert!(said.contains("has no record of the audit log"), "{said}");
     dta.enter_share(1, &dta.share(1)).ok();
     assert_eq!(dta.status()["accepted"][0]["index"], 1);
-}
-
-/// How many entries the checkpoint in a file covers, or 0 if the file is missing.
-fn size_of(checkpoint: &Path) -> u64 {
-    let note = std::fs::read_to_string(checkpoint).unwrap_or_default();
-    let size = note.lines().nth(1).unwrap_or("0");
-    size.parse().unwrap()
 }
 
 #[test]

@@ -61,5 +61,4 @@ pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first back
  --domain`). Only a drill proves to its holders that the escrow key is theirs.";
 
 /// The next step after any change that invalidates earlier backups.
-pub(crate) const BACKUP_NEXT: &str =
-    "run `dta backup --out FILE` now; earlier backups can no longer be restored.";
+pub(crate) const BACKUP_NEXT: &str = "run `dta backup folder` or `dta backup --out FILE` now; earlier backups can no longer be restored.";

@@ -338,7 +338,8 @@ impl JoinArgs {
         let Some(consent) = &joined.consent else {
             return match joined.must_deal {
                 true => "The holders' session has ended. Join again to open a new one.".to_owned(),
-                false => "Joined. Once the customer has its new file, run `dta backup`.".to_owned(),
+                false => "Joined. Once the customer has its new file, run `dta backup folder`."
+                    .to_owned(),
             };
         };
         let until = consent.session.session.expires;
@@ -350,7 +351,7 @@ impl JoinArgs {
             ),
             None => format!(
                 "Joined and signed. The key is dealt if all members have joined by {until}. Once the customer has its \
-                 new file, run `dta backup`."
+                 new file, run `dta backup folder`."
             ),
         };
         format!(

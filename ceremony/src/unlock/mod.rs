@@ -10,6 +10,7 @@ pub(crate) mod answering;
 pub(crate) mod asking;
 pub(crate) mod command;
 mod dialogue;
+pub mod history;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]

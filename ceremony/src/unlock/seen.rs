@@ -17,6 +17,8 @@ use control::session::Checkpoint;
 use quorum::{AuthorityId, Epoch, ManifestHash, Name, Version1};
 use serde::{Deserialize, Serialize};
 
+use super::history;
+
 const LONGEST_FILE: u64 = 1024 * 1024;
 
 /// The newest manifest seen from each authority.
@@ -126,13 +128,25 @@ impl SeenFile {
     }
 
     pub fn save(&self, seen: &Seen) -> Result<(), SeenError> {
+        let save = |path: &Path| {
+            // The record may be the only copy of the note that it is about to replace.
+            for record in [&Seen::load(path).unwrap_or_default(), seen] {
+                let logs = record.authorities.iter();
+                let logs = logs.filter(|(_, one)| one.note.is_some() || one.log.is_none());
+                history::extend(
+                    path,
+                    logs.map(|(id, one)| (id.as_str(), one.note.as_deref())),
+                )?;
+            }
+            seen.save(path)
+        };
         match &self.elsewhere {
-            Some(named) if self.is_named => seen.save(named),
-            Some(usual) => seen.save(&self.beside_key).or_else(|_| {
+            Some(named) if self.is_named => save(named),
+            Some(usual) => save(&self.beside_key).or_else(|_| {
                 usual.parent().map(files::make_directories).transpose()?;
-                seen.save(usual)
+                save(usual)
             }),
-            None => seen.save(&self.beside_key),
+            None => save(&self.beside_key),
         }
     }
 }

@@ -7,7 +7,8 @@ import { ConfigError, Refused, Unavailable } from './errors.js';
 import { send, signedPost, verify } from './http.js';
 import { ed25519Key, keyid, sha256 } from './keys.js';
 import { mpin } from './mpin.js';
-import { Seen, certificateMark, checkpointMark } from './seen.js';
+import { writeNote } from './notes.js';
+import { Seen, SeenLog, certificateMark } from './seen.js';
 
 /** @import { Agent } from 'node:http' */
 /** @import { Config, MasterKey, Pins } from './config.js' */
@@ -25,7 +26,7 @@ export class Dta {
     this.pins = pins;
     this.agent = agent;
     this.dialler = new Dialler(pins);
-    this.log = new Seen(config.seenDir, pins, 'checkpoint', checkpointMark);
+    this.log = new SeenLog(config.seenDir, pins);
     this.certificate = new Seen(config.seenDir, pins, 'response-key', certificateMark);
   }
 
@@ -83,6 +84,7 @@ export class Dta {
     let key = this.#responseKey ?? (await this.#fetchResponseKey(signal));
     const before = await this.log.newest();
     const request = signedPost(this.pins, this.config.key, path, JSON.stringify(body));
+    if (request.note) await writeNote(this.config.seenDir, request.note);
     const reply = await this.#send(request, signal);
     // Each unlock creates a new response key.
     if (!reply.fields['signature-input']?.includes(keyid(key))) key = await this.#fetchResponseKey(signal);
@@ -98,7 +100,7 @@ export class Dta {
     const request = { method: 'GET', path: '/v1/authority', fields: {} };
     const reply = await this.#send(request, signal);
     const certificate = json(reply.body).response_key;
-    await this.certificate.compare(before, JSON.stringify(certificate));
+    this.log.meetResponseKey(await this.certificate.compare(before, JSON.stringify(certificate)));
     const key = ed25519Key(Buffer.from(certificate.statement.public_key, 'hex'));
     verify(reply, request, key);
     this.#responseKey = key;

@@ -9,6 +9,7 @@ import { algorithm, hasSigned, keyid, sha256, sign } from './keys.js';
 /** @import { Agent, IncomingHttpHeaders, IncomingMessage } from 'node:http' */
 /** @import { Pins } from './config.js' */
 /** @import { Key } from './keys.js' */
+/** @import { Note } from './notes.js' */
 /** @typedef {{method: string, path: string, fields: Record<string, string>, body?: string}} Request */
 /** @typedef {{status: number, fields: IncomingHttpHeaders, body: Buffer}} Reply */
 
@@ -30,21 +31,23 @@ function signatureBase(covered, parameters) {
 
 /**
  * @param {Pins} pins @param {Key} key @param {string} path @param {string} body
- * @returns {Request & {base: string}}
+ * @returns {Request & {base: string, note?: Note}}
  */
 export function signedPost(pins, key, path, body) {
   const content = { 'content-digest': digest(body), 'content-type': 'application/json', 'dta-authority': pins.authority };
   const values = { '@method': 'POST', '@authority': pins.endpoint.signed, '@path': path, '@query': '?', ...content };
   const now = unixSeconds();
+  const nonce = randomBytes(16).toString('base64url');
+  const note = { authority: pins.authority, keyid: keyid(key), nonce, expires: now + 60, path };
   const { input, base } = signatureBase(
     Object.entries(values).map(([name, value]) => [`"${name}"`, value]),
-    `;created=${now};expires=${now + 60};nonce="${randomBytes(16).toString('base64url')}"` +
-      `;keyid="${keyid(key)}";alg="${algorithm(key)}";tag="dta-v1"`,
+    `;created=${now};expires=${note.expires};nonce="${nonce}";keyid="${note.keyid}";alg="${algorithm(key)}";tag="dta-v1"`,
   );
   const signature = `dta=:${sign(key, base).toString('base64')}:`;
   // `prefer` asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
   const fields = { ...content, 'signature-input': `dta=${input}`, signature, prefer: 'proof=2' };
-  return { method: 'POST', path, fields, body, base };
+  // Permits are too many, so the log shows them only as counts.
+  return { method: 'POST', path, fields, body, base, note: path === '/v1/time-permits' ? undefined : note };
 }
 
 /**

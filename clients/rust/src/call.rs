@@ -16,6 +16,7 @@ use crate::config::{Config, KeyPin};
 use crate::dta::{By, Dta, Manner, SealedShare, Verified};
 use crate::error::{ClientError, DtaError};
 use crate::group::Group;
+use crate::notes::Notes;
 use crate::race::{Errand, GRACE, Race, complaint};
 use crate::revoke::Answered;
 use crate::tickets::{TicketOrder, Tickets};
@@ -26,6 +27,7 @@ pub struct Client {
     key: Option<Arc<SigningKey>>,
     dtas: Vec<Arc<Dta>>,
     together: Together,
+    pub(crate) notes: Arc<Notes>,
 }
 
 /// Which D-TAs to ask.
@@ -76,17 +78,20 @@ impl Client {
     /// # Errors
     /// [`ClientError::Tls`] if TLS cannot be set up.
     pub fn new(config: Config) -> Result<Client, ClientError> {
+        let (key, notes) = (config.key.map(Arc::new), Notes::in_files(&config.seen_dir));
         let manner = Manner {
             timeout: config.timeout,
             retry: config.retry,
             seen_dir: &config.seen_dir,
+            signer: key.as_ref(),
+            notes: &notes,
         };
-        let dtas = config.dtas.into_iter();
-        let dtas = dtas.map(|pins| Dta::new(pins, &manner).map(Arc::new));
+        let dtas = config.dtas.into_iter().map(|pins| Dta::new(pins, &manner));
         Ok(Client {
-            key: config.key.map(Arc::new),
             dtas: dtas.collect::<Result<_, _>>()?,
+            key,
             together: config.together,
+            notes,
         })
     }
 
@@ -111,7 +116,8 @@ impl Client {
         join_all(named).await.into_iter().flatten().collect()
     }
 
-    /// Signs one ticket per D-TA for a device, and returns each with the D-TA's name. Sends nothing.
+    /// Signs one ticket per D-TA for a device, and returns each with the D-TA's name. Sends nothing, but waits for
+    /// the disk to note a ticket for a client share.
     ///
     /// # Errors
     /// [`ClientError::NoKey`] if there is no signing key. The key must have the role `ticket`.
@@ -335,7 +341,7 @@ impl Client {
         Ok(self.select(Source::One(name))?[0].pinned())
     }
 
-    fn signer(&self) -> Result<&Arc<SigningKey>, ClientError> {
+    pub(crate) fn signer(&self) -> Result<&Arc<SigningKey>, ClientError> {
         self.key.as_ref().ok_or(ClientError::NoKey)
     }
 

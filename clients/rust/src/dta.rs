@@ -1,12 +1,13 @@
 //! One D-TA: signed calls, verified replies, verified shares.
 
 mod exchange;
+mod log;
 mod permits;
 mod revocations;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base::time::unix_seconds;
@@ -25,17 +26,19 @@ use wire::api::{
 use wire::keys::{SigningKey, VerifyingKey};
 use wire::sealed::{ReplyContext, SealedReply};
 use wire::signature::Nonce;
-use wire::ticket::{Confirmation, Thumbprint, Ticket};
+use wire::ticket::{Confirmation, Grant, Thumbprint, Ticket};
 
 use crate::config::{DtaPins, KeyPin};
 use crate::connection::Connection;
 use crate::error::{ClientError, DtaError};
+use crate::notes::{Note, Notes};
 use crate::race::Standing;
 use crate::retry::Retry;
 use crate::seen::{SeenLog, SeenResponseKey};
 use crate::tickets::TicketOrder;
 
 pub(crate) use exchange::By;
+pub(crate) use log::fetch_proofs;
 pub(crate) use permits::{PermitStream, SharedPoints, VerifiedChunk};
 
 /// One configured D-TA.
@@ -44,7 +47,13 @@ pub(crate) struct Dta {
     connection: Connection,
     timeout: Duration,
     retry: Retry,
+    /// For the rounds of proofs that run beside the requests.
+    this: Weak<Dta>,
+    signer: Option<Arc<SigningKey>>,
+    notes: Arc<Notes>,
     log: Arc<SeenLog>,
+    /// Held during a round of proofs.
+    proving: Mutex<()>,
     seen_key: SeenResponseKey,
     response_key: Mutex<Option<VerifyingKey>>,
     parts: OnceCell<Vec<PartInfo>>,
@@ -59,6 +68,8 @@ pub(crate) struct Manner<'a> {
     pub(crate) retry: Retry,
     /// Stores the checkpoints and response keys that the D-TAs have sent.
     pub(crate) seen_dir: &'a Path,
+    pub(crate) signer: Option<&'a Arc<SigningKey>>,
+    pub(crate) notes: &'a Arc<Notes>,
 }
 
 /// One D-TA's reply. Its signature is verified. Only the device can open it, and must then check the proof inside.
@@ -86,33 +97,51 @@ pub(crate) struct Verified<T> {
 }
 
 impl Dta {
-    pub(crate) fn new(pins: DtaPins, manner: &Manner<'_>) -> Result<Dta, rustls::Error> {
+    pub(crate) fn new(pins: DtaPins, manner: &Manner<'_>) -> Result<Arc<Dta>, rustls::Error> {
+        let log = SeenLog::new(manner.seen_dir, &pins);
+        let seen_key = SeenResponseKey::new(manner.seen_dir, &pins);
+        Self::with_memory(pins, manner, log, seen_key)
+    }
+
+    /// The same D-TA, on a connection of its own, without a memory of its log.
+    pub(crate) fn without_memory(&self) -> Result<Arc<Dta>, rustls::Error> {
+        let manner = Manner {
+            timeout: self.timeout,
+            retry: self.retry,
+            seen_dir: Path::new(""),
+            signer: None,
+            notes: &self.notes,
+        };
+        Self::with_memory(
+            self.pins.clone(),
+            &manner,
+            self.log.probe(),
+            self.seen_key.clone(),
+        )
+    }
+
+    fn with_memory(
+        pins: DtaPins,
+        manner: &Manner<'_>,
+        log: Arc<SeenLog>,
+        seen_key: SeenResponseKey,
+    ) -> Result<Arc<Dta>, rustls::Error> {
         let tls = pins.roots.tls()?;
-        Ok(Dta {
+        Ok(Arc::new_cyclic(|this| Dta {
             connection: Connection::new(pins.endpoint.clone(), tls),
-            log: SeenLog::new(manner.seen_dir, &pins),
-            seen_key: SeenResponseKey::new(manner.seen_dir, &pins),
+            this: Weak::clone(this),
+            signer: manner.signer.cloned(),
+            notes: Arc::clone(manner.notes),
+            log,
+            proving: Mutex::new(()),
+            seen_key,
             pins,
             timeout: manner.timeout,
             retry: manner.retry,
             response_key: Mutex::new(None),
             parts: OnceCell::new(),
             standing: watch::Sender::default(),
-        })
-    }
-
-    /// The same D-TA, on a connection of its own, without a memory of its log.
-    pub(crate) fn without_memory(&self) -> Result<Dta, rustls::Error> {
-        let manner = Manner {
-            timeout: self.timeout,
-            retry: self.retry,
-            seen_dir: Path::new(""),
-        };
-        Ok(Dta {
-            log: self.log.probe(),
-            seen_key: self.seen_key.clone(),
-            ..Dta::new(self.pins.clone(), &manner)?
-        })
+        }))
     }
 
     pub(crate) fn log(&self) -> &SeenLog {
@@ -146,6 +175,15 @@ impl Dta {
             grant: order.grant,
             subject: order.identity,
         };
+        if order.grant == Grant::ClientShare {
+            self.notes.take(Note {
+                authority: self.pins.authority,
+                keyid: signer.verifying_key().keyid(),
+                nonce: ticket.id.to_string(),
+                expires: ticket.expires,
+                path: CLIENT_SHARES_PATH.to_owned(),
+            });
+        }
         ticket
             .sign(signer)
             .map_err(|error| failed(DtaError::Sign(error)))

@@ -141,6 +141,19 @@ impl ClientError {
         }
     }
 
+    /// Whether a D-TA's log contradicts what it has shown before.
+    pub fn is_a_contradiction(&self) -> bool {
+        matches!(self, ClientError::Dta { source, .. } if matches!(&**source, DtaError::Log(error) if error.is_a_contradiction()))
+    }
+
+    /// Why a D-TA's log could not be read, without the D-TA's name.
+    pub fn why_unread(&self) -> String {
+        match self {
+            ClientError::Dta { source, .. } => crate::seen::why_missing(source),
+            other => base::error::causes(other),
+        }
+    }
+
     /// The problem that a D-TA returned, if any, whether signed or not.
     pub fn problem(&self) -> Option<&Problem> {
         let ClientError::Dta { source, .. } = self else {

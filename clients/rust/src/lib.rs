@@ -14,8 +14,11 @@
 //!   unsigned reply is a failure, whatever it contains.
 //! - Every share must verify against the **pinned** commitment.
 //! - Shares are added only if they come from different authorities and have the same suite.
-//! - The audit log must not be shorter than in an earlier reply, and the response key must not be older. The client
-//!   saves each D-TA's latest checkpoint and response key in [`Config::seen_dir`].
+//! - The audit log must contain all that earlier replies have shown of it, and the response key must not be older. The
+//!   client keeps its evidence in [`Config::seen_dir`], and has each D-TA prove that once a minute.
+//!
+//! It also [notes](Note) each request for a share, a revocation or a split there, so that `dta request log` can tell
+//! whether somebody else has used the signing key.
 //!
 //! If a call gets no answer, the client signs it again and retries ([`Retry`]). It does not retry a refusal. An error
 //! names the D-TA, its source gives the cause, and `remedy()` suggests what to do.
@@ -45,13 +48,16 @@ mod dta;
 mod error;
 #[doc(hidden)]
 pub mod failure;
+mod follower;
 mod group;
 pub mod mpin_id;
 mod new_log;
+mod notes;
 mod race;
 mod retry;
 mod revoke;
 mod seen;
+mod statement;
 mod survey;
 mod sync;
 mod tickets;
@@ -65,11 +71,14 @@ pub use config::{Config, Endpoint};
 pub use dial::dial_http1;
 pub use dta::SealedShare;
 pub use error::{ClientError, DtaError};
+pub use follower::Follower;
 pub use group::Group;
 pub use new_log::{AcceptedLog, LogReview};
+pub use notes::{Note, NoteFiles, NoteIndex, Notebook};
 pub use retry::Retry;
 pub use revoke::{Answered, Revocations};
-pub use seen::{LogError, ResponseKeyError};
+pub use seen::{LogError, ResponseKeyError, Unproved, checkpoints_in};
+pub use statement::{LoggedRequest, News, Page};
 pub use survey::{Offer, Survey, Wait};
 pub use sync::{MOST_SYNCED, Synced};
 pub use tickets::{TicketOrder, Tickets};

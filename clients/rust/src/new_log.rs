@@ -88,7 +88,7 @@ impl Client {
 }
 
 /// `2027-03-02T091407`
-fn dated(seconds: u64) -> String {
+pub(crate) fn dated(seconds: u64) -> String {
     let time = Timestamp::from_unix_millis(seconds.saturating_mul(1_000)).to_string();
     time[..19].replace(':', "")
 }

@@ -145,6 +145,11 @@ impl Offer {
         })
     }
 
+    /// Whether it has a master key that `customer.toml` pins.
+    pub fn has_pinned_key(&self) -> bool {
+        self.has_pinned_key
+    }
+
     /// What keeps it from serving these needs, whatever the others offer.
     fn lack(&self, needs: &[Role]) -> Option<String> {
         if self.customer.status != CustomerStatus::Active {

@@ -54,6 +54,11 @@ impl Checkpoint {
         }
     }
 
+    /// The tree head in a note whose signature was checked earlier.
+    pub fn head_in(note: &str) -> Option<TreeHead> {
+        unchecked_head(note)
+    }
+
     /// Signs a tree head and checks the signature against the public key.
     pub(crate) fn seal(
         head: TreeHead,

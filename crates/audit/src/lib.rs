@@ -27,6 +27,7 @@ mod entry;
 mod error;
 mod event;
 mod event_parts;
+mod excerpt;
 mod files;
 mod filter;
 mod frame;
@@ -82,6 +83,7 @@ pub use event::{
     CustomerChange, DestroyedKey, Event, GoneKey, HsmEvent, Participant, RefusedRequest, Request,
     Roots, Set, SignedRequest,
 };
+pub use excerpt::{Excerpt, Read};
 pub use filter::{Filter, Outcome, UnknownOutcome, holders};
 pub use frame::{FrameFault, HeaderFault};
 pub use generation::LoggedRegistry;

@@ -221,6 +221,12 @@ impl ConsistencyProof {
         })
     }
 
+    /// A proof that was built elsewhere, from `old` entries to `new`.
+    pub fn of(old: u64, hashes: Vec<Hash>, new: &Checkpoint) -> Self {
+        let note = new.note().to_owned();
+        Self { old, hashes, note }
+    }
+
     /// The size of the earlier log.
     pub fn old_size(&self) -> u64 {
         self.old

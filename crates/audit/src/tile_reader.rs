@@ -160,6 +160,12 @@ impl TileReader {
         }
     }
 
+    /// The file of the bundle that holds an entry, and its unchecked bytes.
+    pub(crate) fn bundle(&self, index: u64) -> Result<(PathBuf, Vec<u8>), TileError> {
+        let File { path, bytes, .. } = self.file(self.tile(Content::Entries, index / WIDTH))?;
+        Ok((path, bytes))
+    }
+
     fn tile(&self, content: Content, index: u64) -> Tile {
         let hashes = match content {
             Content::Hashes(level) => self.size / WIDTH.pow(level.into()),

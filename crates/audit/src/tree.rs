@@ -14,6 +14,11 @@ pub struct TreeHead {
 }
 
 impl TreeHead {
+    /// Whether `proof` shows that this tree begins with the tree `old`.
+    pub fn extends(self, old: Self, proof: &[Hash]) -> bool {
+        crate::merkle::is_consistent(old, self, proof)
+    }
+
     /// The head of the empty tree. Its root is the SHA-256 of the empty string.
     pub(crate) fn of_nothing() -> Self {
         Tree::default().head()

@@ -65,6 +65,22 @@ impl WitnessKey {
         })
     }
 
+    /// Adds the signature lines with which this witness has answered `add-checkpoint`, if its own is among them.
+    ///
+    /// # Errors
+    /// As [`WitnessKey::cosigned`].
+    pub fn take_answer(
+        &self,
+        checkpoint: &Checkpoint,
+        lines: &str,
+    ) -> Result<Checkpoint, CosignatureError> {
+        let own = format!("\u{2014} {} ", self.name);
+        let lines = lines.lines().filter(|line| line.starts_with(&own));
+        let cosigned =
+            checkpoint.with_signature(&String::from_iter(lines.flat_map(|line| [line, "\n"])));
+        self.cosigned(&cosigned).map(|_| cosigned)
+    }
+
     fn key_id(&self) -> [u8; 4] {
         let digest = Sha256::new()
             .chain_update(self.name.as_str())

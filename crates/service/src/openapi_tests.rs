@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use wire::ProblemType;
 use wire::api::{
     ClientShareReply, ClientShareRequest, CustomerStatus, Encoding, FieldError, Introduction,
-    LiftRequest, MAX_DAYS, MAX_DOCUMENT_CHUNKS, MAX_IDENTITIES, MAX_REVOCATIONS, PermitChunk,
-    RevocationInfo, RevocationList, RevokeRequest, Role, ServerShareReply, ServerShareRequest,
-    Suite, TimePermitReply, TimePermitRequest,
+    LiftRequest, LogPage, LogProofs, MAX_DAYS, MAX_DOCUMENT_CHUNKS, MAX_IDENTITIES,
+    MAX_PROOF_SIZES, MAX_REVOCATIONS, PermitChunk, RevocationInfo, RevocationList, RevokeRequest,
+    Role, ServerShareReply, ServerShareRequest, Suite, TimePermitReply, TimePermitRequest,
 };
 use wire::chunk_line::Line;
 use wire::sealed::SealedReply;
@@ -194,6 +194,8 @@ fn names_and_limits_are_those_of_the_code() {
         document_of_permits["chunks"]["maxItems"],
         MAX_DOCUMENT_CHUNKS
     );
+    let proofs = &schema(&document, "LogProofs")["properties"]["proofs"];
+    assert_eq!(proofs["maxItems"], MAX_PROOF_SIZES);
     let list = &schema(&document, "RevocationList")["properties"];
     assert_eq!(list["revocations"]["maxItems"], MAX_REVOCATIONS);
 }
@@ -324,6 +326,8 @@ fn the_replies_are_those_that_the_code_writes() {
         RevocationList::parse,
         RevocationList::to_json,
     );
+    replies_are_true("LogProofs", LogProofs::parse, LogProofs::to_json);
+    replies_are_true("LogPage", LogPage::parse, LogPage::to_json);
     replies_are_true("AuthorityInfo", Introduction::parse, Introduction::to_json);
 }
 

@@ -2,8 +2,8 @@
 
 use hyper::Method;
 use wire::api::{
-    AUTHORITY_PATH, CLIENT_SHARES_PATH, LIFT_PATH, MAX_BODY, MAX_TIME_PERMITS_BODY,
-    REVOCATIONS_PATH, SERVER_SHARES_PATH, SPLITS_PATH, TIME_PERMITS_PATH,
+    AUTHORITY_PATH, CLIENT_SHARES_PATH, LIFT_PATH, LOG_ENTRIES_PATH, LOG_PATH, MAX_BODY,
+    MAX_TIME_PERMITS_BODY, REVOCATIONS_PATH, SERVER_SHARES_PATH, SPLITS_PATH, TIME_PERMITS_PATH,
 };
 use wire::signature::RequestParts;
 use wire::ticket::{TicketOperation, carried_ticket};
@@ -28,6 +28,10 @@ pub enum Call {
     Split,
     /// `GET /v1/authority`
     Authority,
+    /// `GET /v1/log`
+    Log,
+    /// `GET /v1/log/entries`
+    LogEntries,
 }
 
 /// The credential that a request presents, before it is verified.
@@ -58,7 +62,7 @@ impl Call {
         }
     }
 
-    pub(super) const ALL: [Call; 8] = [
+    pub(super) const ALL: [Call; 10] = [
         Call::ClientShare,
         Call::ServerShare,
         Call::TimePermits,
@@ -67,6 +71,8 @@ impl Call {
         Call::Lift,
         Call::Split,
         Call::Authority,
+        Call::Log,
+        Call::LogEntries,
     ];
 
     /// The call at this method and path.
@@ -110,13 +116,13 @@ impl Call {
                 MAX_BODY
             }
             Self::TimePermits => MAX_TIME_PERMITS_BODY,
-            Self::Revocations | Self::Authority => 0,
+            Self::Revocations | Self::Authority | Self::Log | Self::LogEntries => 0,
         }
     }
 
     /// Whether the call is refused without a signature or a ticket.
     pub fn needs_signature(self) -> bool {
-        self != Self::Authority
+        !matches!(self, Self::Authority | Self::Log)
     }
 
     /// The operation that a ticket must name for this call. `None` if the call takes no tickets.
@@ -129,7 +135,9 @@ impl Call {
             | Self::Revoke
             | Self::Revocations
             | Self::Lift
-            | Self::Split => None,
+            | Self::Split
+            | Self::Log
+            | Self::LogEntries => None,
         }
     }
 
@@ -144,6 +152,8 @@ impl Call {
             Self::Lift => "lift",
             Self::Split => "split",
             Self::Authority => "authority",
+            Self::Log => "log",
+            Self::LogEntries => "log-entries",
         }
     }
 
@@ -156,12 +166,14 @@ impl Call {
             Self::Lift => LIFT_PATH,
             Self::Split => SPLITS_PATH,
             Self::Authority => AUTHORITY_PATH,
+            Self::Log => LOG_PATH,
+            Self::LogEntries => LOG_ENTRIES_PATH,
         }
     }
 
     pub fn method(self) -> Method {
         match self {
-            Self::Revocations | Self::Authority => Method::GET,
+            Self::Revocations | Self::Authority | Self::Log | Self::LogEntries => Method::GET,
             Self::ClientShare
             | Self::ServerShare
             | Self::TimePermits

@@ -13,6 +13,8 @@ use base::text::LONGEST_FILE;
 use base::{Hex, Result, sha256};
 use login_server::verifier::database::SEEN;
 use quorum::Version1;
+use service::certificates::read_certificates;
+use service::tls::Pem;
 use toml_edit::{TableLike, Value};
 use zeroize::Zeroizing;
 
@@ -83,7 +85,7 @@ struct Capture<'a> {
     /// What the paths of the entries count from.
     root: &'a Path,
     directory: PathBuf,
-    /// Whether it takes only what every user of the machine can read.
+    /// Whether it takes only the roles' configuration, certificates, and what every user of the machine can read.
     is_public: bool,
     /// Not in a directory that a service can write to.
     follows_links: bool,
@@ -134,8 +136,22 @@ impl<'a> Capture<'a> {
                 failed(what).remedy_is("keep only the site's configuration in its directory")
             );
         }
-        let is_private = found.mode() & 0o004 == 0 || ["pin", "so-pin"].contains(&&*name);
-        if self.is_public && is_private && source != self.directory {
+        // A role's configuration is public: it names its secrets, but holds none.
+        let is_of_a_role = ["hsm", "authority", "proxy"]
+            .iter()
+            .any(|role| name.starts_with(role))
+            && name.ends_with(".toml");
+        let is_private =
+            found.mode() & 0o004 == 0 && !is_of_a_role || ["pin", "so-pin"].contains(&&*name);
+        // So are certificates, whatever their mode. A file that has a key too is left out below.
+        let has_certificates = || {
+            read_certificates(Pem {
+                key: "",
+                path: source,
+            })
+            .is_ok()
+        };
+        if self.is_public && is_private && source != self.directory && !has_certificates() {
             self.leave_out(source, &found);
             return Ok(false);
         }
@@ -146,13 +162,19 @@ impl<'a> Capture<'a> {
             }
             return Ok(true);
         }
-        let bytes = read_regular(source, LONGEST_FILE)
-            .map(Zeroizing::new)
-            .map_err(|error| {
-                failed(format!("cannot back up {}: {error}", source.display())).remedy_is(
-                    "run this as root, and keep only the site's configuration in its directory",
-                )
-            })?;
+        let bytes = read_regular(source, LONGEST_FILE);
+        // A verifier removes the checkpoints that it has had proved.
+        if bytes
+            .as_ref()
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+        {
+            return Ok(false);
+        }
+        let bytes = bytes.map(Zeroizing::new).map_err(|error| {
+            failed(format!("cannot back up {}: {error}", source.display())).remedy_is(
+                "run this as root, and keep only the site's configuration in its directory",
+            )
+        })?;
         let text = base::text::decode(&bytes).unwrap_or_default();
         let has_a_key = || {
             let contents = service::certificates::Contents::parse(&bytes);

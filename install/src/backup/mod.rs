@@ -39,6 +39,8 @@ pub(crate) const COPY_COMMAND: &str = "copy-backup";
 pub(crate) const VKEY: &str = "authority.vkey";
 /// In a D-TA's folder: the copy of its log. The archive of closed shards is in [`AUDIT_DIR`].
 const LOG: &str = "log";
+/// In a D-TA's folder: the logs that have ended.
+pub(crate) const OLD_LOGS: &str = "old-logs";
 const PREFIX: &str = "nightly-";
 const KEPT_FOR: Duration = Duration::from_secs(30 * 86_400);
 
@@ -80,7 +82,16 @@ pub fn folder(args: &FolderArgs) -> Result {
                 "a D-TA needs no --recovery-key: its folder holds no secret in the clear",
             ));
         }
-        recovery_key::adopt(&site, file)?;
+        // A new key under the old name would take the place of the one that opens the earlier backups.
+        if recovery_key::is_adopted(&site)
+            && !file.exists()
+            && recovery_key::is_in_use(&site, file)?
+        {
+            let note = "the login keeps the recovery key that was written to that file. To replace it, name another file.";
+            print_wrapped("note: ", note);
+        } else {
+            recovery_key::adopt(&site, file)?;
+        }
     }
     let set = make(&site, kind)?;
     if site.is_quiet {
@@ -261,6 +272,18 @@ pub(crate) fn make(site: &Site, kind: Kind) -> Result<Set> {
     Ok(set)
 }
 
+/// Whether a backup with the file `changed` as it is now has left the machine. `None` if nothing copies the folder.
+pub(crate) fn has_left_with(site: &Site, kind: Kind, changed: &Path) -> Option<bool> {
+    let time = |file: &Path| file.metadata().and_then(|it| it.modified()).ok();
+    let (folder, changed) = (site.folder(kind), time(changed));
+    let copied = time(&Stamp::Copied.path(&folder));
+    let mut made = Set::all_in(&folder)
+        .into_iter()
+        .map(|set| time(&set.state()));
+    (copied.is_some() || site.etc(COPY_COMMAND).exists())
+        .then(|| made.any(|made| changed <= made && made <= copied))
+}
+
 /// Writes the state. Returns the log's directory and its key.
 fn back_up_dta(site: &Site, set: &Set) -> Result<(PathBuf, VerifierKey)> {
     let config: authority::Config = load(&site.etc("authority.toml"))?;
@@ -298,7 +321,7 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
     })?;
     if mirrored == Mirrored::Departed {
         let old = folder
-            .join("old-logs")
+            .join(OLD_LOGS)
             .join(format!("until-{}", dated(unix_seconds())));
         files::make_directories(&old)?;
         for name in [AUDIT_DIR, VKEY, LOG] {

@@ -56,6 +56,10 @@ pub(crate) fn adopt(site: &Site, file: &Path) -> Result {
         let key = Identity::generate().to_string();
         let text = Text::new([&remark, key.expose_secret(), "\n"].concat());
         files::create(&file, text.as_bytes(), Privacy::Secret)?;
+        if is_adopted(site) {
+            let note = "this is a new recovery key. Keep the old one too, because only that opens the earlier backups.";
+            ceremony::terminal::screens::print_wrapped("note: ", note);
+        }
     }
     let text = format!(
         "{WRITTEN_TO}{}\n{}\n",
@@ -82,6 +86,11 @@ pub(crate) fn written_to(site: &Site) -> Option<PathBuf> {
     text.lines()
         .find_map(|line| line.strip_prefix(WRITTEN_TO))
         .map(PathBuf::from)
+}
+
+/// Whether the key in use lies where it was written. After a restore, another file may have that path.
+pub(crate) fn left_behind(site: &Site) -> Option<PathBuf> {
+    written_to(site).filter(|file| file.exists() && is_in_use(site, file).unwrap_or(false))
 }
 
 /// `None` if the login has no recovery key yet.

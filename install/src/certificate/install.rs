@@ -246,7 +246,7 @@ impl Renewal<'_> {
         }
         let served = listener.served().and_then(Result::ok);
         let was_served = served.is_some();
-        let old = served.or_else(|| listener.configured().ok());
+        let old = served.or_else(|| listener.configured_chain());
         let mut worse = old.and_then(|old| new.worse_than(&old));
         if let Some(file) = site.recorded_ca().filter(|_| listener.role != "console")
             && !is_trusted(&new.chain, Some(&file))?

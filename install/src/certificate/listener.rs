@@ -13,7 +13,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
-use service::certificates::{Certificate, Chain};
+use service::certificates::{Certificate, Chain, read_certificates};
 use service::config::load;
 use service::tls::{Identity, Pem};
 
@@ -87,6 +87,15 @@ impl Listener {
         let [chain, key] = &self.files;
         let identity = Identity::read(pem("tls_cert", chain), pem("tls_key", key))?;
         Ok(self.judge(identity.chain))
+    }
+
+    /// The chain in its file, also without the key, which no backup holds.
+    pub(crate) fn configured_chain(&self) -> Option<Certificate> {
+        let without_key = || {
+            let (key, path) = ("tls_cert", &self.files[0]);
+            Some(self.judge(Chain::as_sent(&read_certificates(Pem { key, path }).ok()?)?))
+        };
+        self.configured().ok().or_else(without_key)
     }
 
     /// What it serves in a handshake. `None` if it is not running.

@@ -359,6 +359,25 @@ impl Visit<'_> {
         self.say(level, "connections", what, remedy);
     }
 
+    fn logs(&mut self, logs: &verifier::Logs) {
+        match summary::theft(&logs.findings) {
+            Some(alarm) => self.say(Level::Fail, "logs", alarm, summary::REVOKE_IT),
+            None if logs.unchecked.is_empty() => self.ok(
+                "logs",
+                "the D-TAs have logged no use of the signing key by others",
+            ),
+            None => {}
+        }
+        for spot in summary::blind_spots(logs) {
+            self.say(
+                Level::Warn,
+                "logs",
+                spot,
+                "have its operators upgrade it, or run `dta audit verify`",
+            );
+        }
+    }
+
     fn logins(
         &mut self,
         Status {
@@ -369,6 +388,7 @@ impl Visit<'_> {
             spare,
             lacks_lists,
             unapplied,
+            logs,
             cluster: _,
         }: &Status,
     ) {
@@ -400,6 +420,7 @@ impl Visit<'_> {
                 any_remedy,
             ),
         }
+        logs.iter().for_each(|logs| self.logs(logs));
         if !unapplied.is_empty() {
             self.say(
                 Level::Warn,

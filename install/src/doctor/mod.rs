@@ -19,7 +19,7 @@ use base::error::{causes, failed};
 use base::time::unix_seconds;
 use ceremony::cli::LACKS_A_GROUP;
 use ceremony::cli::installed::{installed, logins};
-use ceremony::cli::socket::SocketArgs;
+use ceremony::cli::socket::{SocketArgs, manifest_chain};
 use ceremony::terminal::print_json;
 use control::operator::{Hindrance, StatusReport};
 use hsm::{HsmChild, HsmClient, HsmError};
@@ -29,7 +29,7 @@ use service::config::load;
 use service::link::clock_warning;
 use service::process::free_bytes;
 
-use crate::site::{Kind, can_read};
+use crate::site::{Kind, RESTORING, can_read};
 use crate::{ping, units};
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
@@ -164,6 +164,14 @@ impl Visit<'_> {
                 "configuration",
                 "no configuration files here",
                 "name the directory that holds authority.toml",
+            );
+        }
+        if self.is_being_restored() {
+            self.say(
+                Level::Next,
+                "restore",
+                "it is not finished",
+                "run the same `dta restore` again",
             );
         }
         if let Some(authority) = &authority {
@@ -385,7 +393,10 @@ impl Visit<'_> {
                 match self.site() {
                     Some(site) => {
                         self.backup_folder(&site, Kind::Dta);
-                        self.installed_vkey(&site, &socket);
+                        if let Ok(chain) = manifest_chain(&socket) {
+                            self.backup_in_force(&site, &chain);
+                            self.installed_vkey(&site, &chain);
+                        }
                     }
                     None => self.last_backup(&status),
                 }
@@ -394,8 +405,13 @@ impl Visit<'_> {
             Err(error) if config.operator_socket.exists() => {
                 drop(self.attempt::<StatusReport>("service", Err(error)))
             }
+            Err(_) if self.is_being_restored() => {}
             Err(_) => self.not_running(config),
         }
+    }
+
+    fn is_being_restored(&self) -> bool {
+        self.directory.join(RESTORING).exists()
     }
 
     fn not_running(&mut self, config: &authority::Config) {

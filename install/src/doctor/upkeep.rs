@@ -5,14 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use audit::VerifierKey;
-use ceremony::cli::socket::{SocketArgs, manifest_chain};
+use ceremony::cli::backup::read_backup;
 use control::logbook::verifier_of_all;
+use quorum::ManifestChain;
 use service::backups::Stamp;
 use service::monitor::SCRAPED;
 use service::process::wait;
 
 use super::{Level, Visit, in_time};
-use crate::backup::{COPY_COMMAND, VKEY, recovery_key};
+use crate::backup::{COPY_COMMAND, Set, VKEY, recovery_key};
 use crate::site::{Kind, Site};
 
 /// A nightly job may miss one night.
@@ -120,7 +121,7 @@ impl Visit<'_> {
                 );
             }
         }
-        if let Some(file) = recovery_key::written_to(site).filter(|file| file.exists()) {
+        if let Some(file) = recovery_key::left_behind(site) {
             let what = format!(
                 "the recovery key is still on this machine, in {}",
                 file.display()
@@ -134,12 +135,29 @@ impl Visit<'_> {
         }
     }
 
+    /// A restore refuses a backup from before a reshare or a change of HSMs.
+    pub(super) fn backup_in_force(&mut self, site: &Site, chain: &ManifestChain) {
+        let folder = site.folder(Kind::Dta);
+        let newest = in_time(move || read_backup(&Set::all_in(&folder).pop()?.state()).ok());
+        if newest
+            .flatten()
+            .is_some_and(|it| it.chain().current() != chain.current())
+        {
+            let what =
+                "the last one is from before a reshare or a change of HSMs, and cannot be restored";
+            self.say(
+                Level::Warn,
+                "backup",
+                what,
+                format!("dta backup folder {}{}", site.name, site.root_flag()),
+            );
+        }
+    }
+
     /// The nightly check of the log should not take the authority's word for its key.
-    pub(super) fn installed_vkey(&mut self, site: &Site, socket: &SocketArgs) {
-        let (file, Ok(chain)) = (site.etc(VKEY), manifest_chain(socket)) else {
-            return;
-        };
-        let in_force = verifier_of_all(&chain, &chain.current().node_keys[0]);
+    pub(super) fn installed_vkey(&mut self, site: &Site, chain: &ManifestChain) {
+        let file = site.etc(VKEY);
+        let in_force = verifier_of_all(chain, &chain.current().node_keys[0]);
         let shown = file.display();
         let remedy = format!("copy {VKEY} from the records of the last ceremony to {shown}");
         match read_vkey(&file) {

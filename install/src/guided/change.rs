@@ -129,6 +129,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
     change.put_in_force()?;
     if splits || moved.is_empty() && in_force.is_some() && !change.is_finished() {
         heading(4, 4, "the finish");
+        change.expect_a_copy()?;
         change.finish()?;
     }
     change.announce()
@@ -318,6 +319,26 @@ impl<'a> Change<'a> {
                 "copy {} and the ca-*.pem files beside it to each, reload their verifiers, and run the same command again",
                 self.config.customer.display()
             )));
+        }
+        Ok(())
+    }
+
+    /// A login that came back from an earlier copy would pin keys that the finish has wiped.
+    fn expect_a_copy(&self) -> Result {
+        let (site, name) = (self.site, &self.site.name);
+        match backup::has_left_with(site, Kind::Login, &self.config.customer) {
+            Some(true) => {}
+            None => print_wrapped(
+                "note: ",
+                "copy the backup folder off this machine now. Earlier copies pin the old keys.",
+            ),
+            Some(false) => {
+                return Err(conflict("no backup with the new configuration has left this machine").remedy_is(format!(
+                    "run `systemctl start {}`, or copy the folder and run `dta backup copied {name}{}`. Then run the same command again",
+                    site.unit("copy"),
+                    site.root_flag()
+                )));
+            }
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
     let (socket, name) = (&join.socket, || join.name.clone());
     let site = Site::behind(&socket.socket).ok_or_else(|| {
         usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out").remedy_is(
-            "leave it out, and run `dta backup --out FILE` once the customer has its new file",
+            "leave it out, and run `dta backup folder` once the customer has its new file",
         )
     })?;
     let has_a_new_part = || -> Result<bool> {

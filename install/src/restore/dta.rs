@@ -18,7 +18,7 @@ use serde_json::json;
 use state::backup::Backup;
 
 use super::{Restore, has_file, say_lost};
-use crate::backup::{COPY_COMMAND, log_in};
+use crate::backup::{COPY_COMMAND, OLD_LOGS, log_in};
 use crate::questions::read_pin;
 use crate::settings::expect_copy;
 use crate::site::{Kind, at, entries};
@@ -40,7 +40,7 @@ impl Restore<'_> {
         let authority = backup.chain().authority_id();
         if self.args.check {
             self.describe(&backup);
-            let entries = self.verify_copy(&backup, &key, None)?;
+            let (_, entries) = self.verify_copy(&backup, &key, None)?;
             console::say(&format!(
                 "The copy of its audit log verifies, and has {entries} entries."
             ));
@@ -195,25 +195,38 @@ impl Restore<'_> {
         }
     }
 
-    /// Verifies the folder's log against the backup, and against a later checkpoint. Returns its number of entries.
+    /// Verifies the folder's log against the backup, and against a later checkpoint. Returns that log, and its number of
+    /// entries. A backup from before an earlier restore belongs to one of the old logs.
     fn verify_copy(
         &self,
         backup: &Backup,
         key: &VerifierKey,
         later: Option<Checkpoint>,
-    ) -> Result<u64> {
+    ) -> Result<(PathBuf, u64)> {
         let own = Checkpoint::open(backup.checkpoint(), key).map_err(refused)?;
         let known = [own].into_iter().chain(later);
-        let options = VerifyOptions {
-            known: known.map(|one| (self.set.state(), one)).collect(),
-            ..VerifyOptions::default()
+        let known = Vec::from_iter(known.map(|one| (self.set.state(), one)));
+        let verify = |folder: &Path| {
+            let mut shards = entries(&folder.join(AUDIT_DIR));
+            // A restore needs no archived shard, and reading them all can take long.
+            shards.retain(|shard| self.args.check && has_file(shard, "checkpoint"));
+            let options = VerifyOptions {
+                known: known.clone(),
+                shards,
+                ..VerifyOptions::default()
+            };
+            audit::verify(&log_in(folder), key, options).map(|report| (log_in(folder), report.size))
         };
-        let report = audit::verify(&log_in(&self.args.folder), key, options).map_err(|error| {
-            refused("the folder's copy of the audit log does not verify")
-                .because(error)
-                .remedy_is("copy the folder again")
-        })?;
-        Ok(report.size)
+        verify(&self.args.folder).or_else(|error| {
+            let old = entries(&self.args.folder.join(OLD_LOGS));
+            old.iter()
+                .find_map(|folder| verify(folder).ok())
+                .ok_or_else(|| {
+                    refused("the folder's copy of the audit log does not verify")
+                        .because(error)
+                        .remedy_is("copy the folder again")
+                })
+        })
     }
 
     /// The log that can go on. The folder's copy can only if the anchor shows that nothing was signed after it: otherwise
@@ -224,8 +237,7 @@ impl Restore<'_> {
             return flags.audit.clone();
         }
         let last = anchored_checkpoint(anchor, key).ok()??;
-        self.verify_copy(backup, key, Some(last)).ok()?;
-        Some(log_in(&self.args.folder))
+        Some(self.verify_copy(backup, key, Some(last)).ok()?.0)
     }
 
     fn say_lost_with(&self, log: Option<&Path>) {
@@ -255,7 +267,8 @@ impl Restore<'_> {
         if site.etc("softhsm2.conf").exists() {
             let tokens = site.place("var/lib/dta-hsm");
             if entries(&tokens).is_empty() {
-                return Err(failed(format!("this trial's HSM is the directory {}, which is empty", tokens.display()))
+                fs::create_dir_all(tokens.with_file_name("")).map_err(at(&tokens))?;
+                return Err(failed(format!("this trial's HSM is the directory {}, which is missing or empty", tokens.display()))
                     .remedy_is("copy that directory back from where you have kept it, and run the same command again"));
             }
             site.give_all(&tokens, SERVICE_USER)?;

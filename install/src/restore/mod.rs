@@ -134,8 +134,9 @@ fn choose(args: &RestoreArgs) -> Result<Set> {
     let (all, shown) = (Set::all_in(&args.folder), args.folder.display());
     let set = match &args.backup {
         Some(file) => {
-            let named = Set::of(&args.folder.join(file.file_name().unwrap_or_default()));
-            named.filter(|set| all.contains(set)).ok_or_else(|| {
+            let (own, name) = (args.folder.canonicalize().ok(), file.file_name().unwrap_or_default());
+            let is_inside = file == name || file.with_file_name("").canonicalize().ok() == own;
+            Set::of(&args.folder.join(name)).filter(|set| is_inside && all.contains(set)).ok_or_else(|| {
                 usage(format!("{} is no backup in {shown}", file.display())).remedy_is("name one of its nightly-* files")
             })?
         }
@@ -201,6 +202,10 @@ fn read(args: &RestoreArgs, set: &Set) -> Result<Configuration> {
         );
         return Err(refused(what).remedy_is(again));
     }
+    if set.kind == Kind::Dta && configuration.setting("hsm", "module").is_none() {
+        return Err(refused(format!("{} has no hsm.toml", file.display()))
+            .remedy_is("follow \"By hand\" in docs/ceremony/restore.md"));
+    }
     Ok(configuration)
 }
 
@@ -265,13 +270,25 @@ impl Restore<'_> {
             };
         };
         // Once the state is back, the timer may have added a newer backup to the folder.
-        if self.set.state().ends_with(&begun) || has_state && self.args.backup.is_none() {
+        if self.set.state().ends_with(&begun)
+            || has_state && self.args.backup.is_none() && self.is_taken_over()
+        {
             return Ok(true);
+        }
+        // Until then, the operator may still choose another backup.
+        if !has_state {
+            return Ok(false);
         }
         Err(conflict(format!("a restore from {begun} is under way")).remedy_is(format!(
             "pass --backup {begun}. To begin anew, stop the site's services, and move {} and its state away",
             self.site.place("etc/dta").display()
         )))
+    }
+
+    /// Whether this machine's own folder has the backup.
+    fn is_taken_over(&self) -> bool {
+        let (own, state) = (self.site.folder(self.set.kind), self.set.state());
+        own.join(state.file_name().unwrap_or_default()).exists()
     }
 
     /// The site's files that are on this machine already, with other content than the backup's.
@@ -299,12 +316,15 @@ impl Restore<'_> {
                 );
             }
         }
-        let kept = self.kept();
+        let (kept, marker) = (self.kept(), self.site.etc(RESTORING));
+        // An earlier attempt has laid out the files of another backup.
+        let is_second = marker.exists();
         if !kept.is_empty() {
             print_wrapped(
                 "note: ",
                 &format!(
-                    "these files differ from the backup's, and stay: {}",
+                    "these files differ from the backup's, and {}: {}",
+                    if is_second { "are moved away" } else { "stay" },
                     kept.join(", ")
                 ),
             );
@@ -314,15 +334,15 @@ impl Restore<'_> {
             "The old machine must be off, and must never start again.",
         );
         steps::confirm(self.args.yes, "Restore it?", "nothing was changed")?;
+        let moved = kept.iter().filter(|_| is_second).map(PathBuf::from);
+        if let Some(aside) = steps::put_aside(&self.site, moved.collect())? {
+            print_wrapped("note: ", &format!("they are now in {}.", aside.display()));
+        }
         let directory = self.site.place("etc/dta");
         fs::create_dir_all(&directory).map_err(at(&directory))?;
         let state = self.set.state();
         let name = state.file_name().unwrap_or_default().as_encoded_bytes();
-        Ok(files::create(
-            &self.site.etc(RESTORING),
-            name,
-            Privacy::Public,
-        )?)
+        Ok(files::replace(&marker, name, Privacy::Public)?)
     }
 
     /// Writes the configuration, and takes the folder over. Returns the lock that keeps a second restore out.
@@ -344,8 +364,20 @@ impl Restore<'_> {
     fn take_folder(&self) -> Result {
         let (kind, own) = (self.set.kind, self.site.folder(self.set.kind));
         let arriving = own.join(ARRIVING);
-        if entries(&own).is_empty() || arriving.exists() {
+        if !self.is_taken_over() || arriving.exists() {
             self.site.own_directory(&own, kind.user())?;
+            // What another copy has left stays in the folder, and so in the next copy.
+            let (left, aside) = (
+                entries(&own),
+                own.join(format!("earlier-{}", unix_seconds())),
+            );
+            if !self.is_taken_over() && !left.is_empty() {
+                fs::create_dir_all(&aside).map_err(at(&aside))?;
+                for path in left.iter().filter(|path| **path != aside) {
+                    fs::rename(path, aside.join(path.file_name().unwrap_or_default()))
+                        .map_err(at(path))?;
+                }
+            }
             File::create(&arriving).map_err(at(&arriving))?;
             let mut copy = Command::new("cp");
             steps::succeed(

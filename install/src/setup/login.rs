@@ -8,7 +8,7 @@ use base::{Error, Exit, Result, files};
 use client::{Client, Source, Which};
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::Origin;
-use login_server::verifier::{Database, database};
+use login_server::verifier::{Database, ThroughVerifier, database};
 use toml::Value;
 use zeroize::Zeroizing;
 
@@ -89,6 +89,11 @@ pub(crate) fn set_up(
     }
     login_server::verifier::Config::expect_people(&config)?;
     let client = Client::new(config).map_err(failure::client)?;
+    // This login may be running already.
+    if let Some(login) = ThroughVerifier::of(&site.etc("verifier.toml"), &site.etc("customer.toml"))
+    {
+        client.keep_notes_in(std::sync::Arc::new(login));
+    }
     let share = wait(client.server_share(Which::Only, Source::All))?
         .map_err(failure::client)?
         .share;

@@ -29,6 +29,8 @@ pub(crate) enum Asked {
         /// The version of the application that the form's page showed.
         seen: Option<String>,
     },
+    /// Ends the alarm for the unknown requests up to this number.
+    Acknowledge(u64),
 }
 
 impl Asked {
@@ -88,6 +90,7 @@ impl Asked {
             ),
             "/app/secret" => app(AppOrder::NewSecret, seen()),
             "/app/remove" => app(AppOrder::Remove, seen()),
+            "/acknowledge" => Self::Acknowledge(field("last").parse().ok()?),
             _ => return None,
         })
     }
@@ -96,7 +99,7 @@ impl Asked {
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
             Self::Change { name, .. } | Self::User { name, .. } => Some(name),
-            Self::Add { .. } | Self::App { .. } => None,
+            Self::Add { .. } | Self::App { .. } | Self::Acknowledge(_) => None,
         }
     }
 

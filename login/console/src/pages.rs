@@ -18,7 +18,9 @@ use login_server::link::HTML;
 use login_server::portal::files::FILES;
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Invited, Outcome, Owner};
-use login_server::verifier::summary::{FEW_LISTS, VERIFIERS_DIFFER, import_trouble, risk, room};
+use login_server::verifier::summary::{
+    FEW_LISTS, VERIFIERS_DIFFER, blind_spots, import_trouble, risk, room, theft, unknown_request,
+};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use qrcode::QrCode;
 use qrcode::render::svg;
@@ -111,6 +113,10 @@ impl Frame<'_> {
                 trouble.unwrap_or("has a synchronous standby"),
             );
         }
+        let logs = status.logs.clone().unwrap_or_default();
+        for spot in blind_spots(&logs) {
+            add("Logs", false, &spot);
+        }
         let figures = [
             ("Users", counts.users),
             ("Devices", counts.devices),
@@ -118,6 +124,15 @@ impl Frame<'_> {
             ("Mails waiting", counts.mails),
         ];
         let content = html! {
+            @if let Some(alarm) = theft(&logs.findings) {
+                h2 { "Alarm" }
+                p { strong { "Signing key" } (badge(false, &alarm)) }
+                (unknown_requests(&logs.findings))
+                p { "Tell the login's operator now. The operators of every D-TA must revoke that key." }
+                @if self.administers {
+                    (self.form("/acknowledge", html! { (hidden("last", &logs.findings.found.to_string())) button { "Acknowledge" } }))
+                }
+            }
             (search(""))
             dl.figures { @for (what, count) in figures { div { dt { (what) } dd { (count) } } } }
             h2 { "Health" }
@@ -350,6 +365,10 @@ impl Frame<'_> {
         };
         page(status, title, links, content)
     }
+}
+
+fn unknown_requests(findings: &login::dta_logs::Findings) -> Markup {
+    html! { ul { @for request in &findings.unknown { li { (unknown_request(request)) } } } }
 }
 
 fn page(status: u16, title: &str, links: Markup, content: Markup) -> Reply {

@@ -107,6 +107,10 @@ impl Visit<'_> {
                     pages::review::of_user(&self.owner(name).await?, order, self.desk)
                 }
                 Asked::App { id, order, .. } => self.review_app(id, order).await?,
+                Asked::Acknowledge(last) => {
+                    let status: login_server::verifier::Status = self.order(Order::Status).await?;
+                    pages::review::of_acknowledging(status.logs.unwrap_or_default().findings, *last)
+                }
             };
             Ok(self.frame.review(review, ticket))
         };
@@ -128,6 +132,7 @@ impl Visit<'_> {
             Asked::Change { name, change } => self.change(name, change).await,
             Asked::User { name, order, seen } => self.change_user(name, order, seen, form).await,
             Asked::App { id, order, seen } => self.change_app(&id, order, seen, form).await,
+            Asked::Acknowledge(last) => self.acknowledge(last).await,
         };
         match page {
             Err(Declined::NeedsPin) => Acted::Waits(self.frame.asking_for_pin()),

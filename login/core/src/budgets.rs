@@ -137,6 +137,19 @@ pub(crate) fn use_of(invitation: &str) -> Budget {
     budget("invitation", invitation, 1, MONTH)
 }
 
+/// For so long the site keeps the note of a request to a D-TA. The D-TA keeps an entry in its log for at least 33 days.
+pub(crate) const NOTED_FOR: Seconds = 2 * MONTH;
+
+/// Only a record: while it is spent, a D-TA's entry of this request is accounted for.
+pub(crate) fn own_request(note: base::Hash) -> Budget {
+    budget("request", note, 1, NOTED_FOR)
+}
+
+/// Only a record: while it is spent, this entry of a D-TA's log has had its event.
+pub(crate) fn report_of(entry: base::Hash) -> Budget {
+    budget("reported", entry, 1, NOTED_FOR)
+}
+
 /// Text messages that a site orders. Each costs money.
 pub(crate) fn text_messages(user: UserId) -> Budget {
     budget("sms", user, 10, DAY)

@@ -23,6 +23,8 @@ pub struct Details {
     pub since: Seconds,
     /// Why it serves nobody.
     pub reason: Option<String>,
+    /// Whether it notes its requests to the D-TAs.
+    pub keeps_notes: bool,
 }
 
 /// A verifier, as it last reported.

@@ -1,17 +1,115 @@
-//! What the site has decided about its D-TAs' audit logs. Every verifier follows it.
+//! What the site knows of its D-TAs' audit logs: its notes of its own requests, how far it has compared each log with
+//! them, and what it has found. All verifiers share this.
+//!
+//! A request under the login's signing key without a note was made with a copy of that key. The site only reports it. If
+//! it ended logins, a D-TA could switch the site off by inventing an entry.
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use base::Hash;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::events::What;
+use crate::help_desk::Badge;
 use crate::store::Note;
-use crate::{Login, Result};
+use crate::{DAY, Error, Login, Result, Seconds, budgets};
 
 /// The row of the table `site` with the newest acceptance for each authority id.
 const ACCEPTED: &str = "accepted logs";
+/// The row with the [`Comparison`], and the name of its lock.
+const COMPARED: &str = "compared logs";
+/// So many unknown requests are listed. After that, only the first of each kind is, up to five times as many.
+const MOST_LISTED: usize = 20;
+/// The most events about changes from one page of a log.
+const MOST_NEWS: usize = 20;
+/// For so long the status mentions requests that could not be judged.
+const UNTOLD_SHOWN_FOR: Seconds = 7 * DAY;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Comparison {
+    /// Since when the site has noted every request, for each signing key that it has had.
+    noted_since: BTreeMap<String, Seconds>,
+    /// The last era of PostgreSQL, and when it was first seen. The commits just before an era may be lost.
+    era: Option<(String, Seconds)>,
+    cursors: BTreeMap<String, Cursor>,
+    #[serde(flatten)]
+    findings: Findings,
+}
+
+/// How far one D-TA's log has been compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    /// When the log was accepted as a new one, or 0.
+    pub log: u64,
+    pub next: u64,
+    /// When `next` was last the end of the log.
+    pub read_at: Seconds,
+}
+
+/// What the comparison has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Findings {
+    /// How many unknown requests there have ever been. They are numbered from 1.
+    pub found: u64,
+    /// The number of the last one that a person has acknowledged.
+    pub acknowledged: u64,
+    /// The first of those that are not acknowledged.
+    pub unknown: Vec<Unknown>,
+    /// When it last met a request or an archived stretch that it could not judge.
+    pub cannot_tell_at: Option<Seconds>,
+    /// How many requests it has met under signing keys that are not the login's.
+    pub under_other_keys: u64,
+}
+
+impl Findings {
+    /// How many unknown requests nobody has acknowledged.
+    pub fn open(&self) -> u64 {
+        self.found.saturating_sub(self.acknowledged)
+    }
+}
+
+/// A request under the login's signing key that the login has not made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unknown {
+    pub number: u64,
+    pub dta: String,
+    /// The index of its entry in that D-TA's log.
+    pub index: u64,
+    pub at: Seconds,
+    /// Such as "the server share".
+    pub what: String,
+    /// The signing key to revoke.
+    pub keyid: String,
+}
+
+/// A request as a D-TA has logged it.
+pub struct Logged {
+    /// The digest of the note that its sender would have made.
+    pub note: Hash,
+    pub index: u64,
+    pub at: Seconds,
+    pub what: &'static str,
+    pub keyid: String,
+    /// By its sender's clock, it was signed after this second.
+    pub signed_after: Seconds,
+    /// Whether it is worth an event even under a key that is not the login's.
+    pub is_grave: bool,
+}
+
+/// One page of a D-TA's log.
+pub struct Stretch<'a> {
+    pub dta: &'a str,
+    /// The name of the cursor, its value when the page was asked for, and its new value.
+    pub cursor: (&'a str, Option<Cursor>, Cursor),
+    pub is_gap: bool,
+    pub requests: Vec<Logged>,
+    /// What operators have changed: each with its time, and a hash that names its entry.
+    pub news: Vec<(Seconds, Hash, String)>,
+}
 
 impl Login<'_> {
     /// Records that an operator has accepted the new log of the D-TA called `dta`. `detail` is for the event.
@@ -27,16 +125,217 @@ impl Login<'_> {
                 self.store.site_value(ACCEPTED)?.unwrap_or_default();
             all.insert(authority.to_owned(), json!(acceptance));
             self.store.put_site_value(ACCEPTED, &all)?;
-            self.record(&Note {
-                client: Some(dta),
-                detail: Some(detail),
-                ..Note::of(What::LogAccepted)
-            })
+            self.tell_of(What::LogAccepted, dta, detail)
         })
     }
 
     /// What [`Self::accept_log`] has recorded, by authority id.
     pub fn accepted_logs<T: DeserializeOwned>(&self) -> Result<BTreeMap<String, T>> {
         Ok(self.store.site_value(ACCEPTED)?.unwrap_or_default())
+    }
+
+    /// Records that a verifier has begun to refuse a D-TA's log.
+    pub fn refuse_log(&self, dta: &str, why: &str) -> Result<()> {
+        self.tell_of(What::LogRefused, dta, why)
+    }
+
+    /// Notes a request durably, by the digest of what identifies it.
+    pub fn note_request(&self, note: Hash) -> Result<()> {
+        self.store
+            .spend(&budgets::own_request(note), self.now, None)
+    }
+
+    /// At a verifier's start and reload: from now on, the site notes every request under these signing keys.
+    pub fn begin_noting(&self, keyids: &[String]) -> Result<()> {
+        self.compare(|comparison| {
+            for keyid in keyids {
+                comparison
+                    .noted_since
+                    .entry(keyid.clone())
+                    .or_insert(self.now);
+            }
+            self.unnoted_until(comparison).map(drop)
+        })
+    }
+
+    /// The cursor of this name, and since when the requests under this key are noted.
+    pub fn log_cursor(&self, name: &str, keyid: &str) -> Result<(Option<Cursor>, Seconds)> {
+        let comparison = self.comparison()?;
+        let since = comparison.noted_since.get(keyid).copied();
+        Ok((
+            comparison.cursors.get(name).copied(),
+            since.unwrap_or(self.now),
+        ))
+    }
+
+    /// Compares a page with the notes, and moves its cursor. Returns how many unknown requests it has, or `None` if
+    /// another verifier has read the page first.
+    pub fn compare_log(&self, stretch: &Stretch<'_>) -> Result<Option<u64>> {
+        let (name, before, after) = stretch.cursor;
+        // A note is older than its entry, so this needs no lock.
+        let mut unnoted = Vec::new();
+        for request in &stretch.requests {
+            let note = [budgets::own_request(request.note)];
+            unnoted.extend((!self.store.is_any_spent(&note, self.now)?).then_some(request));
+        }
+        self.compare(|comparison| {
+            if comparison.cursors.get(name) != before.as_ref() {
+                return Ok(None);
+            }
+            comparison.cursors.insert(name.to_owned(), after);
+            let (unnoted_until, found) =
+                (self.unnoted_until(comparison)?, comparison.findings.found);
+            let first = comparison
+                .noted_since
+                .values()
+                .min()
+                .copied()
+                .unwrap_or(self.now);
+            let mut news =
+                Vec::from_iter(stretch.news.iter().filter(|(at, ..)| *at > first).cloned());
+            for request in unnoted {
+                let findings = &mut comparison.findings;
+                match comparison.noted_since.get(&request.keyid) {
+                    None if request.signed_after < first => {}
+                    None => {
+                        findings.under_other_keys += 1;
+                        let text =
+                            format!("{} under the signing key {}", request.what, request.keyid);
+                        news.extend(request.is_grave.then_some((request.at, request.note, text)));
+                    }
+                    Some(since) if request.signed_after < *since => {}
+                    Some(_) if request.signed_after < unnoted_until => {
+                        findings.cannot_tell_at = Some(self.now)
+                    }
+                    Some(_) => self.report_unknown(findings, stretch.dta, request)?,
+                }
+            }
+            if stretch.is_gap && before.is_some() {
+                comparison.findings.cannot_tell_at = Some(self.now);
+            }
+            for (_, entry, text) in news.iter().take(MOST_NEWS) {
+                if self.is_first_report(*entry)? {
+                    self.tell_of(What::DtaChanged, stretch.dta, text)?;
+                }
+            }
+            Ok(Some(comparison.findings.found - found))
+        })
+    }
+
+    pub fn log_findings(&self) -> Result<Findings> {
+        let mut findings = self.comparison()?.findings;
+        findings
+            .cannot_tell_at
+            .take_if(|at| *at + UNTOLD_SHOWN_FOR < self.now);
+        Ok(findings)
+    }
+
+    /// Ends the alarm for the unknown requests up to the number `last`, which is the last that the person was shown.
+    pub fn acknowledge(&self, last: u64) -> Result<()> {
+        self.compare(|Comparison { findings, .. }| {
+            if !(findings.acknowledged + 1..=findings.found).contains(&last) {
+                return Err(Error::Mistake(
+                    "these requests are acknowledged already".to_owned(),
+                ));
+            }
+            let detail = format!("{} requests", last - findings.acknowledged);
+            findings.acknowledged = last;
+            findings.unknown.retain(|one| one.number > last);
+            self.record(&Note {
+                detail: Some(&detail),
+                ..Note::of(What::Acknowledged)
+            })
+        })
+    }
+
+    /// [`Self::acknowledge`] for an administrator, who needs a fresh PIN.
+    pub fn acknowledge_for(&self, badge: Badge<'_>, last: u64) -> Result<()> {
+        self.atomically(|| {
+            self.store.lock(COMPARED)?;
+            self.expect_fresh_administrator(badge)?;
+            self.acknowledge(last)
+        })
+    }
+
+    fn report_unknown(&self, findings: &mut Findings, dta: &str, request: &Logged) -> Result<()> {
+        let is_alike = |one: &Unknown| {
+            (&*one.dta, &*one.what, &one.keyid) == (dta, request.what, &request.keyid)
+        };
+        let room = if findings.unknown.iter().any(is_alike) {
+            MOST_LISTED
+        } else {
+            5 * MOST_LISTED
+        };
+        if findings.unknown.len() >= room {
+            findings.found += 1;
+        } else if self.is_first_report(request.note)? {
+            findings.found += 1;
+            let Logged {
+                index, what, keyid, ..
+            } = request;
+            findings.unknown.push(Unknown {
+                number: findings.found,
+                dta: dta.to_owned(),
+                index: *index,
+                at: request.at,
+                what: (*what).to_owned(),
+                keyid: keyid.clone(),
+            });
+            let detail = format!("{what}, in entry {index}; revoke the signing key {keyid}");
+            self.tell_of(What::UnknownRequest, dta, &detail)?;
+        }
+        Ok(())
+    }
+
+    /// Two cursors may pass the same entry, for example around a change of the signing key.
+    fn is_first_report(&self, entry: Hash) -> Result<bool> {
+        let record = [budgets::report_of(entry)];
+        let is_first = !self.store.is_any_spent(&record, self.now)?;
+        if is_first {
+            self.store.spend(&record[0], self.now, None)?;
+        }
+        Ok(is_first)
+    }
+
+    /// Before this second, one of the login's own requests may lack its note.
+    fn unnoted_until(&self, comparison: &mut Comparison) -> Result<Seconds> {
+        let era = json!(self.era()).to_string();
+        match &comparison.era {
+            _ if !self.store.is_shared() => {}
+            Some((known, _)) if *known == era => {}
+            known => comparison.era = Some((era, known.as_ref().map_or(0, |_| self.now))),
+        }
+        let reasons = [
+            self.now - budgets::NOTED_FOR + DAY,
+            self.store.restored_at()?.unwrap_or(0),
+            self.store.mark_verifiers_without_notes(self.now)?,
+            comparison.era.as_ref().map_or(0, |(_, since)| *since),
+        ];
+        Ok(reasons.into_iter().max().unwrap_or(self.now))
+    }
+
+    fn comparison(&self) -> Result<Comparison> {
+        Ok(self.store.site_value(COMPARED)?.unwrap_or_default())
+    }
+
+    fn compare<T>(&self, change: impl FnOnce(&mut Comparison) -> Result<T>) -> Result<T> {
+        self.atomically(|| {
+            self.store.lock(COMPARED)?;
+            let mut comparison = self.comparison()?;
+            let before = json!(comparison);
+            let outcome = change(&mut comparison)?;
+            if json!(comparison) != before {
+                self.store.put_site_value(COMPARED, &comparison)?;
+            }
+            Ok(outcome)
+        })
+    }
+
+    fn tell_of(&self, what: What, dta: &str, detail: &str) -> Result<()> {
+        self.record(&Note {
+            client: Some(dta),
+            detail: Some(detail),
+            ..Note::of(what)
+        })
     }
 }

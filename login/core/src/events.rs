@@ -24,7 +24,12 @@ pub(crate) enum What {
     RevokedHere,
     Blocked,
     Unblocked,
+
     LogAccepted,
+    LogRefused,
+    UnknownRequest,
+    Acknowledged,
+    DtaChanged,
 
     Login,
     WrongPin,
@@ -83,6 +88,12 @@ impl What {
             Self::Blocked => "The D-TA {app} blocked a device of {user}",
             Self::Unblocked => "The D-TA {app} no longer blocks a device of {user}",
             Self::LogAccepted => "An operator accepted that the D-TA {app} has begun a new log",
+            Self::LogRefused => "The log of the D-TA {app} contradicts what it has shown before",
+            Self::UnknownRequest => {
+                "The D-TA {app} served a request under the login's signing key that the login did not make"
+            }
+            Self::Acknowledged => "The unknown requests were acknowledged",
+            Self::DtaChanged => "The log of the D-TA {app} has news about the login",
             Self::Login => "{user} typed the right PIN",
             Self::WrongPin => "A wrong PIN was typed on a device of {user}",
             Self::Locked => "A device of {user} was locked after too many wrong PINs",

@@ -29,7 +29,7 @@ mod claims;
 mod context;
 pub mod crew;
 mod directory;
-mod dta_logs;
+pub mod dta_logs;
 mod error;
 mod events;
 mod flows;

@@ -12,7 +12,7 @@ use split::{Answer, OldKey, Order, Ready, Recall, Recalled, Signed};
 use wire::ProblemType;
 
 use super::SplitArgs;
-use super::journal::Journal;
+use super::journal::{Files, Journal};
 use super::rounds::{Carrier, Members, RENEW};
 use crate::request::failure;
 use crate::term::is_watched;
@@ -40,10 +40,14 @@ pub(super) struct Wiped {
 
 impl Finish {
     /// Takes the split from the journal. If that is lost, or older than the configuration, the members recall it.
-    pub(super) async fn of(journal: Option<&mut Journal>, config: Config) -> Result<Self> {
+    pub(super) async fn of(
+        journal: Option<&mut Journal>,
+        config: Config,
+        files: &Files,
+    ) -> Result<Self> {
         let is_group = config.together.group().is_some();
         let journal = journal.map(|journal| (journal.check_pinned_in(&config), journal));
-        let members = Members::of(config)?;
+        let members = Members::of(config, files)?;
         let (order, readies) = match journal {
             Some((Ok(()), journal)) => (journal.order.clone(), journal.readies.clone()),
             Some((Err(mismatch), _)) if !is_group => return Err(mismatch),

@@ -136,6 +136,10 @@ pub(super) struct Files {
 }
 
 impl Files {
+    pub(super) fn connect(&self, config: Config) -> Result<client::Client> {
+        crate::request::connect::connect(config, &self.config)
+    }
+
     /// Locks the directory, because both files are replaced while the lock is held.
     pub(super) fn lock(config: &Path) -> Result<Self> {
         Config::load(config).map_err(failure::config)?;

@@ -112,7 +112,7 @@ async fn split(args: &SplitArgs, files: &Files) -> Result {
         Carrier::new(
             args,
             journal.order.clone(),
-            Members::of(files.parse(&journal.members)?)?,
+            Members::of(files.parse(&journal.members)?, files)?,
         )?
         .make_parts(&mut journal, files)
         .await?;
@@ -184,7 +184,7 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
     let config = files.parse(&files.read()?)?;
     // The members can stand in for a journal that is lost or damaged.
     let mut newest = files.journal().unwrap_or_default();
-    let finish = Finish::of(newest.as_mut().and_then(Journal::written), config).await?;
+    let finish = Finish::of(newest.as_mut().and_then(Journal::written), config, files).await?;
     let (hash, old_keys) = (finish.order.hash(), finish.carry_out(args).await?);
     if let Some(journal) = &mut newest
         && let Some(written) = journal

@@ -46,14 +46,14 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub(super) fn of(config: Config) -> Result<Self> {
+    pub(super) fn of(config: Config, files: &Files) -> Result<Self> {
         Ok(Self {
             names: config
                 .dtas
                 .iter()
                 .map(|dta| (dta.authority, dta.name.clone()))
                 .collect(),
-            client: Client::new(config).map_err(failure::client)?,
+            client: files.connect(config)?,
         })
     }
 }
@@ -342,7 +342,7 @@ fn awaits(awaited: Awaited) -> &'static str {
     match awaited {
         Awaited::Operator => "its operator must run `dta customer join`",
         Awaited::Holders => "its holders must sign",
-        Awaited::Backup => "its operator must run `dta backup`",
+        Awaited::Backup => "its operator must make a backup",
     }
 }
 

@@ -1,12 +1,10 @@
 //! Writes customers or log entries directly into a D-TA that was killed while unlocked, using its keys. Going through
 //! its sockets would take hours.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use audit::{Event, Log, Options};
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, sharefile};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use mpin::Suite;
 use quorum::{Collector, Timestamp};
 use serde_json::{Value, json};
@@ -29,11 +27,11 @@ pub fn customers(stand: &mut Stand, count: usize) -> Value {
     let change = state.add_customers(&key, (1..count).map(customer)).unwrap();
     drop(state);
     // At startup the authority trusts a registry only if its root is in the log.
-    let mut entry = last(dta, &["policy-changed"]);
+    let mut entry = dta.last_event(&["policy-changed"]);
     entry["generation"] = change.generation.into();
     entry["registry_before"] = hex::encode(change.roots.before).into();
     entry["registry"] = hex::encode(change.roots.after).into();
-    append(dta, [serde_json::from_value(entry).unwrap()]);
+    dta.append_to_the_log([entry]);
     let mut times = restart(stand);
     times["change"] = seconds(|| stand.customer.lift_rate(&stand.dta));
     times
@@ -55,19 +53,16 @@ fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
     // A change returns only once the log is signed.
     stand.customer.lift_rate(dta);
     dta.authority = None;
-    let mut entry = last(dta, &["client-share", "time-permits"]);
+    let mut entry = dta.last_event(&["client-share", "time-permits"]);
     // As in a log that grew for weeks, the nonces have expired.
     entry["expires"] = (now() - 86_400).into();
-    append(
-        dta,
-        (0..count).map(|number| {
-            entry["nonce"] = format!("{number:022}").into();
-            if let Some(identities) = entry.get_mut("identities") {
-                *identities = json!([new_identity()]);
-            }
-            serde_json::from_value(entry.clone()).unwrap()
-        }),
-    );
+    dta.append_to_the_log((0..count).map(|number| {
+        entry["nonce"] = format!("{number:022}").into();
+        if let Some(identities) = entry.get_mut("identities") {
+            *identities = json!([new_identity()]);
+        }
+        entry.clone()
+    }));
     let (log, vkey) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
     let verify = seconds(|| {
         dta.dta(&["audit", "verify", "--log", &log, "--vkey", &vkey])
@@ -75,6 +70,7 @@ fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
     });
     let mut times = restart(stand);
     times["verify"] = verify;
+    times["statement"] = seconds(|| stand.customer.request(&["log"]).ok());
     times
 }
 
@@ -133,46 +129,4 @@ fn sealing_key(dta: &Dta, state: &StateDir) -> SealingKey {
         &chain.current().check_value,
     );
     SealingKey::derive(&k_hsm.unwrap(), &k_quorum, context).unwrap()
-}
-
-/// The event of the last entry of any of these kinds.
-fn last(dta: &Dta, events: &[&str]) -> Value {
-    let mut entry = dta
-        .audit_entries()
-        .into_iter()
-        .rfind(|entry| events.iter().any(|event| entry["event"] == *event))
-        .unwrap();
-    entry
-        .as_object_mut()
-        .unwrap()
-        .retain(|name, _| !["v", "index", "time"].contains(&name.as_str()));
-    entry
-}
-
-/// Appends the events, and has the HSM sign them.
-fn append(dta: &Dta, events: impl IntoIterator<Item = Event>) {
-    let vkey = std::fs::read_to_string(dta.path("out/authority.vkey")).unwrap();
-    let options = Options {
-        anchor_dir: Some(dta.path("anchor")),
-        max_wait: Duration::from_secs(60),
-        ..Options::default()
-    };
-    let (log, _) = Log::open(
-        &dta.path("state/audit"),
-        &vkey.trim().parse().unwrap(),
-        options,
-    )
-    .unwrap();
-    let appends = stream::iter(events)
-        .map(|event| log.append(event))
-        .buffered(512);
-    tokio::runtime::Runtime::new()
-        .unwrap()
-        .block_on(appends.try_for_each(async |_| Ok(())))
-        .unwrap();
-    let state = StateDir::open(&dta.path("state")).unwrap();
-    let label = state.chain().current().node_keys[0].node.to_string();
-    log.checkpoint(|text| dta.hsm.client().sign(&label, text))
-        .unwrap();
-    assert!(log.wait_for_tiles(Duration::from_secs(600)));
 }

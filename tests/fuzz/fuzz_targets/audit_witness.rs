@@ -38,6 +38,13 @@ fuzz_target!(|text: &str| {
             Err(error) => dta_fuzz::say(&error),
         }
     }
+    if let Some(head) = Checkpoint::head_in(text) {
+        assert!(Checkpoint::open(text, key).ok().is_none_or(|it| it.head() == head));
+    }
+    match secret.public().take_answer(cosigned, text) {
+        Ok(answered) => assert_eq!(answered.head(), cosigned.head()),
+        Err(error) => dta_fuzz::say(&error),
+    }
     match LogKeyFile::parse(text) {
         Ok(file) => assert_eq!(*file.to_text(), text),
         Err(error) => dta_fuzz::say(&error),

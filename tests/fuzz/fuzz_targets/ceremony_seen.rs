@@ -1,11 +1,14 @@
 //! The file in which a holder's tool records epochs either fails to parse or round-trips.
 #![no_main]
 
-use ceremony::unlock::Seen;
+use ceremony::unlock::{Seen, history};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
     let path = dta_fuzz::file("fuzz.holder.seen", bytes);
+    if let Err(error) = history::read(&path) {
+        dta_fuzz::say(&error);
+    }
     match Seen::load(&path) {
         Ok(seen) => {
             let json = serde_json::to_vec(&seen).expect("what was read can be written");

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 use wire::api::{
-    AuthorityIdHex, ClientShareReply, Introduction, PermitChunk, ServerShareReply, TimePermitReply,
+    AuthorityIdHex, ClientShareReply, Introduction, LogPage, LogProofs, PermitChunk, ServerShareReply, TimePermitReply,
     chunks_document,
 };
 use wire::chunk_line::Line;
@@ -58,6 +58,15 @@ fuzz_target!(|bytes: &[u8]| {
             );
             assert_eq!(SealedReply::parse(&reply.to_json()), Ok(reply));
         }
+        Err(error) => dta_fuzz::say(&error),
+    }
+    match LogProofs::parse(bytes) {
+        Ok(reply) => assert_eq!(LogProofs::parse(&reply.to_json()), Ok(reply)),
+        Err(error) => dta_fuzz::say(&error),
+    }
+    match LogPage::parse(bytes) {
+        // An entry's own fields may be floats, which need not survive.
+        Ok(page) => assert_eq!(LogPage::parse(&page.to_json()).map(|it| it.next), Ok(page.next)),
         Err(error) => dta_fuzz::say(&error),
     }
     match Introduction::parse(bytes) {

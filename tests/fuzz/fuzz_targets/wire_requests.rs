@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use wire::api::{
-    ClientShareRequest, LiftRequest, RevocationQuery, RevokeRequest, ServerShareRequest,
+    ClientShareRequest, LiftRequest, PageQuery, ProofQuery, RevocationQuery, RevokeRequest, ServerShareRequest,
     TimePermitRequest,
 };
 
@@ -25,6 +25,14 @@ fuzz_target!(|bytes: &[u8]| {
         Err(error) => dta_fuzz::say(&error),
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
+        match ProofQuery::parse(Some(text)) {
+            Ok(query) => assert_eq!(ProofQuery::parse(query.to_text().as_deref()), Ok(query)),
+            Err(error) => dta_fuzz::say(&error),
+        }
+        match PageQuery::parse(Some(text)) {
+            Ok(query) => assert_eq!(PageQuery::parse(Some(&query.to_text())), Ok(query)),
+            Err(error) => dta_fuzz::say(&error),
+        }
         match RevocationQuery::parse(Some(text)) {
             Ok(query) => {
                 let again = RevocationQuery::parse(query.to_text().as_deref());

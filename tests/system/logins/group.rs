@@ -101,7 +101,8 @@ fn revocation_reaches_a_member_that_was_away(site: &mut LoginSite, three: &mut D
     let stolen = revoked(site, "stolen");
     assert!(lists(site, "one", &stolen) && lists(site, "two", &stolen));
     assert_eq!(site.json("user status")["owed"], 1);
-    let doctor = site.run("doctor --root .").ok();
+    // It may also complain of the split, which has used a copy of the login's key.
+    let doctor = site.run("doctor --root .").stdout;
     assert!(
         doctor.contains("D-TA three")
             && doctor.contains("no more parties may be away")

@@ -16,4 +16,5 @@ mod process;
 mod promises;
 mod rotation;
 mod stock;
+mod theft;
 mod wrong_machine;

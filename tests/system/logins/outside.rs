@@ -161,7 +161,15 @@ fn at_the_console(name: &str, keys: impl FnOnce(&LoginSite) -> String) {
     // Nothing else goes by that clock.
     site.clock = None;
     site.start_portal();
+    if name == "alarm" {
+        super::theft::rob(&site);
+    }
     in_chromium(&site, name);
+}
+
+#[test]
+fn the_console_shows_a_stolen_key_until_an_administrator_acknowledges_it() {
+    at_the_console("alarm", |_| String::new());
 }
 
 #[test]

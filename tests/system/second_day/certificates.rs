@@ -252,3 +252,22 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
     );
     login.enrol("add", "bob");
 }
+
+#[test]
+fn a_restore_refuses_a_certificate_without_the_issuer_that_the_old_one_had() {
+    let (world, east) = site();
+    east.sh("mkdir ../east-kept; cp -a var/backups/dta/east ../east-kept/folder; cp -a var/lib/dta-hsm etc/dta/east/pin ../tls.key ../east-kept").ok();
+    at_the_ca(
+        &east,
+        "mv tls.crt tls.pem ca; certify tls issuing 80 $server; rm tls.key",
+    );
+    drop(east);
+    let (east, restore) = super::restoring::replacement(&world, "east2", "east");
+    says(
+        east.sh(&format!("{restore} --tls-cert ../tls.crt"))
+            .failed(4),
+        "lacks the certificate of its issuer",
+    );
+    east.sh(&restore).failed(WAITING);
+    assert!(east.root.join("etc/dta/east/ca.pem").exists());
+}

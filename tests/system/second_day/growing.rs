@@ -43,6 +43,14 @@ fn join(login: &Machine, change: &str, members: &[&Machine]) -> String {
             .unwrap()
     });
     let joining = Vec::from_iter(joining);
+    if login
+        .root
+        .join("var/backups/dta-login/login/last-copy")
+        .exists()
+    {
+        says(login.sh(change).failed(WAITING), "has left this machine");
+        login.sh("dta backup copied --root .").ok();
+    }
     let said = login.sh(change).ok();
     for one in joining {
         says(
@@ -75,6 +83,7 @@ fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
     says(&unasked.stdout, "Any 2 of the D-TAs will be enough");
     says(unasked.failed(2), "pass --yes");
     let change = format!("{change} --yes");
+    login.sh("cp -a var/backups/dta-login/login ../before").ok();
     says(
         join(&login, &change, &[&east, &west, &north]),
         "are east, west, north, and it needs any 2 of them",
@@ -83,10 +92,26 @@ fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
     login
         .sh("dta request server-share --out old --config etc/dta/login/customer.toml.old")
         .failed(4);
-    drop(west);
+    let mut stale = world.machine("stale", "login");
+    stale
+        .sh("dta restore ../before --root . --recovery-key ../recovery-key --yes")
+        .failed(WAITING);
+    stale.servers.push(Server::start(
+        stale.script("exec \"$0\" verifier --config etc/dta/login/verifier.toml"),
+        &stale.root.join("verifier.log"),
+    ));
+    says(
+        stale.findings("restore"),
+        "run the same `dta restore` again",
+    );
+    wait_for("the old pins", || {
+        stale.findings("D-TA").contains("from before a split")
+    });
+    drop((stale, west));
     login.log_in("kim").ok();
     login.enrol("add", "bob");
 
+    login.sh("dta backup copied --root .").ok();
     let south = world.dta("south");
     south.answer();
     let replace =

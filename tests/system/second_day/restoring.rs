@@ -10,7 +10,7 @@ use super::*;
 use crate::common::pty::{Place, Pty};
 
 /// An empty machine to which a trial's HSM is connected, and the command that restores the D-TA there.
-fn replacement(world: &World, directory: &str, name: &str) -> (Machine, String) {
+pub(super) fn replacement(world: &World, directory: &str, name: &str) -> (Machine, String) {
     let machine = world.machine(directory, name);
     machine
         .sh(&format!(
@@ -418,6 +418,32 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
 }
 
 #[test]
+fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
+    let world = World::new();
+    let east = world.dta("east");
+    east.sh("cp -a var/backups/dta/east ../older; cd etc/dta/east; echo '# later' >>proxy.toml; chmod 600 *.toml").ok();
+    east.sh("dta backup folder --root .").ok();
+    east.lose();
+    let (mut east, restore) = replacement(&world, "east2", "east");
+    east.sh("mv var/lib/dta-hsm away").ok();
+    east.sh(&restore.replace("../east-kept/folder", "../older"))
+        .failed(1);
+    assert_eq!(east.findings("ceremony"), "");
+    east.sh("cp -aT away var/lib/dta-hsm").ok();
+    let elsewhere = format!("{restore} --backup $(ls ../older/*.backup)");
+    says(east.sh(&elsewhere).failed(2), "is no backup in");
+    let second = east.sh(&restore);
+    says(&second.stdout, "and are moved away");
+    second.failed(WAITING);
+    east.start();
+    east.sh(&restore).ok();
+    east.sh("grep later etc/dta/east/proxy.toml; cd ../east-kept/folder; for one in nightly-*; do cmp $one ../../east2/var/backups/dta/east/$one; done").ok();
+    // The log of the backups from before the restore is among the old ones by now.
+    east.sh("cd var/backups/dta/east; dta restore . --check --backup $(ls *.backup | head -n 1)")
+        .ok();
+}
+
+#[test]
 fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_an_earlier_site() {
     let world = World::new();
     let (east, west) = (world.dta("east"), world.dta("west"));
@@ -468,6 +494,10 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
         .ok();
     assert!(age("folder") < 86_400.0 && age("copy") < 86_400.0);
     assert_eq!(login.findings("recovery key"), "");
+    says(
+        login.sh(finding.rsplit("; ").next().unwrap()).ok(),
+        "keeps the recovery key",
+    );
 
     login.sh("touch -d '3 days ago' var/backups/*/*/last-*; touch -d '31 days ago' var/backups/*/*/nightly-*").ok();
     says(login.findings("backup"), "warn: the last one is 72 h old");

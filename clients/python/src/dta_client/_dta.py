@@ -15,14 +15,14 @@ from ._errors import ConfigError, DtaError, Refused, Unavailable
 from ._http import Reply, Request, send, signed_post, verify
 from ._keys import keyid
 from ._mpin import mpin
-from ._seen import Seen, certificate_mark, checkpoint_mark
+from ._seen import Seen, SeenLog, certificate_mark
 
 
 class Dta:
     def __init__(self, config: Config, pins: Pins) -> None:
         self.name = pins.name
         self._config, self._pins = config, pins
-        self._log = Seen(config.seen_dir, pins, "checkpoint", checkpoint_mark)
+        self._log = SeenLog(config.seen_dir, pins)
         self._certificate = Seen(config.seen_dir, pins, "response-key", certificate_mark)
         self._response_key: Ed25519PublicKey | None = None
 
@@ -61,6 +61,8 @@ class Dta:
         key = self._response_key or self._fetch_response_key(end)
         before = self._log.newest()
         request = signed_post(self._pins, self._config.key, path, json.dumps(body).encode())
+        if request.note:
+            request.note.write(self._config.seen_dir)
         reply = self._send(request, end)
         if keyid(key) not in reply.fields["signature-input"]:
             # Each unlock creates a new response key.
@@ -75,7 +77,7 @@ class Dta:
         request = Request("GET", "/v1/authority")
         reply = self._send(request, end)
         certificate = json.loads(reply.body)["response_key"]
-        self._certificate.compare(before, json.dumps(certificate))
+        self._log.meet_response_key(is_new=self._certificate.compare(before, json.dumps(certificate)))
         key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(certificate["statement"]["public_key"]))
         verify(reply, request, key)
         self._response_key = key

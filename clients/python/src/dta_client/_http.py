@@ -12,6 +12,7 @@ from . import _keys
 from ._config import Pins
 from ._dial import dial, exchange
 from ._errors import Unavailable
+from ._notes import Note
 from ._tls import Distrusted
 
 _LONGEST_REPLY = 1 << 20
@@ -24,6 +25,7 @@ class Request:
     fields: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
     signature_base: str = ""
+    note: Note | None = None
 
 
 @dataclass(frozen=True, repr=False)
@@ -38,9 +40,10 @@ def signed_post(pins: Pins, key: _keys.PrivateKey, path: str, body: bytes) -> Re
     values = {"@method": "POST", "@authority": str(pins.endpoint), "@path": path, "@query": "?", **fields}
     covered = {f'"{name}"': value for name, value in values.items()}
     now = int(time.time())
+    note = Note(pins.authority, _keys.keyid(key.public_key()), secrets.token_urlsafe(16), now + 60, path)
     parameters = (
-        f'({" ".join(covered)});created={now};expires={now + 60};nonce="{secrets.token_urlsafe(16)}"'
-        f';keyid="{_keys.keyid(key.public_key())}";alg="{_keys.algorithm(key)}";tag="dta-v1"'
+        f'({" ".join(covered)});created={now};expires={note.expires};nonce="{note.nonce}"'
+        f';keyid="{note.keyid}";alg="{_keys.algorithm(key)}";tag="dta-v1"'
     )
     base = _base(covered, parameters)
     fields["signature-input"] = f"dta={parameters}"
@@ -48,7 +51,8 @@ def signed_post(pins: Pins, key: _keys.PrivateKey, path: str, body: bytes) -> Re
     # Asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
     fields["prefer"] = "proof=2"
     fields["content-length"] = str(len(body))
-    return Request("POST", path, fields, body, base)
+    # Permits are too many, so the log shows them only as counts.
+    return Request("POST", path, fields, body, base, None if path == "/v1/time-permits" else note)
 
 
 def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import time
 from base64 import b64decode
 from collections.abc import Callable
 from pathlib import Path
@@ -13,6 +14,10 @@ from ._keys import has_signed
 
 # A number that only grows, and a value that must not change while the number stays the same.
 Mark = tuple[int, str]
+
+# So many checkpoints may wait for a proof. A new response key, with which a log can have gone back, has further room.
+_ROOM, _ROOM_AT_NEW_KEY = 1000, 2000
+_SET_ASIDE_EVERY = 60
 
 
 def certificate_mark(pins: Pins, text: str) -> Mark | None:
@@ -49,8 +54,8 @@ class Seen:
         except (OSError, ValueError, KeyError) as error:
             raise ConfigError(f"{self._path} cannot be read: {error}") from None
 
-    def compare(self, before: Mark | None, text: str) -> None:
-        """Refuses a mark older than `before`, the one known when the request was sent. Stores the newest."""
+    def compare(self, before: Mark | None, text: str) -> bool:
+        """Refuses a mark older than `before`, the one known when the request was sent. Returns whether it is news."""
         mark = self._mark(self._pins, text)
         if mark is None:
             raise ValueError(f"no pinned node key has signed its {self._what}")
@@ -60,7 +65,11 @@ class Seen:
                 f"its {self._what} contradicts {self._path}: its state was rolled back; tell the operators"
             )
         if mark != before and mark > (self.newest() or (-1, "")):
-            self._write(self._path, text)
+            self._keep(text)
+        return mark != before
+
+    def _keep(self, text: str) -> None:
+        self._write(self._path, text)
 
     @staticmethod
     def _write(path: Path, text: str) -> None:
@@ -72,3 +81,41 @@ class Seen:
             os.replace(draft.name, path)
         except OSError as error:
             raise ConfigError(f"{error}; set seen_dir to a writable directory") from None
+
+
+class SeenLog(Seen):
+    """Also sets checkpoints aside, until `dta request log` has the D-TA prove them (docs/formats/customers.md)."""
+
+    def __init__(self, directory: Path, pins: Pins) -> None:
+        super().__init__(directory, pins, "checkpoint", checkpoint_mark)
+        self._evidence = directory / "evidence" / f"dta-{pins.authority}"
+        self._due, self._room = time.monotonic(), _ROOM
+
+    def newest(self) -> Mark | None:
+        if (self._evidence / "fork").exists():
+            raise ValueError(f"its log was rewritten, as {self._evidence / 'fork'} shows; tell the operators")
+        return super().newest()
+
+    def meet_response_key(self, *, is_new: bool) -> None:
+        self._due, self._room = time.monotonic(), _ROOM_AT_NEW_KEY if is_new else self._room
+
+    def _keep(self, text: str) -> None:
+        # Clients of earlier releases overwrite the first of these files, and leave the second alone.
+        files = [self._path, self._evidence / "latest.checkpoint"]
+        if time.monotonic() >= self._due:
+            for file in files:
+                self._set_aside(file)
+            self._due, self._room = time.monotonic() + _SET_ASIDE_EVERY, _ROOM
+        for file in files:
+            self._write(file, text)
+
+    def _set_aside(self, file: Path) -> None:
+        try:
+            note = file.read_bytes().decode()
+            mark = self._mark(self._pins, note)
+        except (FileNotFoundError, ValueError):
+            return
+        except OSError as error:
+            raise ConfigError(f"{file} cannot be read: {error}") from None
+        if mark and len(list(self._evidence.glob("*-*.checkpoint"))) < self._room:
+            self._write(self._evidence / f"{mark[0]}-{b64decode(mark[1]).hex()}.checkpoint", note)

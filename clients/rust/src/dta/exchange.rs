@@ -8,7 +8,10 @@ use std::sync::Arc;
 use base::time::unix_seconds;
 use http::Method;
 use mpin::ProofVersion;
-use wire::api::{AUTHORITY_PATH, AuthorityInfo, JSON_MEDIA_TYPE, PREFER_PROOF_V2, RecipientHex};
+use wire::api::{
+    AUTHORITY_PATH, AuthorityInfo, JSON_MEDIA_TYPE, PREFER_PROOF_V2, RecipientHex,
+    TIME_PERMITS_PATH,
+};
 use wire::keys::{SigningKey, VerifyingKey};
 use wire::problem::{MEDIA_TYPE, Problem};
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
@@ -22,6 +25,7 @@ use zeroize::Zeroizing;
 use super::Dta;
 use crate::connection::{Message, Reply};
 use crate::error::DtaError;
+use crate::notes::Note;
 use crate::retry::Repeat;
 use crate::seen::Before;
 
@@ -53,6 +57,8 @@ pub(super) struct AllowedRequest {
     pub(super) context: ReplyContext,
     /// The last known state of the audit log when the request was made.
     pub(super) before: Before,
+    /// What to note before the request is sent. Whoever makes a ticket notes that.
+    note: Option<Note>,
 }
 
 pub(super) enum Claim {
@@ -132,6 +138,12 @@ impl Dta {
     async fn exchange(&self, by: &By, ask: Ask) -> Result<Answer, DtaError> {
         let response_key = self.response_key().await?;
         let mut allowed = self.allow(by, &ask)?;
+        if let Some(note) = allowed.note.take() {
+            let notes = Arc::clone(&self.notes);
+            // If the disk hangs, the note follows the request.
+            let noted = tokio::task::spawn_blocking(move || notes.take(note));
+            let _ = tokio::time::timeout(self.patience(), noted).await;
+        }
         let Ask {
             method,
             path,
@@ -194,16 +206,21 @@ impl Dta {
             result => result,
         };
         let verified = verified.map_err(|error| unverified(&reply, error))?;
+        let is_due = self.log.is_due_for_proof();
         self.compare_log(request.before, verified.checkpoint)
             .await?;
+        if is_due {
+            self.prove_beside();
+        }
         accept(reply, verified.content_type)
     }
 
     /// Compares a reply's checkpoint with the one known before the request, and saves it. Runs on a blocking thread.
     async fn compare_log(&self, before: Before, note: String) -> Result<(), DtaError> {
-        let log = Arc::clone(&self.log);
-        let compared = tokio::task::spawn_blocking(move || log.compare(before, &note)).await;
-        Ok(compared.expect("comparing logs does not panic, and is not cancelled")?)
+        Ok(self
+            .log
+            .blocking(move |log| log.compare(before, &note))
+            .await?)
     }
 
     fn sign(
@@ -222,8 +239,17 @@ impl Dta {
             public_authority: &self.pins.endpoint.public_authority,
             authority_id_hex: &self.pins.authority.to_string(),
         };
-        let signed = sign_request(&to_sign, &Stamp::new(unix_seconds(), random), signer)
-            .map_err(DtaError::Sign)?;
+        let stamp = Stamp::new(unix_seconds(), random);
+        let signed = sign_request(&to_sign, &stamp, signer).map_err(DtaError::Sign)?;
+        // Permits are too many, so the log shows them only as counts.
+        let is_noted = ask.method == Method::POST && ask.path != TIME_PERMITS_PATH;
+        let note = is_noted.then(|| Note {
+            authority: self.pins.authority,
+            keyid: signer.verifying_key().keyid(),
+            nonce: stamp.nonce.to_string(),
+            expires: stamp.expires,
+            path: ask.path.to_owned(),
+        });
         let signature = signed
             .fields
             .iter()
@@ -234,6 +260,7 @@ impl Dta {
             claim: Claim::Signature(signature),
             context: ReplyContext::of_signed(self.pins.authority, &signed.signature_base),
             before,
+            note,
         })
     }
 
@@ -250,6 +277,7 @@ impl Dta {
             claim: Claim::Ticket(digest),
             context: ReplyContext::of_ticket(self.pins.authority, &digest),
             before,
+            note: None,
         }
     }
 
@@ -286,11 +314,13 @@ impl Dta {
             credential: Credential::None,
         };
         let verified = verify(&reply, &binding, &key).map_err(|error| unverified(&reply, error))?;
+        self.log.expect_news(newest.is_before(&certificate));
         let seen = self.seen_key.clone();
         let compared =
             tokio::task::spawn_blocking(move || seen.compare(newest, &certificate)).await;
         compared.expect("comparing keys does not panic, and is not cancelled")?;
         self.compare_log(before, verified.checkpoint).await?;
+        self.prove_first().await?;
         *self.response_key.lock().await = Some(key.clone());
         Ok(key)
     }
@@ -330,7 +360,7 @@ fn accept(reply: Reply, content_type: String) -> Result<Zeroizing<Vec<u8>>, DtaE
 }
 
 /// An unauthenticated reply. Its content is shown, but not acted on.
-fn unverified(reply: &Reply, source: ResponseError) -> DtaError {
+pub(super) fn unverified(reply: &Reply, source: ResponseError) -> DtaError {
     DtaError::Unverified {
         source,
         status: reply.status,

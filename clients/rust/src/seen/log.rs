@@ -3,9 +3,9 @@
 //! Every signed reply carries the latest checkpoint, signed by the node key. A log only grows. So the client refuses a
 //! log that is shorter than the one it knew when it sent the request. It also refuses a different log of the same size.
 //!
-//! The latest checkpoint is saved, as signed, for `dta audit verify --seen`. That command has the log, so it can check
-//! that the longer log extends the shorter. A refused checkpoint is saved too: the pair proves that the signer
-//! misbehaved.
+//! Whether a longer log extends a shorter one takes a proof. So before the latest checkpoint replaces an earlier one, that
+//! one is set aside as [`Evidence`]: at a process's first reply, at each new response key, and then once a minute. A
+//! refused checkpoint is saved too: the pair proves that the signer misbehaved.
 //!
 //! Once a person has accepted a new log, all that was saved of the old one is in `old-logs/dta-ID.TIME`.
 
@@ -13,16 +13,20 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use audit::{Checkpoint, CheckpointFault, Origin, TreeHead, VerifierKey};
 use base::files::{self, Privacy, raw};
 use base::sync::lock;
+use wire::api::LogProof;
 use wire::keys::VerifyingKey;
 
+use super::evidence::{Evidence, Occasion, checkpoints_in};
 use super::file::{self, Locked};
 use crate::config::DtaPins;
 
 const OLD_LOGS: &str = "old-logs";
+const PROVE_EVERY: Duration = Duration::from_secs(60);
 
 /// A D-TA's checkpoint was refused, or cannot be saved.
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +55,14 @@ pub enum LogError {
         /// The file with the earlier checkpoint.
         path: PathBuf,
     },
+    /// The D-TA has proved that its log does not begin with one that it has shown earlier.
+    #[error(
+        "its audit log does not contain entries that it had signed before: the log was rewritten, or an old state was restored"
+    )]
+    Forked {
+        /// The file with both checkpoints and the proof.
+        path: PathBuf,
+    },
     /// The file does not hold a valid checkpoint.
     #[error("{} does not contain a checkpoint of this D-TA", path.display())]
     Damaged {
@@ -70,13 +82,21 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// Whether the D-TA has signed two checkpoints that cannot both be true.
+    pub fn is_a_contradiction(&self) -> bool {
+        matches!(
+            self,
+            Self::Shorter { .. } | Self::Differs { .. } | Self::Forked { .. }
+        )
+    }
+
     /// What the user can do about this error.
     pub fn remedy(&self) -> String {
         match self {
             LogError::Checkpoint(_) => {
                 "ask the operators for all their node keys, and pin them under `more_node_keys` in customer.toml".into()
             }
-            LogError::Shorter { path, .. } | LogError::Differs { path, .. } => format!(
+            LogError::Shorter { path, .. } | LogError::Differs { path, .. } | LogError::Forked { path } => format!(
                 "stop, tell the operators and their auditors, and keep the files beside {}; only if the operators \
                  confirm that they have restored it, run `dta request accept-log`",
                 path.display()
@@ -93,6 +113,11 @@ impl LogError {
     }
 }
 
+/// The file of the latest checkpoint of a log, which all releases and all three clients share.
+pub(super) fn newest_in(directory: &Path, origin: &Origin) -> PathBuf {
+    directory.join(format!("{}.checkpoint", origin.as_str().replace('/', "-")))
+}
+
 /// Tracks the checkpoints that one D-TA has sent.
 #[derive(Debug)]
 pub(crate) struct SeenLog {
@@ -100,6 +125,11 @@ pub(crate) struct SeenLog {
     path: PathBuf,
     /// The latest checkpoint, or `None` until the file has been read.
     known: Mutex<Option<Before>>,
+    evidence: Evidence,
+    /// Set if the saved checkpoint is to be set aside before the next one replaces it.
+    occasion: Mutex<Option<Occasion>>,
+    /// When the last round of proofs was due.
+    last_round: Mutex<Instant>,
     /// Set for a probe, which takes any log, and keeps its last checkpoint here and nowhere else.
     shown: Option<Mutex<Option<Checkpoint>>>,
 }
@@ -124,10 +154,18 @@ impl SeenLog {
         let key = of(&pins.node_key)
             .or(pins.more_node_keys.iter().map(of))
             .expect("all the keys have the same origin");
+        Self::of_key(directory, key)
+    }
+
+    pub(crate) fn of_key(directory: &Path, key: VerifierKey) -> Arc<SeenLog> {
+        let path = newest_in(directory, key.origin());
         Arc::new(SeenLog {
             key,
-            path: directory.join(format!("dta-{}.checkpoint", pins.authority)),
+            evidence: Evidence::beside(&path),
+            path,
             known: Mutex::new(None),
+            occasion: Mutex::new(Some(Occasion::Routine)),
+            last_round: Mutex::new(Instant::now()),
             shown: None,
         })
     }
@@ -138,8 +176,139 @@ impl SeenLog {
             key: self.key.clone(),
             path: self.path.clone(),
             known: Mutex::new(Some(Before::default())),
+            evidence: self.evidence.clone(),
+            occasion: Mutex::default(),
+            last_round: Mutex::new(Instant::now()),
             shown: Some(Mutex::default()),
         })
+    }
+
+    pub(crate) fn is_a_probe(&self) -> bool {
+        self.shown.is_some()
+    }
+
+    pub(crate) fn evidence_directory(&self) -> &Path {
+        &self.evidence.directory
+    }
+
+    /// Runs `work` on a thread that may wait for the disk.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, LogError> + Send + 'static,
+    ) -> Result<T, LogError> {
+        let this = Arc::clone(self);
+        let done = tokio::task::spawn_blocking(move || work(&this)).await;
+        // A runtime that is shutting down cancels the work.
+        done.unwrap_or_else(|error| Err(self.cannot_keep(error.into())))
+    }
+
+    pub(crate) fn open(&self, note: &str) -> Result<Checkpoint, LogError> {
+        Ok(Checkpoint::open(note, &self.key)?)
+    }
+
+    /// Has the saved checkpoint set aside before the next one replaces it.
+    pub(crate) fn expect_news(&self, has_a_new_key: bool) {
+        let occasion = if has_a_new_key {
+            Occasion::NewKey
+        } else {
+            Occasion::Routine
+        };
+        let mut pending = lock(&self.occasion);
+        *pending = (*pending).max(Some(occasion));
+    }
+
+    /// Says yes to one caller a minute. Call this before [`Self::compare`].
+    pub(crate) fn is_due_for_proof(&self) -> bool {
+        let mut last = lock(&self.last_round);
+        let is_due = last.elapsed() >= PROVE_EVERY;
+        if is_due {
+            *last = Instant::now();
+            self.expect_news(false);
+        }
+        is_due
+    }
+
+    /// Sets the saved checkpoints aside, and returns all that wait for a proof.
+    pub(super) fn due_for_proof(&self) -> Result<Vec<TreeHead>, LogError> {
+        self.before()?;
+        *lock(&self.last_round) = Instant::now();
+        self.with_evidence(|locked| {
+            self.set_aside(locked, Occasion::Routine)?;
+            self.evidence.heads()
+        })
+    }
+
+    pub(super) fn give_way(
+        &self,
+        earlier: &[TreeHead],
+        proved: &Checkpoint,
+    ) -> Result<(), LogError> {
+        self.with_evidence(|locked| self.evidence.give_way(locked, earlier, proved))
+    }
+
+    /// Returns since when a proof `is_missing`.
+    pub(super) fn end_round(&self, is_missing: bool) -> Result<Option<u64>, LogError> {
+        self.with_evidence(|locked| match is_missing {
+            true => self.evidence.miss_a_proof(locked).map(Some),
+            false => self.evidence.miss_no_proof().map(|()| None),
+        })
+    }
+
+    /// Keeps both checkpoints and the proof for good, and returns the refusal. It is no fork if a person has accepted the
+    /// new log since the proof was asked for.
+    pub(super) fn record_fork(
+        &self,
+        kept: TreeHead,
+        shown: &Checkpoint,
+        proof: &LogProof,
+    ) -> Result<(), LogError> {
+        let path = self.evidence.fork();
+        let recorded = self.with_evidence(|locked| {
+            let Some(kept) = file::read(&self.evidence.file_of(kept))? else {
+                return Ok(false);
+            };
+            if !path.exists() {
+                let all =
+                    serde_json::json!({ "kept": kept, "shown": shown.note(), "proof": proof });
+                self.evidence.write(locked, &path, &format!("{all}\n"))?;
+            }
+            Ok(true)
+        });
+        // Report the fork even if saving fails.
+        match recorded.unwrap_or(true) {
+            true => Err(LogError::Forked { path }),
+            false => Ok(()),
+        }
+    }
+
+    /// Sets aside the checkpoints of another `seen_dir`.
+    pub(crate) fn adopt(&self, other: &Path) -> Result<(), LogError> {
+        self.with_evidence(|locked| {
+            for path in checkpoints_in(other, self.key.origin())? {
+                // A key that is no longer pinned may have signed it.
+                if let Some(note) = file::read(&path)?.filter(|note| self.open(note).is_ok()) {
+                    self.evidence.set_aside(locked, &note, Occasion::NewKey)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn set_aside(&self, locked: &Locked, occasion: Occasion) -> io::Result<()> {
+        let newest = file::read(&self.path)?.filter(|note| self.open(note).is_ok());
+        // The two differ if a client of an earlier release has replaced the first.
+        let mut notes = newest.into_iter().chain(self.evidence.latest()?);
+        notes.try_for_each(|note| self.evidence.set_aside(locked, &note, occasion))
+    }
+
+    fn with_evidence<T>(&self, work: impl FnOnce(&Locked) -> io::Result<T>) -> Result<T, LogError> {
+        let done = Locked::around(&self.path).and_then(|locked| work(&locked));
+        done.map_err(|source| self.cannot_keep(source))
+    }
+
+    fn cannot_keep(&self, source: io::Error) -> LogError {
+        let path = self.path.clone();
+        LogError::Keep { path, source }
     }
 
     /// The checkpoint in a probe's last reply.
@@ -151,7 +320,12 @@ impl SeenLog {
     pub(crate) fn before(&self) -> Result<Before, LogError> {
         let mut known = lock(&self.known);
         let before = known.map_or_else(|| self.recall(), Ok)?;
-        Ok(*known.insert(before))
+        *known = Some(before);
+        let path = self.evidence.fork();
+        match !self.is_a_probe() && path.exists() {
+            true => Err(LogError::Forked { path }),
+            false => Ok(before),
+        }
     }
 
     /// Compares a reply's checkpoint with the known one, and saves the later of the two.
@@ -189,7 +363,7 @@ impl SeenLog {
         match self.read() {
             Ok(head) => (
                 head.map(|head| head.size),
-                self.conflict(shown, head, None).is_some(),
+                self.conflict(shown, head, None).is_some() || self.evidence.fork().exists(),
             ),
             // After a recovery, no pinned key has signed the saved one.
             Err(_) => {
@@ -232,6 +406,7 @@ impl SeenLog {
                     locked.replace(&copy, &text)?;
                 }
             }
+            self.evidence.retire(&draft)?;
             raw::sync_parent(&draft)?;
             raw::sync_parent(raw::directory(&draft))?;
             raw::remove_if_there(&refused)?;
@@ -239,10 +414,7 @@ impl SeenLog {
             fs::rename(&draft, &kept)?;
             raw::sync_parent(&kept)
         };
-        begin().map_err(|source| LogError::Keep {
-            path: self.path.clone(),
-            source,
-        })?;
+        begin().map_err(|source| self.cannot_keep(source))?;
         Ok(kept)
     }
 
@@ -251,7 +423,7 @@ impl SeenLog {
         (self.path.with_file_name(OLD_LOGS)).join(name.file_name().unwrap_or_default())
     }
 
-    fn old_logs(&self) -> usize {
+    pub(crate) fn old_logs(&self) -> usize {
         let all = fs::read_dir(self.path.with_file_name(OLD_LOGS)).into_iter();
         let all = all.flatten().flatten();
         all.filter(|one| one.path().file_stem() == self.path.file_stem())
@@ -260,6 +432,15 @@ impl SeenLog {
 
     /// Counts first, so that a log that is accepted meanwhile still counts as news.
     fn recall(&self) -> Result<Before, LogError> {
+        // Under earlier releases, a person accepted a new log by moving that file away.
+        let is_moved_away = || !self.path.exists() && self.evidence.directory.exists();
+        if is_moved_away() {
+            let kept = self.old_log(&crate::new_log::dated(base::time::unix_seconds()));
+            self.with_evidence(|_| match is_moved_away() {
+                true => fs::create_dir_all(&kept).and_then(|()| self.evidence.retire(&kept)),
+                false => Ok(()),
+            })?;
+        }
         let old_logs = self.old_logs();
         let head = self.read()?;
         Ok(Before { head, old_logs })
@@ -304,10 +485,7 @@ impl SeenLog {
 
     /// Saves a checkpoint, unless another process has saved a later one. Returns the later of the two.
     fn keep(&self, checkpoint: &Checkpoint) -> Result<TreeHead, LogError> {
-        let failed = |source| LogError::Keep {
-            path: self.path.clone(),
-            source,
-        };
+        let failed = |source| self.cannot_keep(source);
         let locked = Locked::around(&self.path).map_err(failed)?;
         if let Some(other) = self.read()? {
             self.refuse(checkpoint, None, Some(other))?;
@@ -315,18 +493,23 @@ impl SeenLog {
                 return Ok(other);
             }
         }
-        locked
-            .replace(&self.path, checkpoint.note())
+        let mut pending = lock(&self.occasion);
+        if let Some(occasion) = *pending {
+            self.set_aside(&locked, occasion).map_err(failed)?;
+        }
+        *pending = None;
+        drop(pending);
+        let note = checkpoint.note();
+        locked.replace(&self.path, note).map_err(failed)?;
+        self.evidence
+            .replace_latest(&locked, note)
             .map_err(failed)?;
         Ok(checkpoint.head())
     }
 
     /// The saved checkpoint, or `None` if the file does not exist.
     fn read(&self) -> Result<Option<TreeHead>, LogError> {
-        let failed = |source| LogError::Keep {
-            path: self.path.clone(),
-            source,
-        };
+        let failed = |source| self.cannot_keep(source);
         let Some(note) = file::read(&self.path).map_err(failed)? else {
             return Ok(None);
         };

@@ -84,6 +84,12 @@ pub(crate) struct SeenResponseKey {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Newest(Option<u64>);
 
+impl Newest {
+    pub(crate) fn is_before(self, certificate: &ResponseCertificate) -> bool {
+        self.0 < Some(certificate.statement.created)
+    }
+}
+
 impl SeenResponseKey {
     /// The certificate store for this D-TA. `directory` is created on the first write.
     pub(crate) fn new(directory: &Path, pins: &DtaPins) -> SeenResponseKey {

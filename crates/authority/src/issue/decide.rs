@@ -17,8 +17,8 @@ use service::http::{is_signed, request_parts};
 use service::routes::{Call, Claim};
 use state::{CustomerStatus, Operation, Policy, Role};
 use wire::api::{
-    AuthorityIdHex, ClientShareRequest, CustomerInfo, KeyVersion, RecipientHex, ServerShareRequest,
-    TimePermitRequest,
+    AuthorityIdHex, ClientShareRequest, CustomerInfo, KeyVersion, PageQuery, ProofQuery,
+    RecipientHex, ServerShareRequest, TimePermitRequest,
 };
 use wire::sealed::ReplyContext;
 use wire::signature::{Expected, Nonce, SKEW_SECONDS, VerifiedRequest, verify_request};
@@ -28,6 +28,7 @@ use wire::{Problem, ProblemType};
 use super::permits::PermitOrder;
 use super::points::{Issuance, Issued};
 use super::rates::{Meter, Rates, Standing};
+use super::reading::Reading;
 use super::replay::{Burn, Once, ReplayCache};
 use super::window;
 use super::wishes::{proof_version, wants_lines};
@@ -100,6 +101,8 @@ pub(crate) enum Decision {
     Introduce(Box<CustomerInfo>),
     /// An unsigned request for this authority's details.
     Greet,
+    /// Read the audit log. Nothing is issued or logged.
+    Read(Reading),
 }
 
 /// The state that is kept between requests.
@@ -129,8 +132,12 @@ pub(crate) fn decide(
     keyring: &Keyring,
     memory: &Memory,
 ) -> Decided {
-    if arrived.call == Call::Authority && !arrived.is_signed() {
-        return Decision::Greet.into();
+    if !arrived.call.needs_signature() && !arrived.is_signed() {
+        return match arrived.call {
+            Call::Log => read_proofs(arrived).unwrap_or_else(Decision::Unproven),
+            _ => Decision::Greet,
+        }
+        .into();
     }
     let credential = match Credential::verify(arrived, names, keyring) {
         Ok(credential) => credential,
@@ -160,6 +167,11 @@ pub(crate) fn decide(
     }
 }
 
+fn read_proofs(arrived: &Arrived<'_>) -> Result<Decision, Problem> {
+    let query = ProofQuery::parse(arrived.head.uri.query())?;
+    Ok(Decision::Read(Reading::Proofs(query)))
+}
+
 /// A request with a valid signature or ticket.
 pub(crate) struct Case<'a> {
     pub(crate) arrived: &'a Arrived<'a>,
@@ -185,6 +197,10 @@ impl<'a> Case<'a> {
             self.charge(Meter::Introductions, 1)?;
             return Ok(Decision::Introduce(Box::new(self.caller.describe())));
         }
+        // A customer that was suspended after a theft needs the log most.
+        if matches!(self.arrived.call, Call::Log | Call::LogEntries) {
+            return self.read_log();
+        }
         self.require_active()?;
         let policy = &self.caller.customer.policy;
         self.credential.check_origin(self.arrived, policy)?;
@@ -198,9 +214,21 @@ impl<'a> Case<'a> {
             Call::Revocations => return self.revocations(),
             Call::Lift => return self.lift(),
             Call::Split => return self.split(),
-            Call::Authority => unreachable!("answered above"),
+            Call::Authority | Call::Log | Call::LogEntries => unreachable!("answered above"),
         };
         Ok(Decision::Issue(issued))
+    }
+
+    fn read_log(&mut self) -> Result<Decision, Problem> {
+        self.charge(Meter::Readings, 1)?;
+        if self.arrived.call == Call::Log {
+            return read_proofs(self.arrived);
+        }
+        let query = PageQuery::parse(self.arrived.head.uri.query())?;
+        Ok(Decision::Read(Reading::Page(
+            self.caller.customer.id.clone(),
+            query,
+        )))
     }
 
     /// Checks the body against the ticket, before the ticket is spent. A thief without the device's key must not be

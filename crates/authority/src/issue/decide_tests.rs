@@ -90,6 +90,7 @@ fn name(decision: &Decision) -> String {
         Decision::Change(_) | Decision::Split(_) => "a change".to_owned(),
         Decision::Permits(_) => "permits".to_owned(),
         Decision::Greet | Decision::Introduce(_) => "an introduction".to_owned(),
+        Decision::Read(_) => "a reading".to_owned(),
     }
 }
 

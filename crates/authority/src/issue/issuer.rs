@@ -44,6 +44,7 @@ use wire::{Problem, ProblemType};
 use super::decide::{Arrived, Decided, Decision, Memory, Names, decide};
 use super::late_refusal;
 use super::ledger::Ledger;
+use super::reading::Reading;
 use super::replay::{Once, ReplayCache};
 use super::reply::Draft;
 use crate::controller::Controller;
@@ -63,6 +64,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_BULK: u32 = 32;
 /// Limit on changes to the state directory that are queued or running at the controller. They run one at a time.
 const MAX_CHANGES: u32 = 32;
+/// Limit on requests for proofs that are queued or running. They run one at a time, and each reads a few tiles.
+const MAX_PROOFS: u32 = 128;
 /// How long a change waits for the controller. This is shorter than the proxy's timeout, so that the sender gets an answer.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
 /// A permit request with a longer body counts as bulk work.
@@ -117,6 +120,8 @@ pub(crate) struct Issuer {
     bulk: Arc<Fair<Party>>,
     /// Each turn lets one change wait for the controller.
     changes: Arc<Fair<Party>>,
+    /// Each turn lets one request for proofs read the tiles. Strangers may ask for those, so they never count as bulk work.
+    proofs: Arc<Fair<Party>>,
 }
 
 impl Issuer {
@@ -144,6 +149,7 @@ impl Issuer {
             requests: Fair::of_cores(limits(MAX_REQUESTS, cores())),
             bulk: Fair::new(limits(MAX_BULK, (cores() / 2).max(1))),
             changes: Fair::new(limits(MAX_CHANGES, 1)),
+            proofs: Fair::new(limits(MAX_PROOFS, 1)),
         }
     }
 
@@ -456,6 +462,8 @@ impl Issuer {
         match call {
             // Revoking a device must not wait for the HSM or the clock.
             Call::Revoke | Call::Revocations => Ok(()),
+            // What is signed can be read, whatever keeps the log from growing.
+            Call::Log | Call::LogEntries => Ok(()),
             Call::Authority => match self.status().hindrance() {
                 // Nor must fetching the response key, which a client needs in order to revoke. The `client` crate
                 // fetches it without any headers.
@@ -534,6 +542,13 @@ impl Issuer {
                 Decision::Greet => Draft::introduction(&self.describe(arrived, keyring, None)),
                 Decision::Introduce(caller) => {
                     Draft::introduction(&self.describe(arrived, keyring, Some(*caller)))
+                }
+                Decision::Read(reading) => {
+                    let line = match reading {
+                        Reading::Proofs(_) => self.proofs.enter(party, 1).map_err(overloaded)?,
+                        Reading::Page(..) => self.enter_bulk(&party)?,
+                    };
+                    return Ok(holding(place, self.read(arrived, reading, line).map(whole)));
                 }
                 Decision::Change(order) => {
                     let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;

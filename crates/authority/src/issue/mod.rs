@@ -11,6 +11,7 @@ pub(crate) mod ledger;
 mod permits;
 mod points;
 pub(crate) mod rates;
+mod reading;
 mod replay;
 mod reply;
 mod revocations;

@@ -19,7 +19,7 @@ const REFUSALS: (u64, u64) = (600, 600);
 const TOKEN: u64 = 60_000;
 
 /// The rate limit for changes to revocations, which each cost a disk write, and for a customer's requests for its own
-/// details.
+/// details and for the log.
 const CHANGES: (u32, u32) = (600, 1_000);
 
 /// The kinds of request that have their own bucket.
@@ -31,6 +31,8 @@ pub(crate) enum Meter {
     Revocations,
     /// Signed requests for the caller's own details.
     Introductions,
+    /// Signed requests that read the audit log.
+    Readings,
     Refusals,
 }
 
@@ -39,7 +41,7 @@ impl Meter {
     pub(crate) fn rate(self, policy: &Policy) -> Rate {
         match self {
             Self::Operation(operation) => policy.rate(operation),
-            Self::Revocations | Self::Introductions | Self::Refusals => {
+            Self::Revocations | Self::Introductions | Self::Readings | Self::Refusals => {
                 Rate::new(CHANGES.0, CHANGES.1).expect("two numbers within the range")
             }
         }
@@ -52,6 +54,7 @@ impl fmt::Display for Meter {
             Self::Operation(operation) => operation.fmt(f),
             Self::Revocations => f.write_str("revocation"),
             Self::Introductions => f.write_str("authority"),
+            Self::Readings => f.write_str("log"),
             Self::Refusals => f.write_str("refusal"),
         }
     }

@@ -20,7 +20,8 @@ pub struct FieldError {
 }
 
 impl FieldError {
-    pub(crate) fn new(field: impl Into<String>, reason: impl Into<String>) -> FieldError {
+    /// An error about this field.
+    pub fn new(field: impl Into<String>, reason: impl Into<String>) -> FieldError {
         FieldError {
             field: field.into(),
             reason: reason.into(),

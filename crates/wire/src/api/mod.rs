@@ -10,6 +10,7 @@
 
 mod authority;
 pub(crate) mod fields;
+mod log;
 mod object;
 mod permits;
 mod revocations;
@@ -22,6 +23,9 @@ pub use authority::{
 pub use fields::{
     AuthorityIdHex, Blind, CommitmentHex, Encoding, FieldError, IdentityHex, KeyVersion,
     PermitDate, ProofHex, RecipientHex, ShareHex, Suite,
+};
+pub use log::{
+    DayCount, LogPage, LogProof, LogProofs, LoggedEntry, MAX_PROOF_SIZES, PageQuery, ProofQuery,
 };
 pub use object::Fields;
 pub use permits::{
@@ -46,6 +50,10 @@ pub const LIFT_PATH: &str = "/v1/revocations/lift";
 pub const SPLITS_PATH: &str = "/v1/splits";
 /// `GET`: who this D-TA is. A signed request also returns what the caller may do there.
 pub const AUTHORITY_PATH: &str = "/v1/authority";
+/// `GET`: the audit log's latest checkpoint, with consistency proofs. Needs no signature.
+pub const LOG_PATH: &str = "/v1/log";
+/// `GET`: the entries of the audit log that are about the caller.
+pub const LOG_ENTRIES_PATH: &str = "/v1/log/entries";
 /// The media type of every request body and every successful reply.
 pub const JSON_MEDIA_TYPE: &str = "application/json";
 

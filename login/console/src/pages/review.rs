@@ -5,6 +5,7 @@
 
 use login::Secret;
 use login::administration::{Terms, UserOrder};
+use login::dta_logs::Findings;
 use login::help_desk::{Change, Newcomer};
 use login::names::visible;
 use login::settings::{App, HelpDesk};
@@ -116,6 +117,13 @@ pub(crate) fn of_user(owner: &Owner, order: &UserOrder, desk: &HelpDesk) -> Revi
         version: owner.version().map(str::to_owned),
         ..Review::new(sentence, details)
     }
+}
+
+pub(crate) fn of_acknowledging(mut findings: Findings, last: u64) -> Review {
+    findings.unknown.retain(|one| one.number <= last);
+    let count = last.saturating_sub(findings.acknowledged);
+    let sentence = format!("End the alarm about {count} requests that the login has not made.");
+    Review::new(sentence, super::unknown_requests(&findings))
 }
 
 pub(crate) fn of_adding_app(id: &str, public: bool, terms: &Terms) -> Review {

@@ -136,6 +136,12 @@ impl Visit<'_> {
         }
     }
 
+    pub(super) async fn acknowledge(&self, last: u64) -> Page {
+        self.administer(Order::Acknowledge(last))
+            .await
+            .map(|()| see_other("/"))
+    }
+
     async fn application(&self, id: &str) -> Result<Application, Declined> {
         self.administer(Order::ShowApp(id.to_owned())).await
     }

@@ -92,6 +92,15 @@ impl Login<'_> {
         self.as_member(badge, None, |member| member.expect_to_administer())
     }
 
+    /// Refuses everybody but an administrator who has just typed the PIN.
+    pub(crate) fn expect_fresh_administrator(&self, badge: Badge<'_>) -> Result<()> {
+        self.as_member(badge, None, |member| {
+            member
+                .expect_to_administer()
+                .and_then(|()| member.expect_to_grant())
+        })
+    }
+
     /// Returns the user as they are then, or as they were before their removal. `seen` is the
     /// [version](crate::addresses::Provenance::version) of the user that the administrator was shown.
     pub fn administer(

@@ -13,6 +13,9 @@ pub(super) const SILENT_FOR: Seconds = 3 * MINUTE;
 /// After so long, another verifier may take over the work of one that was killed.
 const LEASE_LIFE: Seconds = 2 * MINUTE;
 
+/// The row of the table `site` that says until when a verifier may have made requests without notes.
+const UNNOTED: &str = "unnoted until";
+
 /// One claim to a piece of work.
 #[derive(Debug)]
 pub struct Lease {
@@ -76,8 +79,25 @@ impl Store<'_> {
         })
     }
 
+    /// Returns until when a verifier of an earlier release may have run. It records that, since their reports are deleted.
+    pub(crate) fn mark_verifiers_without_notes(&self, now: Seconds) -> Result<Seconds> {
+        let earlier = self
+            .crew(0)?
+            .into_iter()
+            .filter(|one| !one.details.keeps_notes);
+        let last = earlier
+            .map(|one| now.min(one.seen_at.saturating_add(SILENT_FOR)))
+            .max();
+        let known = self.site_value(UNNOTED)?.unwrap_or(0);
+        match last.filter(|last| *last > known) {
+            Some(last) => self.put_site_value(UNNOTED, &last).map(|()| last),
+            None => Ok(known),
+        }
+    }
+
     /// For the only verifier, whose name may have changed since its last start.
-    pub(super) fn dismiss_crew(&self) -> Result<()> {
+    pub(super) fn dismiss_crew(&self, now: Seconds) -> Result<()> {
+        self.mark_verifiers_without_notes(now)?;
         self.run("DELETE FROM verifier", &[])?;
         self.run("DELETE FROM lease", &[])
     }

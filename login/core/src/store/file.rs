@@ -81,7 +81,7 @@ impl Database {
                 store.mark_restored(settings, now)?;
             }
             store.overtake(home.floor())?;
-            store.dismiss_crew()
+            store.dismiss_crew(now)
         })?;
         home.drop_anchor(store.generation()?)?;
         drop(store);

@@ -8,6 +8,7 @@ mod apis;
 mod applications;
 mod believing;
 mod combining;
+mod comparing;
 mod cost;
 mod denials;
 mod endings;

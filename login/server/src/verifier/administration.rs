@@ -32,6 +32,8 @@ pub enum Order {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         seen: Option<String>,
     },
+    /// Ends the alarm for the unknown requests up to this number. Returns nothing.
+    Acknowledge(u64),
     /// Returns [`App`]s, without the hashes of their secrets.
     Apps,
     /// Returns an [`Application`].
@@ -76,6 +78,7 @@ pub struct Credentials {
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(super) enum Answer {
+    Nothing,
     Groups(BTreeMap<String, u32>),
     Members(Vec<User>),
     Changed(Box<Changed>),
@@ -102,6 +105,10 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
             let user = login.administer(badge, user.id, &order, seen.as_deref())?;
             Ok(Answer::Changed(Box::new(Changed { user, warnings })))
         })?,
+        Order::Acknowledge(last) => {
+            context.on_store(|login| login.acknowledge_for(badge, last))?;
+            Answer::Nothing
+        }
         Order::Apps => Answer::Apps(settings.apps.iter().map(App::without_secret).collect()),
         Order::ShowApp(id) => context.on_store(|login| {
             let unknown = || Error::Mistake(format!("there is no application {id:?}"));

@@ -18,6 +18,7 @@ pub(super) fn start(verifier: &Arc<Verifier>) {
     tokio::spawn(stock_up(Arc::clone(verifier)));
     tokio::spawn(repeat(Arc::clone(verifier), "", Context::attend));
     tokio::spawn(repeat(Arc::clone(verifier), "import", sweep));
+    tokio::spawn(super::logs::check_all(Arc::clone(verifier)));
     tokio::spawn(follow_groups(Arc::clone(verifier)));
     tokio::spawn(make_refunds(Arc::clone(verifier)));
 }

@@ -89,7 +89,7 @@ pub struct Config {
     pub require_proof: bool,
     #[serde(default)]
     pub stock_clients: bool,
-    stock_customer: Option<PathBuf>,
+    pub(super) stock_customer: Option<PathBuf>,
     stock_server_share: Option<PathBuf>,
     pub help_desk: Option<HelpDeskTable>,
     #[serde(default)]

@@ -59,6 +59,21 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
     Ok(database)
 }
 
+/// For a command while this machine's verifier is stopped: notes its request in the database itself.
+pub(super) fn note_request(path: &Path, note: base::Hash) -> Result {
+    let loaded = Loaded::read(path)?;
+    // A login without a database judges nothing from before its first start.
+    if loaded.server.is_none() && !Database::is_anchored(&loaded.config.state_dir) {
+        return Ok(());
+    }
+    let (place, _owner) = (place(&loaded)?, give_back(&loaded.config.state_dir));
+    let run = || {
+        let (database, _) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
+        Login::new(&database, &loaded.settings, "")?.note_request(note)
+    };
+    run().map_err(explained)
+}
+
 pub(super) fn warn_of_older_copy() {
     tracing::warn!("{OLDER_COPY}");
 }

@@ -13,8 +13,10 @@ pub mod database;
 mod dtas;
 pub mod help_desk;
 mod logouts;
+mod logs;
 mod mailer;
 mod miracl;
+mod notes;
 pub mod operator;
 mod people;
 mod relay;
@@ -59,6 +61,8 @@ use crate::link::{
 
 pub use self::ask::{ask, back_up};
 pub use self::config::{Config, Database, Loaded};
+pub use self::logs::{Logs, Unchecked};
+pub use self::notes::ThroughVerifier;
 pub use self::state::{Cluster, Status, now};
 
 const DRAIN_WITHIN: Duration = Duration::from_secs(20);
@@ -68,7 +72,7 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
-    let verifier = Arc::new(Verifier::open(file)?);
+    let verifier = Verifier::open(file)?;
     // On PostgreSQL it has many busy threads: one for each decision in progress.
     process::allow_huge_pages(verifier.database.is_shared());
     process::runtime()

@@ -49,6 +49,13 @@ pub enum Order {
         /// What the operator was shown, for the event.
         detail: String,
     },
+    /// Ends the alarm for the unknown requests up to this number.
+    Acknowledge(u64),
+    /// Notes a request that a command is about to make with a `customer.toml` in this directory. Returns nothing.
+    Note {
+        note: Hash,
+        directory: std::path::PathBuf,
+    },
     Reload,
     /// Returns a copy of the database, as an SQLite file.
     Backup,
@@ -273,6 +280,19 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             }
             context.mend_revocations(&dta).await?;
             Answer::Status(context.status().await?)
+        }
+        Order::Acknowledge(last) => {
+            context.on_store(|login| login.acknowledge(last))?;
+            Answer::Status(context.status().await?)
+        }
+        Order::Note { note, directory } => {
+            if !context.loaded.config.has_customer_in(&directory) {
+                return Err(Error::Mistake(
+                    "these files are a copy of the login's".to_owned(),
+                ));
+            }
+            context.on_store(|login| login.note_request(note))?;
+            Answer::Nothing
         }
         Order::Reload => {
             reload(context, None).await?;

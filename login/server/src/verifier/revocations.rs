@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use super::chores::rest;
 use super::dtas::{Permits, at_dta, here, permit_days};
 use super::state::{Context, Verifier};
-use super::troubles::{offer_of, remedy_for};
+use super::troubles::{OUTDATED_PINS, offer_of, remedy_for};
 
 /// How long a start waits for the lists, before it makes do with one.
 const LISTS_WITHIN: Duration = Duration::from_secs(10);
@@ -262,8 +262,12 @@ impl Contact<'_> {
             false => Ok((login.now(), Vec::new())),
         });
         self.follow_accepted_logs();
-        let (list, offer) = tokio::join!(self.fetch_list(), offer_of(client, dta));
-        let remedy = list.as_ref().err().and_then(|error| remedy_for(dta, error));
+        let is_current = master.id == context.loaded.settings.master.id;
+        let (list, offer) = tokio::join!(self.fetch_list(), offer_of(client, dta, is_current));
+        let remedy = match &list {
+            Err(error) => remedy_for(dta, error),
+            Ok(_) => (offer.is_err() && client.group().is_none()).then(|| OUTDATED_PINS.to_owned()),
+        };
         let list = list.map_err(|error| causes(&error));
         let imported = before.and_then(|(asked_at, settled)| {
             if let Ok(list) = &list {

@@ -244,6 +244,7 @@ impl Verifier {
                 false => login.now(),
             },
             reason: self.last_health().reason,
+            keeps_notes: true,
             settings,
             tables,
         };

@@ -29,6 +29,7 @@ use tokio::time::timeout;
 
 use super::config::Loaded;
 use super::database;
+use super::logs::{Logs, Unchecked};
 use super::revocations::Hearing;
 use super::standing::{KEEPS_OUT, Occasion, Standing};
 use super::troubles::Troubles;
@@ -69,6 +70,8 @@ pub(super) struct Verifier {
     pub(super) epoch: Mutex<Option<Epoch>>,
     /// What the log last said of each D-TA.
     pub(super) in_trouble: Mutex<BTreeMap<String, bool>>,
+    /// The D-TAs whose logs the last round could not check.
+    pub(super) unchecked: Mutex<BTreeMap<String, Unchecked>>,
     /// Triggers the chores immediately.
     pub(super) wake: watch::Sender<()>,
     pub(super) at_dtas: Arc<Fair<UserId>>,
@@ -110,6 +113,9 @@ pub struct Status {
     /// The applications whose tables have changed here, and whose change is not in force.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unapplied: Vec<String>,
+    /// A verifier of an earlier release reports none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logs: Option<Logs>,
     /// Only with PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Cluster>,
@@ -137,7 +143,7 @@ pub fn now() -> Seconds {
 }
 
 impl Verifier {
-    pub(super) fn open(path: PathBuf) -> Result<Self> {
+    pub(super) fn open(path: PathBuf) -> Result<Arc<Self>> {
         let loaded = Loaded::read(&path)?;
         let (database, name) = (database::open(&loaded, &path)?, own_name(&loaded));
         let take_up = || {
@@ -149,7 +155,7 @@ impl Verifier {
         };
         let (era, epoch, apps) = take_up().map_err(database::explained)?;
         let settings = Arc::new(loaded.settings.clone());
-        let verifier = Self {
+        let verifier = Arc::new(Self {
             path,
             backups: Ages::of(&loaded.config.state_dir),
             current: Mutex::new((Arc::new(loaded), settings)),
@@ -167,6 +173,7 @@ impl Verifier {
             hearing: Mutex::new(Arc::new(Hearing::new(era))),
             epoch: Mutex::new(epoch),
             in_trouble: Mutex::default(),
+            unchecked: Mutex::default(),
             wake: watch::Sender::new(()),
             at_dtas: Fair::new(AT_DTAS),
             enrolling: Mutex::default(),
@@ -181,9 +188,11 @@ impl Verifier {
                 "Mails, by whether `mail_command` accepted them.",
                 &["result"],
             ),
-        };
+        });
+        // The first report replaces that of an earlier release on this machine, so the notes come before it.
         verifier
-            .step(Occasion::Start, None)
+            .take_notes(&verifier.current().0)
+            .and_then(|()| verifier.step(Occasion::Start, None))
             .map_err(database::explained)?;
         Ok(verifier)
     }
@@ -223,6 +232,7 @@ impl Verifier {
             let loaded = read?;
             (loaded.server.iter())
                 .try_for_each(|server| self.database.follow(server))
+                .and_then(|()| self.take_notes(&loaded))
                 .and_then(|()| self.step(Occasion::Reload(&Arc::new(loaded)), by))
                 .map_err(|error| error.to_string())
         });
@@ -382,6 +392,10 @@ impl Context {
             spare,
             lacks_lists: spare.map(|_| self.lacks_lists()),
             unapplied: block_in_place(|| lock(&self.verifier.standing).apps.waiting()),
+            logs: Some(Logs {
+                findings: self.on_store(|login| login.log_findings())?,
+                unchecked: lock(&self.verifier.unchecked).clone(),
+            }),
             cluster: durability.map(|durability| Cluster {
                 durability,
                 verifiers,
@@ -396,7 +410,10 @@ impl Context {
         self.verifier.logins.with_label_values(&[result]).inc();
     }
 
-    fn with_login<T>(&self, work: impl FnOnce(&Login<'_>) -> login::Result<T>) -> login::Result<T> {
+    pub(super) fn with_login<T>(
+        &self,
+        work: impl FnOnce(&Login<'_>) -> login::Result<T>,
+    ) -> login::Result<T> {
         let verifier = &self.verifier;
         let decide = || {
             let login = Login::new(&verifier.database, &self.settings, &self.address)?;
@@ -459,6 +476,7 @@ impl Monitored for Verifier {
             dtas,
             spare,
             cluster,
+            logs,
             ..
         }) = self.context("").status().await
         else {
@@ -534,7 +552,26 @@ impl Monitored for Verifier {
                 !cluster.agrees(),
             );
         }
+        let logs = logs.unwrap_or_default();
+        scrape.gauge(
+            "dta_login_unknown_requests",
+            "Requests under the login's signing key that it did not make, and that nobody has acknowledged.",
+            logs.findings.open() as f64,
+        );
         for (name, trouble) in &dtas {
+            let (label, unchecked) = ([("name", name.as_str())], logs.unchecked.get(name));
+            scrape.labelled(
+                "dta_login_log_refused",
+                "Whether the D-TA's log contradicts what it has shown before.",
+                &label,
+                unchecked.is_some_and(|one| one.is_refused),
+            );
+            scrape.labelled(
+                "dta_login_log_unchecked_seconds",
+                "For how long the D-TA's log could not be proved or read.",
+                &label,
+                unchecked.map_or(0, |one| (now() - one.since).max(0)) as f64,
+            );
             scrape.labelled(
                 "dta_login_dta_up",
                 "Whether the D-TA answered last time.",

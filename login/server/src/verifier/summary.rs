@@ -2,6 +2,7 @@
 
 use login::Durability;
 use login::crew::Member;
+use login::dta_logs::{Findings, Unknown};
 use login::imports::LastImport;
 use login::mail::moment;
 
@@ -9,6 +10,46 @@ pub const FEW_LISTS: &str =
     "too few parties have sent their revocations since the start, so some may be unknown here";
 pub const NO_LOSS: &str = "each commit waits for a standby";
 pub const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
+
+pub const REVOKE_IT: &str = "have every D-TA's operators revoke that signing key now, and follow docs/login/break-in.md. Then run `dta user acknowledge`";
+
+/// The alarm about the requests that the login has not made, if there are any.
+pub fn theft(findings: &Findings) -> Option<String> {
+    let keys = std::collections::BTreeSet::from_iter(
+        findings.unknown.iter().map(|one| one.keyid.as_str()),
+    );
+    let keys = String::from_iter(keys.into_iter().flat_map(|keyid| [" ", keyid]));
+    let count = Some(findings.open()).filter(|count| *count > 0)?;
+    let requests = if count == 1 { "request" } else { "requests" };
+    Some(format!(
+        "somebody else has used the login's signing key{keys} for {count} {requests}"
+    ))
+}
+
+pub fn unknown_request(
+    Unknown {
+        dta,
+        index,
+        at,
+        what,
+        ..
+    }: &Unknown,
+) -> String {
+    format!("{} {what} at {dta}, in entry {index}", moment(*at))
+}
+
+/// What keeps the login from noticing a copy of its key, as far as somebody should know it.
+pub fn blind_spots(logs: &super::Logs) -> Vec<String> {
+    let overdue = logs.unchecked.iter().filter(|(_, one)| one.is_overdue());
+    let line = |(dta, one): (&String, &super::Unchecked)| {
+        format!(
+            "the log of {dta} has not been checked since {}: {}",
+            moment(one.since),
+            one.why
+        )
+    };
+    overdue.map(line).collect()
+}
 
 /// What is wrong with this verifier, if anything.
 pub fn oddity(member: &Member) -> Option<String> {

@@ -15,6 +15,8 @@ use wire::api::IdentityHex;
 
 use super::state::Context;
 
+pub(super) const OUTDATED_PINS: &str = "restore a later backup, or ask the D-TAs' operators for the present keys (docs/login/third-dta.md)";
+
 pub(super) struct Troubles {
     /// What is wrong with each D-TA, if anything.
     pub(super) dtas: BTreeMap<String, Option<String>>,
@@ -129,16 +131,27 @@ pub(super) fn remedy_for(dta: &str, error: &ClientError) -> Option<String> {
     }
 }
 
-/// What this member of a group offers, or why it does not say. `None` if there is no group.
-pub(super) async fn offer_of(client: &Client, dta: &str) -> Result<Option<Offer>, String> {
-    if client.group().is_none() {
+/// What this member of a group offers, or why it does not say. Outside a group, only a D-TA that has lost the key of new
+/// devices is an error here, because no other call would show that before an enrolment.
+pub(super) async fn offer_of(
+    client: &Client,
+    dta: &str,
+    is_current: bool,
+) -> Result<Option<Offer>, String> {
+    if client.group().is_none() && !is_current {
         return Ok(None);
     }
     let survey = client.survey(Source::One(dta), &[], Wait::No).await;
-    let mut survey = survey
+    let offer = survey
         .and_then(Survey::answered)
-        .map_err(|error| causes(&error))?;
-    Ok(survey.offers.pop())
+        .map(|mut survey| survey.offers.pop());
+    match offer {
+        _ if client.group().is_some() => offer.map_err(|error| causes(&error)),
+        Ok(Some(offer)) if !offer.has_pinned_key() => Err(format!(
+            "D-TA {dta} no longer has the master key that customer.toml pins; that file may be from before a split"
+        )),
+        _ => Ok(None),
+    }
 }
 
 /// The roles that the login uses at the D-TAs of this key.

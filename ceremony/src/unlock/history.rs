@@ -1,0 +1,81 @@
+//! Every checkpoint that a holder's tool was shown: the file `NAME.holder.seen.all`.
+//!
+//! The `.seen` file has only the last one. The tool cannot check that a longer log extends it, so the earlier ones are
+//! evidence too, for `dta audit verify --seen`.
+
+use std::path::Path;
+
+use base::files::{self, Privacy};
+use serde::{Deserialize, Serialize};
+
+use super::seen::SeenError;
+
+/// Room for 50,000 unlocks.
+pub const LONGEST: u64 = 16 << 20;
+
+/// One line of the file.
+#[derive(PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Shown {
+    authority: String,
+    /// `None` where the holder has accepted that this authority's log begins anew.
+    checkpoint: Option<String>,
+}
+
+/// Whether a file begins as a history does, and not as a `.seen` file or a checkpoint.
+#[must_use]
+pub fn is_one(bytes: &[u8]) -> bool {
+    base::text::decode(bytes).is_ok_and(|text| text.trim_start().starts_with("{\"authority\":"))
+}
+
+/// Adds each authority's note, or the end of its log, to the history beside `seen_file`, unless that is its last line.
+pub(super) fn extend<'a>(
+    seen_file: &Path,
+    logs: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<(), SeenError> {
+    let path = seen_file.with_added_extension("all");
+    let mut text = match path.exists() {
+        true => files::read_text(&path, LONGEST)?.to_string(),
+        false => String::new(),
+    };
+    // A damaged line must not keep a holder from unlocking.
+    let (known, length) = (Vec::from_iter(lines(&text).flatten()), text.len());
+    for (authority, note) in logs {
+        let last = known.iter().rfind(|one| one.authority == authority);
+        if last.and_then(|last| last.checkpoint.as_deref()) != note {
+            let shown = Shown {
+                authority: authority.to_owned(),
+                checkpoint: note.map(str::to_owned),
+            };
+            let end = if text.is_empty() || text.ends_with('\n') {
+                ""
+            } else {
+                "\n"
+            };
+            text += &format!("{end}{}\n", serde_json::to_string(&shown)?);
+        }
+    }
+    if text.len() > length {
+        files::replace(&path, text.as_bytes(), Privacy::Secret)?;
+    }
+    Ok(())
+}
+
+/// The notes in a history, without those of logs that have ended.
+pub fn read(path: &Path) -> Result<Vec<String>, SeenError> {
+    let mut all: Vec<Shown> = Vec::new();
+    for shown in lines(&files::read_text(path, LONGEST)?) {
+        let shown = shown?;
+        if shown.checkpoint.is_none() {
+            all.retain(|one| one.authority != shown.authority);
+        }
+        all.push(shown);
+    }
+    Ok(all.into_iter().filter_map(|one| one.checkpoint).collect())
+}
+
+fn lines(text: &str) -> impl Iterator<Item = serde_json::Result<Shown>> {
+    text.lines()
+        .filter(|line| !line.trim().is_empty())
+        .map(serde_json::from_str)
+}

@@ -1,0 +1,29 @@
+// Notes each request before it is sent, so that `dta request log` knows it again in the D-TA's log.
+import { existsSync } from 'node:fs';
+import fs from 'node:fs/promises';
+import { join } from 'node:path';
+
+import { reason } from './errors.js';
+
+/** @typedef {{authority: string, keyid: string, nonce: string, expires: number, path: string}} Note */
+
+/**
+ * A failure is only a warning: it must stop no request, least of all a revocation.
+ * @param {string} seenDir @param {Note} note
+ */
+export async function writeNote(seenDir, { authority, keyid, nonce, expires, path }) {
+  const directory = join(seenDir, 'notes');
+  const file = join(directory, `dta-${authority}.${Math.floor(expires / 86_400)}`);
+  try {
+    const isNew = !existsSync(file);
+    await fs.mkdir(directory, { recursive: true, mode: 0o700 });
+    // The flag `as` writes through to the disk. The first line feed ends a line that a full disk has cut off.
+    await fs.writeFile(file, `\n${keyid} ${nonce} ${expires} ${path}\n`, { flag: 'as', mode: 0o600 });
+    for (const parent of isNew && process.platform !== 'win32' ? [directory, seenDir] : []) {
+      const handle = await fs.open(parent);
+      await handle.sync().finally(() => handle.close());
+    }
+  } catch (error) {
+    process.emitWarning(`a request is not noted, so \`dta request log\` will take it for somebody else's: ${reason(error)}`);
+  }
+}

@@ -1,0 +1,110 @@
+//! The calls that read one D-TA's log, and when the client has it proved.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use wire::api::{
+    FieldError, LOG_ENTRIES_PATH, LOG_PATH, LogPage, LogProofs, PageQuery, ProofQuery,
+};
+use wire::signature::ResponseError;
+
+use super::exchange::{Ask, unverified};
+use super::{By, Dta};
+use crate::connection::{Connection, Message};
+use crate::error::DtaError;
+use crate::seen::{self, LogError, Unproved};
+
+/// The most calls for proofs that the client makes unasked, in one round.
+const CALLS_BESIDE: usize = 16;
+/// How long a request waits for a proof or for its note.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
+
+impl Dta {
+    /// How long a request waits for something that must not stop it.
+    pub(super) fn patience(&self) -> Duration {
+        (self.timeout / 3).min(LONGEST_WAIT)
+    }
+
+    /// One round of proofs. Rounds take turns, so that the second finds nothing left to do.
+    pub(crate) async fn prove(&self, most_calls: usize) -> Result<Option<Unproved>, LogError> {
+        let _turn = self.proving.lock().await;
+        seen::prove(&self.log, most_calls, |query| self.proofs(query)).await
+    }
+
+    /// Starts a round that no request waits for. A fork that it finds refuses the next request.
+    pub(super) fn prove_beside(&self) -> JoinHandle<Result<(), LogError>> {
+        let this = self.this.upgrade();
+        tokio::spawn(async move {
+            match this.filter(|this| !this.log.is_a_probe()) {
+                Some(this) => this.prove(CALLS_BESIDE).await.map(drop),
+                None => Ok(()),
+            }
+        })
+    }
+
+    /// For a first contact and a new response key: waits a moment for the proofs, so that nothing is asked of a forked log.
+    pub(super) async fn prove_first(&self) -> Result<(), LogError> {
+        match tokio::time::timeout(self.patience(), self.prove_beside()).await {
+            Ok(Ok(Err(fork @ LogError::Forked { .. }))) => Err(fork),
+            _ => Ok(()),
+        }
+    }
+
+    /// A signed call counts among the customer's own, so a flood of strangers does not delay it.
+    async fn proofs(&self, query: ProofQuery) -> Result<LogProofs, DtaError> {
+        let ask = Ask {
+            query: query.to_text(),
+            ..Ask::get(LOG_PATH)
+        };
+        let signed = self
+            .signer
+            .as_ref()
+            .map(|key| self.allow(&By::Key(Arc::clone(key)), &ask));
+        let headers = signed.transpose()?.map(|signed| signed.headers);
+        fetch_proofs(
+            &self.connection,
+            &query,
+            headers.unwrap_or_default(),
+            self.timeout,
+        )
+        .await
+    }
+
+    pub(crate) async fn log_page(&self, by: &By, query: PageQuery) -> Result<LogPage, DtaError> {
+        let ask = Ask {
+            query: Some(query.to_text()),
+            ..Ask::get(LOG_ENTRIES_PATH)
+        };
+        let page = LogPage::parse(&self.call(by, ask).await?.body)?;
+        let end = query.to.unwrap_or(u64::MAX).min(page.size);
+        let expected = query.from.saturating_add((query.from < end).into())..=end.max(query.from);
+        match expected.contains(&page.next) {
+            true => Ok(page),
+            false => {
+                Err(FieldError::new("next", "does not go on from where the page began").into())
+            }
+        }
+    }
+}
+
+/// One attempt. The reply's own signature is not checked, because the node key's in the checkpoint vouches for every proof.
+pub(crate) async fn fetch_proofs(
+    connection: &Connection,
+    query: &ProofQuery,
+    headers: Vec<(&'static str, String)>,
+    timeout: Duration,
+) -> Result<LogProofs, DtaError> {
+    let message = Message {
+        method: http::Method::GET,
+        path: LOG_PATH,
+        query: query.to_text(),
+        headers,
+        body: Vec::new(),
+    };
+    let reply = tokio::time::timeout(timeout, connection.send(message)).await;
+    match reply.map_err(|_| DtaError::Timeout(timeout))?? {
+        reply if reply.status == 200 => Ok(LogProofs::parse(&reply.body)?),
+        reply => Err(unverified(&reply, ResponseError::Unsigned)),
+    }
+}

@@ -1,0 +1,103 @@
+//! Follows a D-TA's log from outside, by its address and its verifier key alone.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use audit::{Checkpoint, ConsistencyProof, TreeHead, VerifierKey};
+use base::time::unix_seconds;
+use wire::api::{LogProofs, ProofQuery};
+
+use crate::config::Endpoint;
+use crate::connection::Connection;
+use crate::dta::fetch_proofs;
+use crate::error::DtaError;
+use crate::new_log::dated;
+use crate::seen::{self, SeenLog, Unproved};
+use crate::tls::Roots;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Keeps the same files as a customer's `seen_dir`.
+pub struct Follower {
+    connection: Connection,
+    log: Arc<SeenLog>,
+}
+
+impl Follower {
+    /// `ca` is PEM. Without it, the public web roots are trusted.
+    ///
+    /// # Errors
+    /// What is wrong with the address or with `ca`.
+    pub fn new(
+        url: &str,
+        ca: Option<&str>,
+        key: VerifierKey,
+        directory: &Path,
+    ) -> Result<Self, String> {
+        let roots = ca.map_or_else(|| Ok(Roots::web()), Roots::from_pem)?;
+        let tls = roots.tls().map_err(|error| error.to_string())?;
+        let endpoint = Endpoint::parse(url).map_err(|error| error.to_string())?;
+        Ok(Self {
+            connection: Connection::new(endpoint, tls),
+            log: SeenLog::of_key(directory, key),
+        })
+    }
+
+    /// Fetches the latest checkpoint, and the proofs that it extends all earlier ones.
+    ///
+    /// # Errors
+    /// [`DtaError::Log`] for a log that is shorter or forked.
+    pub async fn follow(&self) -> Result<(Checkpoint, Option<Unproved>), DtaError> {
+        let latest = self.latest(Vec::new()).await?.0;
+        let unproved = seen::prove(&self.log, usize::MAX, |query| self.fetch(query)).await?;
+        Ok((latest, unproved))
+    }
+
+    /// The latest checkpoint, with the proof from an earlier size that a witness wants. The proof is `None` if the D-TA
+    /// gives no valid one.
+    ///
+    /// # Errors
+    /// As [`Self::follow`].
+    pub async fn proof_from(
+        &self,
+        size: u64,
+    ) -> Result<(Checkpoint, Option<ConsistencyProof>), DtaError> {
+        let (latest, reply) = self.latest(vec![size]).await?;
+        let any = TreeHead {
+            size,
+            ..latest.head()
+        };
+        let proof = seen::valid_proof(any, &latest, &reply.proofs);
+        let proof = proof.map(|proof| ConsistencyProof::of(size, proof.hashes.clone(), &latest));
+        Ok((latest, proof))
+    }
+
+    /// Keeps all evidence under a dated name, and begins again with the log as it is now. Returns where the evidence is.
+    ///
+    /// # Errors
+    /// If the D-TA gives no checkpoint, or the directory cannot be written.
+    pub async fn begin_anew(&self) -> Result<PathBuf, DtaError> {
+        let reply = self.fetch(ProofQuery::default()).await?;
+        Ok(self
+            .log
+            .begin_anew(&dated(unix_seconds()), &reply.checkpoint)?)
+    }
+
+    /// The directory in which a checkpoint belongs to this log's evidence, if its file's name ends in `.cosigned`.
+    pub fn evidence(&self) -> &Path {
+        self.log.evidence_directory()
+    }
+
+    async fn latest(&self, sizes: Vec<u64>) -> Result<(Checkpoint, LogProofs), DtaError> {
+        let before = self.log.before()?;
+        let reply = self.fetch(ProofQuery { sizes }).await?;
+        self.log.expect_news(false);
+        self.log.compare(before, &reply.checkpoint)?;
+        Ok((self.log.open(&reply.checkpoint)?, reply))
+    }
+
+    async fn fetch(&self, query: ProofQuery) -> Result<LogProofs, DtaError> {
+        fetch_proofs(&self.connection, &query, Vec::new(), TIMEOUT).await
+    }
+}

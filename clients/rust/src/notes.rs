@@ -1,0 +1,234 @@
+//! Notes of a customer's own requests, by which it knows them again in a D-TA's log.
+//!
+//! A request is noted durably before it is sent. So a logged request without a note was made by somebody else, and a note
+//! without an entry is only a request that failed.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, BufRead, BufReader, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use base::files::raw;
+use base::sync::lock;
+use base::time::unix_seconds;
+use serde::{Deserialize, Serialize};
+use wire::api::AuthorityIdHex;
+
+const NOTES: &str = "notes";
+const DAY: u64 = 86_400;
+/// So many notes wait in memory while they cannot be written.
+const MOST_UNWRITTEN: usize = 10_000;
+
+/// What identifies a request in the log. The nonce alone would not, since it is free again once it has expired.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Note {
+    /// The D-TA's authority id.
+    pub authority: AuthorityIdHex,
+    /// The key that signed the request or its ticket.
+    pub keyid: String,
+    /// The request's nonce, or the ticket's id.
+    pub nonce: String,
+    /// When the signature or the ticket expires, in seconds since 1970.
+    pub expires: u64,
+    /// The call, such as `/v1/client-shares`.
+    pub path: String,
+}
+
+impl Note {
+    fn line(&self) -> String {
+        let Self {
+            keyid,
+            nonce,
+            expires,
+            path,
+            ..
+        } = self;
+        format!("{keyid} {nonce} {expires} {path}")
+    }
+
+    /// A hash of all that identifies the request.
+    pub fn digest(&self) -> base::Hash {
+        base::sha256(format!("{} {}", self.authority, self.line()).as_bytes())
+    }
+}
+
+/// Where a client keeps its notes. By default that is [`NoteFiles`] in `seen_dir`.
+pub trait Notebook: Send + Sync {
+    /// Returns once the note is durable. It may block.
+    ///
+    /// # Errors
+    /// Why it is not. The client then sends the request anyway, and offers the note again later.
+    fn write(&self, note: &Note) -> Result<(), String>;
+}
+
+/// The notes in a `seen_dir`: one file for each D-TA and day, to which any number of processes append.
+#[derive(Clone, Debug)]
+pub struct NoteFiles {
+    directory: PathBuf,
+}
+
+impl NoteFiles {
+    /// Older notes may be removed, so older requests are not judged.
+    pub const KEPT_FOR: u64 = 400 * DAY;
+
+    /// The notes in this `seen_dir`.
+    pub fn of(seen_dir: &Path) -> Self {
+        Self {
+            directory: seen_dir.join(NOTES),
+        }
+    }
+
+    fn file_of(&self, note: &Note) -> PathBuf {
+        let day = note.expires / DAY;
+        self.directory.join(format!("dta-{}.{day}", note.authority))
+    }
+
+    fn append(&self, note: &Note) -> io::Result<()> {
+        let path = self.file_of(note);
+        let is_new = !path.exists();
+        if is_new {
+            let mut builder = DirBuilder::new();
+            builder
+                .recursive(true)
+                .mode(0o700)
+                .create(&self.directory)?;
+        }
+        let mut options = OpenOptions::new();
+        let mut file = options.append(true).create(true).mode(0o600).open(&path)?;
+        // The first line feed ends a line that a full disk has cut off.
+        file.write_all(format!("\n{}\n", note.line()).as_bytes())?;
+        file.sync_data()?;
+        if is_new {
+            raw::sync_parent(&path)?;
+            raw::sync_parent(&self.directory)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files that are older than [`Self::KEPT_FOR`]. One that stays does no harm.
+    pub fn remove_old(&self) {
+        let oldest = unix_seconds().saturating_sub(Self::KEPT_FOR) / DAY;
+        for file in fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            let path = file.path();
+            let day = path
+                .extension()
+                .and_then(|day| day.to_str()?.parse::<u64>().ok());
+            if day.is_some_and(|day| day < oldest) {
+                let _ = fs::remove_file(path);
+            }
+        }
+    }
+}
+
+impl Notebook for NoteFiles {
+    fn write(&self, note: &Note) -> Result<(), String> {
+        (self.append(note))
+            .map_err(|error| format!("cannot write {}: {error}", self.file_of(note).display()))
+    }
+}
+
+/// Looks requests up in the notes of several directories. It reads each day once, so make it after the log's end is fixed.
+#[derive(Debug)]
+pub struct NoteIndex {
+    sources: Vec<NoteFiles>,
+    /// The digests of the last few days that were looked at, by the name of their files.
+    days: BTreeMap<(u64, AuthorityIdHex), HashSet<base::Hash>>,
+}
+
+impl NoteIndex {
+    /// An index of the notes in all these places.
+    pub fn of(sources: Vec<NoteFiles>) -> Self {
+        let days = BTreeMap::new();
+        Self { sources, days }
+    }
+
+    /// Whether any of the directories has this note.
+    ///
+    /// # Errors
+    /// If a file exists and cannot be read. The error names it.
+    pub fn has(&mut self, note: &Note) -> io::Result<bool> {
+        let day = (note.expires / DAY, note.authority);
+        if !self.days.contains_key(&day) {
+            // Around midnight, the entries of two days alternate.
+            if self.days.len() > 2 {
+                self.days.pop_first();
+            }
+            let mut digests = HashSet::new();
+            for path in self.sources.iter().map(|source| source.file_of(note)) {
+                read_digests(&path, note.authority, &mut digests).map_err(|error| {
+                    io::Error::new(
+                        error.kind(),
+                        format!("cannot read {}: {error}", path.display()),
+                    )
+                })?;
+            }
+            self.days.insert(day, digests);
+        }
+        Ok(self.days[&day].contains(&note.digest()))
+    }
+}
+
+fn read_digests(
+    path: &Path,
+    authority: AuthorityIdHex,
+    digests: &mut HashSet<base::Hash>,
+) -> io::Result<()> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    let prefix = format!("{authority} ");
+    for line in BufReader::new(file).split(b'\n') {
+        // A copy may have come through Windows.
+        digests.insert(base::sha256(
+            &[prefix.as_bytes(), line?.trim_ascii()].concat(),
+        ));
+    }
+    Ok(())
+}
+
+/// A client's notebook, and the notes that it could not write yet.
+pub(crate) struct Notes {
+    book: Mutex<Arc<dyn Notebook>>,
+    unwritten: Mutex<Vec<Note>>,
+}
+
+impl Notes {
+    pub(crate) fn in_files(seen_dir: &Path) -> Arc<Self> {
+        Arc::new(Self {
+            book: Mutex::new(Arc::new(NoteFiles::of(seen_dir))),
+            unwritten: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn keep_in(&self, book: Arc<dyn Notebook>) {
+        *lock(&self.book) = book;
+    }
+
+    /// Writes the note, and those that wait. A failure must stop no request, least of all a revocation.
+    pub(crate) fn take(&self, note: Note) {
+        let _ = self.write(Some(note));
+    }
+
+    pub(crate) fn write(&self, new: Option<Note>) -> Result<(), String> {
+        let book = Arc::clone(&lock(&self.book));
+        let mut waiting = std::mem::take(&mut *lock(&self.unwritten));
+        waiting.extend(new);
+        while let Some(note) = waiting.last() {
+            if let Err(why) = book.write(note) {
+                let mut unwritten = lock(&self.unwritten);
+                unwritten.extend(waiting);
+                unwritten.truncate(MOST_UNWRITTEN);
+                return Err(why);
+            }
+            waiting.pop();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,114 @@
+//! Has a D-TA prove that its log still begins with every checkpoint that was set aside.
+//!
+//! Only a valid proof from another root is a fork. Anything else is a missing proof, which stops no request: a damaged
+//! tile, an earlier release and a dishonest proxy all look alike from here.
+
+use std::sync::Arc;
+
+use audit::{Checkpoint, TreeHead};
+use base::error::causes;
+use base::time::unix_seconds;
+use serde::{Deserialize, Serialize};
+use wire::api::{LogProof, LogProofs, MAX_PROOF_SIZES, ProofQuery};
+
+use super::{LogError, SeenLog};
+use crate::error::DtaError;
+
+/// A D-TA has not proved that its log contains all that it has shown.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Unproved {
+    /// When a proof was first missed, in seconds since 1970.
+    pub since: u64,
+    /// Why the last one is missing.
+    pub why: String,
+}
+
+impl Unproved {
+    /// After so many seconds, somebody should look into it.
+    pub const PATIENCE: u64 = 3_600;
+
+    /// Whether proofs have been missing for longer than [`Self::PATIENCE`].
+    pub fn is_overdue(&self) -> bool {
+        unix_seconds().saturating_sub(self.since) > Self::PATIENCE
+    }
+}
+
+/// Asks for the proofs in at most `most_calls` calls of `fetch`, the largest checkpoints first.
+pub(crate) async fn prove<F>(
+    log: &Arc<SeenLog>,
+    most_calls: usize,
+    fetch: impl Fn(ProofQuery) -> F,
+) -> Result<Option<Unproved>, LogError>
+where
+    F: Future<Output = Result<LogProofs, DtaError>>,
+{
+    let kept = log.blocking(SeenLog::due_for_proof).await?;
+    // Each call also proves the checkpoint that the previous call has led to.
+    let (mut carried, mut missing) = (None, None);
+    let batches = kept.chunks(MAX_PROOF_SIZES - 1).filter(|_| kept.len() > 1);
+    for batch in batches.take(most_calls) {
+        let heads = Vec::from_iter(batch.iter().copied().chain(carried));
+        let sizes = heads.iter().map(|head| head.size).collect();
+        let reply = fetch(ProofQuery { sizes }).await.and_then(|reply| {
+            let opened = log.open(&reply.checkpoint)?;
+            Ok((opened, reply.proofs))
+        });
+        let (current, proofs) = match reply {
+            Ok(reply) => reply,
+            Err(error) => {
+                missing = Some(why_missing(&error));
+                break;
+            }
+        };
+        let mut extended = Vec::new();
+        for head in heads {
+            match valid_proof(head, &current, &proofs) {
+                Some(proof) if proof.root == head.root => extended.push(head),
+                Some(proof) => {
+                    let (current, proof) = (current.clone(), proof.clone());
+                    let record = move |log: &SeenLog| log.record_fork(head, &current, &proof);
+                    log.blocking(record).await?;
+                }
+                None => {
+                    missing = Some(format!(
+                        "it gives no valid proof from {} entries",
+                        head.size
+                    ))
+                }
+            }
+        }
+        carried = (!extended.is_empty()).then(|| current.head()).or(carried);
+        log.blocking(move |log| log.give_way(&extended, &current))
+            .await?;
+    }
+    let is_missing = missing.is_some();
+    let since = log.blocking(move |log| log.end_round(is_missing)).await?;
+    Ok(since
+        .zip(missing)
+        .map(|(since, why)| Unproved { since, why }))
+}
+
+/// The proof that `current` begins with some log of the size of `kept`.
+pub(crate) fn valid_proof<'a>(
+    kept: TreeHead,
+    current: &Checkpoint,
+    proofs: &'a [LogProof],
+) -> Option<&'a LogProof> {
+    let proof = proofs.iter().find(|proof| proof.size == kept.size)?;
+    let (size, root) = (proof.size, proof.root);
+    (current
+        .head()
+        .extends(TreeHead { size, root }, &proof.hashes))
+    .then_some(proof)
+}
+
+/// Why a call that reads the log has failed, in words.
+pub(crate) fn why_missing(error: &DtaError) -> String {
+    match error {
+        DtaError::Unverified { status: 404, .. } => {
+            "it runs a release that cannot show its log".to_owned()
+        }
+        other => causes(other),
+    }
+}

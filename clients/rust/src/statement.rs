@@ -1,0 +1,300 @@
+//! A customer reads what a D-TA's log says about it, to compare that with its own [notes](crate::Note).
+
+use std::sync::Arc;
+
+use base::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use wire::api::{
+    AuthorityIdHex, CLIENT_SHARES_PATH, DayCount, FieldError, LIFT_PATH, LoggedEntry, PageQuery,
+    REVOCATIONS_PATH, SERVER_SHARES_PATH, SPLITS_PATH,
+};
+use wire::signature::WINDOW_SECONDS;
+use wire::ticket::LIFE_SECONDS;
+
+use crate::call::{Asked, failed};
+use crate::notes::{Note, Notebook};
+use crate::seen::Unproved;
+use crate::{Client, ClientError, DtaError, Source, Which};
+
+/// The events of requests that are noted: each with its call, and with what people call it.
+const REQUESTS: [(&str, &str, &str); 5] = [
+    ("client-share", CLIENT_SHARES_PATH, "a client share"),
+    ("server-share", SERVER_SHARES_PATH, "the server share"),
+    ("identity-revoked", REVOCATIONS_PATH, "a revocation"),
+    (
+        "revocation-lifted",
+        LIFT_PATH,
+        "the lifting of a revocation",
+    ),
+    ("split-dealt", SPLITS_PATH, "a split"),
+];
+/// The fields that tell what an operator has changed.
+const TELLING: [&str; 7] = [
+    "keyid",
+    "roles",
+    "signed_by",
+    "approved_by",
+    "key",
+    "reason",
+    "members",
+];
+const LONGEST_TEXT: usize = 300;
+
+/// A stretch of a D-TA's log, as far as it concerns this customer.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Page {
+    /// Where the next page begins.
+    pub next: u64,
+    /// The size of the D-TA's latest checkpoint.
+    pub size: u64,
+    /// Whether the stretch has left the log for an archive, so that nothing is known of it.
+    pub is_gap: bool,
+    /// The requests that a customer notes.
+    pub requests: Vec<LoggedRequest>,
+    /// Everything else, such as a new signing key.
+    pub news: Vec<News>,
+    /// Permits and refusals, which are only counted.
+    pub days: Vec<DayCount>,
+}
+
+/// A request that a D-TA has served in this customer's name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LoggedRequest {
+    /// The entry's position in the log.
+    pub index: u64,
+    /// When it was logged, by the D-TA's clock.
+    pub time: Timestamp,
+    /// The entry's kind, such as `server-share`.
+    pub event: String,
+    /// Whether a device made it with a ticket.
+    pub by_ticket: bool,
+    /// The note that its sender would have made.
+    #[serde(flatten)]
+    pub note: Note,
+}
+
+impl LoggedRequest {
+    /// What was asked for, such as "the server share".
+    pub fn what(&self) -> &'static str {
+        let kind = REQUESTS.iter().find(|(event, ..)| *event == self.event);
+        kind.map_or("something", |(.., what)| what)
+    }
+
+    /// A second after which it was certainly signed, by its sender's clock.
+    ///
+    /// This goes by `expires`, so a D-TA's clock that is ahead makes no earlier request of the customer look new. A thief
+    /// can look old only until such a request would have expired.
+    pub fn signed_after(&self) -> u64 {
+        let life = if self.by_ticket {
+            LIFE_SECONDS
+        } else {
+            WINDOW_SECONDS
+        };
+        self.note.expires.saturating_sub(life + 1)
+    }
+}
+
+/// A change to this customer that none of its requests has made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct News {
+    /// The entry's position in the log.
+    pub index: u64,
+    /// When it was logged, by the D-TA's clock.
+    pub time: Timestamp,
+    /// The entry's kind and what it changed, in printable ASCII.
+    pub text: String,
+}
+
+impl Client {
+    /// Keeps the notes of later requests in `book`, and not in `seen_dir`.
+    pub fn keep_notes_in(&self, book: Arc<dyn Notebook>) {
+        self.notes.keep_in(book);
+    }
+
+    /// Writes the notes that could not be written before their requests were sent. It may block.
+    ///
+    /// # Errors
+    /// Why they still cannot. Until then, those requests look like somebody else's.
+    pub fn write_late_notes(&self) -> Result<(), String> {
+        self.notes.write(None)
+    }
+
+    /// The id of the signing key, if there is one.
+    pub fn keyid(&self) -> Option<String> {
+        Some(self.signer().ok()?.verifying_key().keyid())
+    }
+
+    /// A D-TA's pinned authority id.
+    ///
+    /// # Errors
+    /// [`ClientError::UnknownDta`].
+    pub fn authority_id(&self, name: &str) -> Result<AuthorityIdHex, ClientError> {
+        Ok(self.select(Source::One(name))?[0].authority_id())
+    }
+
+    /// Has a D-TA prove that its log contains every checkpoint in `seen_dir`. Returns `None` if it has. The client also
+    /// does this by itself, beside its requests.
+    ///
+    /// # Errors
+    /// [`LogError::Forked`](crate::LogError::Forked) if the D-TA proves the opposite.
+    pub async fn prove_log(&self, name: &str) -> Result<Option<Unproved>, ClientError> {
+        let dta = &self.select(Source::One(name))?[0];
+        let proved = dta.prove(usize::MAX).await;
+        proved.map_err(|error| failed(dta, error.into()))
+    }
+
+    /// Adds the checkpoints in another machine's `seen_dir` to those that a D-TA must prove. Changes nothing there.
+    ///
+    /// # Errors
+    /// If they cannot be read or kept.
+    pub fn adopt_checkpoints(
+        &self,
+        name: &str,
+        seen_dir: &std::path::Path,
+    ) -> Result<(), ClientError> {
+        let dta = &self.select(Source::One(name))?[0];
+        dta.log()
+            .adopt(seen_dir)
+            .map_err(|error| failed(dta, error.into()))
+    }
+
+    /// How many new logs of a D-TA were accepted in `seen_dir`. An index means another entry after each.
+    ///
+    /// # Errors
+    /// [`ClientError::UnknownDta`].
+    pub fn logs_accepted(&self, name: &str) -> Result<usize, ClientError> {
+        Ok(self.select(Source::One(name))?[0].log().old_logs())
+    }
+
+    /// Reads a D-TA's log from the index `from`, until the page is full or reaches `to` or the latest checkpoint.
+    ///
+    /// # Errors
+    /// [`ClientError`] says why the D-TA gave no verified page.
+    pub async fn log_page(
+        &self,
+        name: &str,
+        from: u64,
+        to: Option<u64>,
+    ) -> Result<Page, ClientError> {
+        let Asked { dta, by, .. } = &self.signed(Source::One(name), Which::Only)?.asked[0];
+        let read = async {
+            let page = dta.log_page(by, PageQuery { from, to }).await?;
+            let (mut requests, mut news) = (Vec::new(), Vec::new());
+            for entry in page.entries {
+                match REQUESTS.iter().find(|(event, ..)| *event == entry.event) {
+                    Some((_, path, _)) => {
+                        requests.push(request_in(entry, dta.authority_id(), path)?)
+                    }
+                    None => news.push(news_in(&entry)),
+                }
+            }
+            Ok::<_, DtaError>(Page {
+                next: page.next,
+                size: page.size,
+                is_gap: page.gap,
+                requests,
+                news,
+                days: page.days,
+            })
+        };
+        read.await.map_err(|error| failed(dta, error))
+    }
+
+    /// The index of a D-TA's first entry at or after `time`. Archived entries count as earlier.
+    ///
+    /// # Errors
+    /// As [`Self::log_page`].
+    pub async fn log_index_at(&self, name: &str, time: Timestamp) -> Result<u64, ClientError> {
+        let Asked { dta, by, .. } = &self.signed(Source::One(name), Which::Only)?.asked[0];
+        let look_at = |from: u64| {
+            dta.log_page(
+                by,
+                PageQuery {
+                    from,
+                    to: Some(from + 1),
+                },
+            )
+        };
+        let search = async {
+            let first = look_at(0).await?;
+            let is_late = |found: Option<Timestamp>| found.is_some_and(|found| found >= time);
+            let (mut low, mut high) = (0, if is_late(first.time) { 0 } else { first.size });
+            while low < high {
+                let middle = low + (high - low) / 2;
+                match is_late(look_at(middle).await?.time) {
+                    true => high = middle,
+                    false => low = middle + 1,
+                }
+            }
+            Ok(low)
+        };
+        search.await.map_err(|error| failed(dta, error))
+    }
+}
+
+fn request_in(
+    entry: LoggedEntry,
+    authority: AuthorityIdHex,
+    path: &str,
+) -> Result<LoggedRequest, FieldError> {
+    let field = |name| entry.fields.get(name).unwrap_or(&Value::Null);
+    let lacks = |name| FieldError::new(name, "is missing in an entry of the log, or malformed");
+    // Both reach terminals and events.
+    let word = |name| {
+        let is_word =
+            |text: &&str| text.len() <= 128 && text.bytes().all(|byte| byte.is_ascii_graphic());
+        let found = field(name).as_str().filter(is_word);
+        found.map(str::to_owned).ok_or_else(|| lacks(name))
+    };
+    Ok(LoggedRequest {
+        note: Note {
+            authority,
+            keyid: word("keyid")?,
+            nonce: word("nonce")?,
+            expires: field("expires").as_u64().ok_or_else(|| lacks("expires"))?,
+            path: path.to_owned(),
+        },
+        by_ticket: !field("ticket").is_null(),
+        index: entry.index,
+        time: entry.time,
+        event: entry.event,
+    })
+}
+
+fn news_in(entry: &LoggedEntry) -> News {
+    let shown = |value: &Value| value.to_string().replace('"', "");
+    let told = TELLING
+        .iter()
+        .filter_map(|name| Some(format!("{name} {}", shown(entry.fields.get(*name)?))));
+    let policy = |name| entry.fields.get(name).and_then(Value::as_object);
+    let changed = policy("after")
+        .into_iter()
+        .flatten()
+        .filter_map(|(key, new)| {
+            let old = policy("before").and_then(|before| before.get(key));
+            (old != Some(new)).then(|| format!("{key} is now {}", shown(new)))
+        });
+    let details = Vec::from_iter(told.chain(changed)).join(", ");
+    let text = format!("{}: {details}", entry.event);
+    let printable = |letter: char| {
+        if letter.is_ascii_graphic() {
+            letter
+        } else {
+            ' '
+        }
+    };
+    News {
+        index: entry.index,
+        time: entry.time,
+        text: text
+            .trim_end_matches(": ")
+            .chars()
+            .map(printable)
+            .take(LONGEST_TEXT)
+            .collect(),
+    }
+}

@@ -1,0 +1,245 @@
+//! Checks the D-TAs' audit logs once a minute: has each prove that it has only grown, and compares its entries with the
+//! notes of the login's own requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::sync::lock;
+use base::time::Timestamp;
+use client::{AcceptedLog, Client, ClientError, LoggedRequest, News, Unproved};
+use futures_util::future::join_all;
+use login::dta_logs::{Cursor, Findings, Logged, Stretch};
+use login::{MINUTE, Seconds};
+use serde::{Deserialize, Serialize};
+use tokio::task::block_in_place;
+
+use super::chores::rest;
+use super::state::{Context, Verifier, now};
+
+/// The most pages of one log in a round. The rest waits for the next.
+const MOST_PAGES: usize = 500;
+/// A first reading begins so long before the notes do, since the D-TA's clock and another key's cursor may lag.
+const OVERLAP: Seconds = 10 * MINUTE;
+/// How often a cursor is written although its log has not grown.
+const CONFIRM_EVERY: Seconds = 10 * MINUTE;
+
+/// What the login knows about its D-TAs' logs.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Logs {
+    #[serde(flatten)]
+    pub findings: Findings,
+    /// The D-TAs whose logs this verifier could not prove or read in its last round.
+    pub unchecked: BTreeMap<String, Unchecked>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Unchecked {
+    pub since: Seconds,
+    pub why: String,
+    /// Whether the log contradicts what the D-TA has shown before.
+    pub is_refused: bool,
+}
+
+impl Unchecked {
+    /// Whether somebody should look into it. A refused log is reported as the D-TA's trouble.
+    pub fn is_overdue(&self) -> bool {
+        !self.is_refused && now() - self.since > Unproved::PATIENCE.cast_signed()
+    }
+}
+
+/// Why a round has ended early.
+enum Stop {
+    Dta(ClientError),
+    Store(login::Error),
+}
+
+impl From<ClientError> for Stop {
+    fn from(error: ClientError) -> Self {
+        Self::Dta(error)
+    }
+}
+
+impl From<login::Error> for Stop {
+    fn from(error: login::Error) -> Self {
+        Self::Store(error)
+    }
+}
+
+/// One D-TA's log, as one signing key reads it.
+struct Reader<'a> {
+    context: &'a Context,
+    client: &'a Client,
+    dta: &'a str,
+    authority: String,
+    keyid: String,
+}
+
+pub(super) async fn check_all(verifier: Arc<Verifier>) {
+    let mut wake = verifier.wake.subscribe();
+    loop {
+        verifier.context("d-ta").check_logs().await;
+        rest(&mut wake, true).await;
+    }
+}
+
+impl Context {
+    async fn check_logs(&self) {
+        let mut readers = BTreeMap::new();
+        for (_, client) in self.loaded.masters() {
+            // A request whose note is late would look like a thief's.
+            if block_in_place(|| client.write_late_notes()).is_err() {
+                return;
+            }
+            let each = client
+                .names()
+                .filter_map(|dta| Reader::of(self, client, dta));
+            for reader in each {
+                readers.entry(reader.name()).or_insert(reader);
+            }
+        }
+        let checked = join_all(readers.values().map(Reader::check)).await;
+        let names = readers.values().map(|reader| reader.dta.to_owned());
+        let unchecked = names
+            .zip(checked)
+            .filter_map(|(dta, outcome)| Some((dta, outcome?)));
+        let unchecked = BTreeMap::from_iter(unchecked);
+        let before = std::mem::replace(&mut *lock(&self.verifier.unchecked), unchecked.clone());
+        for (dta, Unchecked { why, .. }) in unchecked.iter().filter(|(_, one)| one.is_refused) {
+            if before.get(dta).is_none_or(|one| !one.is_refused) {
+                tracing::error!(dta, why, "refusing a D-TA's audit log");
+                // A failure is logged, and the status still says it.
+                let _ = self.on_store(|login| login.refuse_log(dta, why));
+            }
+        }
+    }
+}
+
+impl<'a> Reader<'a> {
+    fn of(context: &'a Context, client: &'a Client, dta: &'a str) -> Option<Self> {
+        Some(Self {
+            context,
+            client,
+            dta,
+            authority: client.authority_id(dta).ok()?.to_string(),
+            keyid: client.keyid()?,
+        })
+    }
+
+    /// The name of its cursor.
+    fn name(&self) -> String {
+        format!("{} {}", self.authority, self.keyid)
+    }
+
+    async fn check(&self) -> Option<Unchecked> {
+        let read = self.read().await;
+        let proved = self.client.prove_log(self.dta).await;
+        let (why, is_refused) = match (read, proved) {
+            (_, Err(error)) | (Err(Stop::Dta(error)), _) => {
+                (error.why_unread(), error.is_a_contradiction())
+            }
+            (Err(Stop::Store(error)), _) => (error.to_string(), false),
+            (Ok(()), Ok(unproved)) => {
+                return unproved.map(|unproved| Unchecked {
+                    since: unproved.since.cast_signed(),
+                    why: unproved.why,
+                    is_refused: false,
+                });
+            }
+        };
+        let since = self.cursor().map_or_else(
+            |_| now(),
+            |(cursor, noted_since)| cursor.map_or(noted_since, |it| it.read_at),
+        );
+        Some(Unchecked {
+            since,
+            why,
+            is_refused,
+        })
+    }
+
+    fn cursor(&self) -> login::Result<(Option<Cursor>, Seconds)> {
+        (self.context).on_store(|login| login.log_cursor(&self.name(), &self.keyid))
+    }
+
+    async fn read(&self) -> Result<(), Stop> {
+        let Self {
+            context,
+            client,
+            dta,
+            ..
+        } = *self;
+        let accepted = context.on_store(|login| login.accepted_logs::<AcceptedLog>())?;
+        let log = accepted
+            .get(&self.authority)
+            .map_or(0, |accepted| accepted.since);
+        let (mut stored, noted_since) = self.cursor()?;
+        let mut from = match stored {
+            Some(cursor) if cursor.log == log => cursor.next,
+            Some(_) => 0,
+            None => {
+                let begin = (noted_since - OVERLAP).max(0).cast_unsigned();
+                client
+                    .log_index_at(dta, Timestamp::from_unix_millis(begin * 1_000))
+                    .await?
+            }
+        };
+        for _ in 0..MOST_PAGES {
+            let page = client.log_page(dta, from, None).await?;
+            // Only a verifier that has lost its evidence gets this far with a shorter log.
+            let next = if page.size < from { 0 } else { page.next };
+            let (is_done, last_read) = (
+                next == page.size,
+                stored.map_or(noted_since, |it| it.read_at),
+            );
+            let is_known = stored.is_some_and(|it| (it.log, it.next) == (log, next));
+            if is_known && now() - last_read < CONFIRM_EVERY {
+                break;
+            }
+            let read_at = if is_done { now() } else { last_read };
+            let cursor = Cursor { log, next, read_at };
+            let stretch = Stretch {
+                dta,
+                cursor: (&self.name(), stored, cursor),
+                is_gap: page.is_gap || page.size < from,
+                requests: page.requests.iter().map(logged).collect(),
+                news: page.news.into_iter().map(|news| self.news(news)).collect(),
+            };
+            let unknown = context.on_store(|login| login.compare_log(&stretch))?;
+            if let Some(count @ 1..) = unknown {
+                tracing::error!(
+                    dta,
+                    count,
+                    "somebody else has used the login's signing key; see `dta user status`"
+                );
+            }
+            if is_done || unknown.is_none() {
+                break;
+            }
+            (stored, from) = (Some(cursor), next);
+        }
+        Ok(())
+    }
+
+    fn news(
+        &self,
+        News {
+            index, time, text, ..
+        }: News,
+    ) -> (Seconds, base::Hash, String) {
+        let entry = base::sha256(format!("{} {index} {time}", self.authority).as_bytes());
+        (time.unix_seconds().cast_signed(), entry, text)
+    }
+}
+
+fn logged(request: &LoggedRequest) -> Logged {
+    Logged {
+        note: request.note.digest(),
+        index: request.index,
+        at: request.time.unix_seconds().cast_signed(),
+        what: request.what(),
+        keyid: request.note.keyid.clone(),
+        signed_after: request.signed_after().try_into().unwrap_or(Seconds::MAX),
+        is_grave: !matches!(&*request.event, "client-share" | "identity-revoked"),
+    }
+}

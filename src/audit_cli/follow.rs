@@ -1,0 +1,300 @@
+//! `dta audit follow`: follows a log over the network, and has witnesses cosign it (c2sp.org/tlog-witness).
+
+use std::path::{Path, PathBuf};
+
+use audit::{Checkpoint, ConsistencyProof, Timestamp, VerifierKey, WitnessKey};
+use base::error::{causes, failed, refused, usage};
+use base::files::{self, Privacy};
+use base::time::unix_seconds;
+use base::{Error, Exit, Result};
+use client::{ClientError, DtaError, Follower, Unproved, failure};
+use login::settings::is_safe;
+use login_server::web::Agent;
+use serde_json::json;
+use service::certificates::{pem_of, read_certificates};
+use service::process::wait;
+use service::tls::Pem;
+use url::Url;
+
+use super::input;
+use super::out::{print_json, say};
+use super::witness::read_witness;
+
+/// How often a witness may name another size before the run gives up. Other followers may be sending checkpoints too.
+const MOST_TRIES: usize = 4;
+
+/// Arguments of `dta audit follow`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FollowArgs {
+    /// The D-TA's address, such as `https://east.example`.
+    #[arg(long, value_name = "URL")]
+    url: String,
+    /// The authority's verifier key, `authority.vkey`.
+    #[arg(long, value_name = "FILE")]
+    vkey: PathBuf,
+    /// The directory that keeps the checkpoints. `dta audit verify --seen` takes it.
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// The certificate of the D-TA's private CA.
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// A witness: its verifier key or a file with it, and its submission prefix; repeat for several.
+    #[arg(long = "witness", value_names = ["KEY", "URL"], num_args = 2)]
+    witnesses: Vec<String>,
+    /// The certificate of the witnesses' private CA.
+    #[arg(long, value_name = "FILE", requires = "witnesses")]
+    witness_ca_file: Option<PathBuf>,
+    /// After the operators have confirmed a restore or a recovery: keep the old evidence, and begin again.
+    #[arg(long)]
+    accept_new_log: bool,
+    /// Print the outcome as one line of JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+struct Witness {
+    key: WitnessKey,
+    /// The address of `add-checkpoint`.
+    url: Url,
+}
+
+/// Why a witness has not cosigned.
+enum Uncosigned {
+    /// It may well cosign at the next run.
+    Silent(String),
+    Refused(Error),
+}
+
+pub(super) fn follow(args: &FollowArgs) -> Result {
+    let key = input::verifier_key(&args.vkey)?;
+    let witnesses = args
+        .witnesses
+        .chunks(2)
+        .map(|pair| Witness::of(&pair[0], &pair[1]));
+    let witnesses = witnesses.collect::<Result<Vec<_>>>()?;
+    let ca = args.ca_file.as_deref().map(|path| {
+        read_certificates(Pem {
+            key: "--ca-file",
+            path,
+        })
+    });
+    let ca = ca.transpose()?.as_deref().map(pem_of);
+    let follower = Follower::new(&args.url, ca.as_deref(), key.clone(), &args.dir);
+    let follower = follower.map_err(|why| usage(format!("--url: {why}")))?;
+    let agent = Agent::new(args.witness_ca_file.as_deref())?;
+    wait(async {
+        let explained = |error| explained(&args.url, error);
+        if args.accept_new_log {
+            let kept = follower.begin_anew().await.map_err(explained)?;
+            ceremony::terminal::console::print_complaint(
+                "note: ",
+                &format!("the old evidence is in {}", kept.display()),
+            );
+        }
+        let (latest, unproved) = follower.follow().await.map_err(explained)?;
+        let mut errors = Vec::from_iter(
+            unproved
+                .iter()
+                .filter(|it| it.is_overdue())
+                .map(|it| crate::request::unproved(&args.url, it)),
+        );
+        let mut told = Vec::new();
+        for witness in &witnesses {
+            let outcome = witness.have_cosigned(&follower, &key, agent.clone()).await;
+            let last = witness.last(follower.evidence(), &key);
+            let why = outcome.as_ref().err().map(|why| match why {
+                Uncosigned::Silent(why) => why.clone(),
+                Uncosigned::Refused(error) => causes(error),
+            });
+            errors.extend(
+                outcome
+                    .err()
+                    .and_then(|why| witness.verdict(why, last.map(|(_, time)| time))),
+            );
+            told.push((witness.key.name(), last, why));
+        }
+        let size = latest.head().size;
+        if args.json {
+            let each = told.iter().map(|(name, last, why)| {
+                json!({ "name": name.as_str(), "size": last.map(|it| it.0), "time": last.map(|it| it.1), "error": why })
+            });
+            let root = latest.head().root;
+            print_json(
+                &json!({ "size": size, "root": root, "unproved": unproved, "witnesses": Vec::from_iter(each) }),
+            )?;
+        } else {
+            match &unproved {
+                None => say!("followed: {size} entries, which contain every earlier checkpoint"),
+                Some(Unproved { why, .. }) => say!("followed: {size} entries, NOT PROVED: {why}"),
+            }
+            for (name, last, why) in &told {
+                match (why, last) {
+                    (None, Some((size, time))) => {
+                        say!("cosigned: {size} entries by {name} at {time}")
+                    }
+                    _ => say!(
+                        "NOT COSIGNED by {name}: {}",
+                        why.as_deref().unwrap_or_default()
+                    ),
+                }
+            }
+        }
+        errors.sort_by_key(|error| error.exit() != Exit::Refused);
+        errors.into_iter().next().map_or(Ok(()), Err)
+    })?
+}
+
+/// Exit code 4 is an alarm here, so a D-TA that only gives no answer must not cause it.
+fn explained(url: &str, error: DtaError) -> Error {
+    let is_about_the_log = matches!(error, DtaError::Log(_));
+    let error = ClientError::Dta {
+        dta: url.to_owned(),
+        source: Box::new(error),
+    };
+    match (error.is_a_contradiction(), is_about_the_log) {
+        (true, _) => failure::client(error).remedy_is(
+            "keep --dir as evidence, and warn everyone who relies on the log. Only if the operators confirm a restore, \
+             run this once with --accept-new-log",
+        ),
+        (false, true) => failure::client(error).remedy_is(
+            "check that --dir is writable, and that --vkey is this D-TA's and has all its keys. After a recovery, run this \
+             once with the new --vkey and --accept-new-log",
+        ),
+        (false, false) => failed(format!("cannot follow {url}: {}", error.why_unread()))
+            .remedy_is("check the address, and pass a private CA with --ca-file. A sealed D-TA shows no log"),
+    }
+}
+
+impl Witness {
+    fn of(key: &str, prefix: &str) -> Result<Self> {
+        let url = Url::parse(&format!("{}/add-checkpoint", prefix.trim_end_matches('/')));
+        let url = url.ok().filter(is_safe).ok_or_else(|| {
+            usage(format!(
+                "--witness: {prefix:?} is neither an https address nor one on this machine"
+            ))
+            .remedy_is("pass the witness's key first, and then its address")
+        })?;
+        let key = match key.parse() {
+            Ok(key) => key,
+            Err(error) if key.contains('+') && !Path::new(key).exists() => {
+                return Err(usage(format!(
+                    "--witness: {key:?} is not the key of a witness: {error}"
+                )));
+            }
+            Err(_) => read_witness(Path::new(key))?,
+        };
+        Ok(Self { key, url })
+    }
+
+    fn file(&self, directory: &Path) -> PathBuf {
+        let name = base::sha256(self.key.to_string().as_bytes());
+        directory.join(format!("witness-{}.cosigned", hex::encode(&name.0[..8])))
+    }
+
+    /// The size and the time of the last checkpoint that it has cosigned here.
+    fn last(&self, directory: &Path, log: &VerifierKey) -> Option<(u64, Timestamp)> {
+        let checkpoint = Checkpoint::read(&self.file(directory), log).ok()?;
+        Some((checkpoint.head().size, self.key.cosigned(&checkpoint).ok()?))
+    }
+
+    /// It sends the checkpoint even if the log has not grown, because the cosignature's time is worth having.
+    async fn have_cosigned(
+        &self,
+        follower: &Follower,
+        log: &VerifierKey,
+        mut agent: Agent,
+    ) -> Result<(), Uncosigned> {
+        let silent = |error: &dyn std::error::Error| Uncosigned::Silent(causes(error));
+        let mut old = self
+            .last(follower.evidence(), log)
+            .map_or(0, |(size, _)| size);
+        for _ in 0..MOST_TRIES {
+            let (latest, proof) = follower
+                .proof_from(old)
+                .await
+                .map_err(|error| silent(&error))?;
+            let proof: ConsistencyProof = match proof {
+                Some(proof) => proof,
+                None if old > latest.head().size => {
+                    return Err(self.contradicts(&format!(
+                        "has cosigned {old} entries, more than the log has"
+                    )));
+                }
+                None => {
+                    return Err(Uncosigned::Silent(format!(
+                        "the D-TA gives no valid proof from {old} entries"
+                    )));
+                }
+            };
+            let reply = agent
+                .post(&self.url, "text/plain", proof.to_string().into_bytes())
+                .await;
+            let reply = reply.map_err(|error| silent(&error))?;
+            let text = String::from_utf8_lossy(reply.body());
+            match (reply.status().as_u16(), text.trim_end().parse::<u64>()) {
+                (200, _) => {
+                    let cosigned = self
+                        .key
+                        .take_answer(&latest, &text)
+                        .map_err(|error| self.declines(&format!("answers, but {error}")))?;
+                    let file = self.file(follower.evidence());
+                    let kept = files::replace(&file, cosigned.note().as_bytes(), Privacy::Public);
+                    return kept.map_err(|error| Uncosigned::Refused(error.into()));
+                }
+                (409, Ok(size)) if size != old => old = size,
+                (409 | 422, _) => {
+                    return Err(
+                        self.contradicts(&format!("has cosigned another log of {old} entries"))
+                    );
+                }
+                (status @ (403 | 404), _) => {
+                    return Err(self.declines(&format!(
+                        "does not know this log or its key (status {status})"
+                    )));
+                }
+                (400, _) => return Err(self.declines("refuses the request (status 400)")),
+                (status, _) => {
+                    return Err(Uncosigned::Silent(format!(
+                        "it answers with status {status}"
+                    )));
+                }
+            }
+        }
+        Err(Uncosigned::Silent(
+            "it names another size each time".to_owned(),
+        ))
+    }
+
+    fn contradicts(&self, how: &str) -> Uncosigned {
+        Uncosigned::Refused(refused(format!("the witness {} {how}", self.key.name())).remedy_is(
+            "the log was rewritten or has begun anew: ask the witness's operator for its checkpoint, and warn everyone who relies on the log",
+        ))
+    }
+
+    fn declines(&self, how: &str) -> Uncosigned {
+        Uncosigned::Refused(refused(format!("the witness {} {how}", self.key.name())).remedy_is(
+            "check the witness's key and address, and give its operator the line of authority.vkey",
+        ))
+    }
+
+    /// A witness that is silent is an error once its last cosignature is an hour old.
+    fn verdict(&self, why: Uncosigned, last: Option<Timestamp>) -> Option<Error> {
+        let since = match (&why, last) {
+            (Uncosigned::Silent(_), Some(last))
+                if unix_seconds().saturating_sub(last.unix_seconds()) <= Unproved::PATIENCE =>
+            {
+                return None;
+            }
+            (_, Some(last)) => format!("since {last}"),
+            (_, None) => "yet".to_owned(),
+        };
+        Some(match why {
+            Uncosigned::Refused(error) => error,
+            Uncosigned::Silent(why) => failed(format!(
+                "the witness {} has not cosigned {since}: {why}",
+                self.key.name()
+            ))
+            .remedy_is("check its address, and ask its operator"),
+        })
+    }
+}

@@ -1,0 +1,253 @@
+//! `dta request log`: has each D-TA prove its log, and compares that log with the customer's notes.
+
+mod memory;
+mod statement;
+
+use std::path::PathBuf;
+
+use base::error::{causes, failed, refused, usage};
+use base::time::{Timestamp, unix_seconds};
+use base::{Error, Result};
+use ceremony::terminal::print_json;
+use client::{Client, Config, NoteFiles, NoteIndex, Source};
+use serde_json::json;
+
+use self::memory::{Declared, Place, Progress};
+use self::statement::Statement;
+use super::{Target, connect, failure, wait};
+
+/// How far back a first run reads, unless a key was declared earlier.
+const FIRST_DAYS: u64 = 7;
+
+/// Check each D-TA's audit log: that nothing was rewritten, and that nobody else has used your signing keys.
+///
+/// It goes on where the last run has ended, and prints what was issued and what operators have changed. It exits with 4
+/// for a rewritten log, and for a request that you have not noted, until you acknowledge that request.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta request log --declare\n  dta request log --since 2027-03-01"
+)]
+pub(crate) struct LogArgs {
+    #[command(flatten)]
+    target: Target,
+    /// From now on, only clients that keep notes use this signing key [default: the key in customer.toml].
+    #[arg(long, value_name = "KEYID", num_args = 0..=1, allow_hyphen_values = false)]
+    declare: Option<Option<String>>,
+    /// The seen_dir of another machine or program that uses your keys; repeat for several. It is only read.
+    #[arg(long = "seen-dir", value_name = "DIR")]
+    seen_dirs: Vec<PathBuf>,
+    /// Read again from this day or time in UTC. The next run still goes on where the last one has ended.
+    #[arg(long, value_name = "TIME", value_parser = moment, conflicts_with = "acknowledge")]
+    since: Option<Timestamp>,
+    /// Stop at this day or time in UTC, such as that at which the other directories were copied.
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    until: Option<Timestamp>,
+    /// End the alarm for the unknown requests that earlier runs have shown.
+    #[arg(long)]
+    acknowledge: bool,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+fn moment(text: &str) -> Result<Timestamp, &'static str> {
+    let forms = [
+        text.to_owned(),
+        text.replace('Z', ".000Z"),
+        format!("{text}T00:00:00.000Z"),
+    ];
+    let mut read = forms.iter().filter_map(|form| form.parse().ok());
+    read.next()
+        .ok_or("expected 2027-03-02 or 2027-03-02T09:14:07Z")
+}
+
+pub(super) fn run(args: &LogArgs) -> Result {
+    let path = &args.target.config;
+    let config = Config::load(path).map_err(failure::config)?;
+    let own = config.seen_dir.clone();
+    if let Some(missing) = args.seen_dirs.iter().find(|directory| !directory.is_dir()) {
+        let what = format!("--seen-dir: {} is no directory", missing.display());
+        return Err(usage(what)
+            .remedy_is("without its notes, that machine's requests would look like a thief's"));
+    }
+    let client = connect::connect(config, path)?;
+    if let Some(keyid) = &args.declare {
+        if connect::login_of(path).is_some() {
+            return Err(usage("the login compares the log with its notes by itself")
+                .remedy_is("see `dta user status`"));
+        }
+        let keyid = keyid.clone().or(client.keyid());
+        Declared::add(
+            &own,
+            &keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?,
+        )?;
+    }
+    let directories =
+        Vec::from_iter(std::iter::once(own.clone()).chain(args.seen_dirs.iter().cloned()));
+    let check = Check {
+        args,
+        client: &client,
+        declared: Declared::read(&directories)?,
+        directories,
+    };
+    let names = match &args.target.dta {
+        Some(name) => vec![name.as_str()],
+        None => client.names().collect(),
+    };
+    let outcomes = wait(futures_util::future::join_all(
+        names.iter().map(|name| check.of(name)),
+    ))?;
+    NoteFiles::of(&own).remove_old();
+    report(args, Vec::from_iter(names.into_iter().zip(outcomes)))
+}
+
+struct Check<'a> {
+    args: &'a LogArgs,
+    client: &'a Client,
+    /// The customer's own `seen_dir`, and then the others.
+    directories: Vec<PathBuf>,
+    declared: Declared,
+}
+
+impl Check<'_> {
+    async fn of(&self, dta: &str) -> Result<Statement> {
+        let Self { args, client, .. } = *self;
+        let mut said = client.authorities(Source::One(dta)).await.map_err(unread)?;
+        let customer = said
+            .pop()
+            .and_then(|(_, info)| info.customer)
+            .map(|customer| customer.id);
+        let authority = client.authority_id(dta).map_err(unread)?;
+        let place = Place::of(
+            &self.directories[0],
+            authority,
+            &customer.unwrap_or_default(),
+        );
+        let (earlier, log) = (place.read()?, client.logs_accepted(dta).map_err(unread)?);
+        let from = match (args.since, &earlier) {
+            (None, Some(earlier)) if earlier.log == log => earlier.next,
+            (None, Some(_)) => 0,
+            (since, _) => {
+                let usual = unix_seconds() - FIRST_DAYS * 86_400;
+                let first = self
+                    .declared
+                    .earliest()
+                    .map_or(usual, |earliest| usual.min(earliest.saturating_sub(3_600)));
+                let since = since.unwrap_or(Timestamp::from_unix_millis(first * 1_000));
+                client.log_index_at(dta, since).await.map_err(unread)?
+            }
+        };
+        let mut to = match args.until {
+            Some(until) => Some(client.log_index_at(dta, until).await.map_err(unread)?),
+            None => None,
+        };
+        let mut statement = Statement::new(dta, from);
+        let mut notes = NoteIndex::of(
+            self.directories
+                .iter()
+                .map(|it| NoteFiles::of(it))
+                .collect(),
+        );
+        let mut page = client.log_page(dta, from, to).await.map_err(unread)?;
+        // From here on the end is fixed, so every note of an entry that is read has been written.
+        let end = *to.get_or_insert(page.size);
+        if let Some(earlier) = earlier.filter(|_| args.since.is_none() && !args.acknowledge) {
+            statement.carry_on(earlier, &mut notes)?;
+        }
+        loop {
+            statement.add(page, &self.declared, &mut notes)?;
+            if statement.to >= end {
+                break;
+            }
+            page = client
+                .log_page(dta, statement.to, to)
+                .await
+                .map_err(unread)?;
+        }
+        for other in &self.directories[1..] {
+            client.adopt_checkpoints(dta, other).map_err(unread)?;
+        }
+        statement.unproved = client.prove_log(dta).await.map_err(unread)?;
+        if args.since.is_none() {
+            place.write(&Progress {
+                log,
+                next: statement.to,
+                unknown: statement.unknown.clone(),
+                unlisted: statement.unlisted,
+            })?;
+        }
+        Ok(statement)
+    }
+}
+
+/// Exit code 4 is an alarm here, so a D-TA that only cannot be read must not cause it.
+fn unread(error: client::ClientError) -> Error {
+    if error.is_a_contradiction()
+        || matches!(
+            error,
+            client::ClientError::UnknownDta { .. } | client::ClientError::NoKey
+        )
+    {
+        return failure::client(error);
+    }
+    let why = failed(format!(
+        "cannot tell, because its log cannot be read: {}",
+        error.why_unread()
+    ));
+    why.remedy_is("`dta request key` checks the D-TA; the next run reads what this one has missed")
+}
+
+fn report(args: &LogArgs, outcomes: Vec<(&str, Result<Statement>)>) -> Result {
+    let (mut statements, mut failures, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    for (dta, outcome) in outcomes {
+        match outcome {
+            Ok(statement) => {
+                if !args.json {
+                    print!("{statement}");
+                }
+                errors.extend(verdict(&statement));
+                statements.push(statement);
+            }
+            Err(error) => {
+                if !args.json {
+                    println!("{dta}: FAILS: {}", causes(&error));
+                }
+                failures.push(json!({ "dta": dta, "error": causes(&error) }));
+                errors.push(error);
+            }
+        }
+    }
+    if args.json {
+        print_json(&json!({ "dtas": statements, "failed": failures }))?;
+    }
+    errors.sort_by_key(|error| error.exit() != base::Exit::Refused);
+    errors.into_iter().next().map_or(Ok(()), Err)
+}
+
+fn verdict(statement: &Statement) -> Option<Error> {
+    let Statement {
+        dta,
+        unknown,
+        unlisted,
+        ..
+    } = statement;
+    if !unknown.is_empty() || *unlisted > 0 {
+        let keys = std::collections::BTreeSet::from_iter(
+            unknown.iter().map(|one| one.note.keyid.as_str()),
+        );
+        let what = format!(
+            "D-TA {dta} has served {} requests that you have not noted, under the signing key {}",
+            unknown.len() as u64 + unlisted,
+            Vec::from_iter(keys).join(", ")
+        );
+        return Some(refused(what).remedy_is(
+            "if another machine of yours has made them, pass its directory with --seen-dir. Otherwise have every D-TA's \
+             operators revoke that key now, and then pass --acknowledge",
+        ));
+    }
+    statement
+        .unproved
+        .as_ref()
+        .filter(|it| it.is_overdue())
+        .map(|it| super::unproved(dta, it))
+}

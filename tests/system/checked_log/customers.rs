@@ -1,0 +1,209 @@
+//! What a customer's own tools notice, and what must not stop them.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::*;
+use crate::common::customer::Draft;
+
+fn verify_against(dta: &Dta, seen: &str) -> Ran {
+    dta.sh(&format!(
+        "dta audit verify --log state/audit --vkey out/authority.vkey --seen {seen}"
+    ))
+}
+
+#[test]
+fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_for_good() {
+    let (mut dta, acme) = site();
+    dta.snapshot();
+    dta.unlock(&[1]);
+    acme.fetch().ok();
+    dta.sign_all();
+    acme.fetch().ok();
+    verify_against(&dta, &acme.arg("seen")).ok();
+    let history = format!("{}.seen.all", dta.key_name(1));
+    dta.sh(&format!("cp {history} shown.all")).ok();
+    verify_against(&dta, "shown.all").ok();
+
+    dta.fork();
+    // A client of 0.4.0 knows only this file.
+    let newest = acme.path(&format!("seen/dta-{}.checkpoint", dta.authority_id()));
+    fs::write(
+        newest,
+        fs::read(dta.path("state/audit/checkpoint")).unwrap(),
+    )
+    .unwrap();
+    let entries = dta.audit_entries().len();
+    for _ in 0..2 {
+        let refused = acme.fetch();
+        assert_eq!(refused.stdout, "");
+        says(
+            refused.failed(4),
+            "does not contain entries that it had signed before",
+        );
+    }
+    assert_eq!(dta.audit_entries().len(), entries);
+    acme.request(&["log"]).failed(4);
+    acme.request(&["key"]).failed(4);
+    verify_against(&dta, &acme.arg("seen")).failed(4);
+    verify_against(&dta, "shown.all").failed(4);
+    // The holder has accepted the new log.
+    verify_against(&dta, &history).ok();
+
+    let fork = fs::read_to_string(acme.evidence(&dta).join("fork")).unwrap();
+    says(
+        acme.request(&["accept-log", "--dta", "east", "--yes"])
+            .failed(4),
+        "gives no reason",
+    );
+    acme.request(&["accept-log", "--dta", "east", "--yes", "--without-reason"])
+        .ok();
+    acme.fetch().ok();
+    assert_eq!(acme.statement(&[]).0, 0);
+    assert_eq!(acme.sh("cat seen/old-logs/*/evidence-1/fork").ok(), fork);
+}
+
+#[test]
+fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is_explained() {
+    let (dta, acme) = site();
+    acme.is_robbed_at(&dta);
+    let keyid = acme.key.verifying_key().keyid();
+    let (code, undeclared) = acme.statement(&[]);
+    assert_eq!(
+        (code, &undeclared["cannot_tell"]),
+        (0, &json!({ &keyid: 1 }))
+    );
+    says(
+        acme.request(&["log", "--declare", "acme"]).failed(2),
+        "is not a key id",
+    );
+    acme.request(&["log", "--declare"]).ok();
+    // As if that had been an hour ago.
+    acme.sh(&format!(
+        "echo {keyid} $(date -ud '1 hour ago' +%FT%TZ) >seen/declared-keys"
+    ))
+    .ok();
+
+    let lost = new_identity();
+    acme.fetch().ok();
+    acme.request(&["server-share"]).ok();
+    acme.request(&["time-permit", "--identity", &lost, "--days", "2"])
+        .ok();
+    acme.request(&["revoke", "--identity", &lost]).ok();
+    acme.lift_rate(&dta);
+    dta.sign_all();
+    let (code, own) = acme.statement(&[]);
+    let days = own["days"].as_object().unwrap().values();
+    assert_eq!((code, &own["accounted"]), (0, &json!(3)));
+    assert_eq!(
+        days.map(|day| day["permits"].as_u64().unwrap())
+            .sum::<u64>(),
+        2
+    );
+    says(own["news"].to_string(), "policy-changed");
+
+    acme.sh(
+        "mkdir elsewhere; cp *.toml *.key *.pem elsewhere; cd elsewhere; dta request server-share",
+    )
+    .ok();
+    dta.sign_all();
+    for _ in 0..2 {
+        let alarm = acme.request(&["log"]);
+        says(&alarm.stdout, &format!("the server share under {keyid}"));
+        says(alarm.failed(4), "revoke that key");
+    }
+    acme.request(&["log", "--seen-dir", &acme.arg("elsewhere/typo")])
+        .failed(2);
+    acme.request(&["log", "--seen-dir", &acme.arg("elsewhere/seen")])
+        .ok();
+
+    acme.is_robbed_at(&dta);
+    // An acknowledgement covers only what was shown.
+    acme.request(&["log", "--acknowledge"]).failed(4);
+    acme.request(&["log", "--acknowledge"]).ok();
+    acme.request(&["log"]).ok();
+    assert_eq!(
+        acme.statement(&["--since", "2020-01-01"]).1["unknown"]
+            .as_array()
+            .unwrap()
+            .len(),
+        3
+    );
+}
+
+#[test]
+fn strangers_get_only_proofs_and_a_customer_only_its_own_entries() {
+    let (dta, acme) = site();
+    let other = Customer::of(&[&dta], "other");
+    acme.fetch().ok();
+    other.fetch().ok();
+    dta.sh("dta customer suspend acme").ok();
+    dta.sign_all();
+    let proofs = dta.ask_unsigned("/v1/log", "from=0,2,99999").json();
+    assert_eq!(proofs["proofs"].as_array().unwrap().len(), 2);
+    assert_eq!(
+        dta.ask_unsigned("/v1/log", "from=1,2,3,4,5").problem(),
+        "malformed"
+    );
+    assert_eq!(
+        dta.ask_unsigned("/v1/log/entries", "from=0").problem(),
+        "unsigned"
+    );
+
+    let before = dta.audit_entries();
+    let page = acme
+        .send(&dta, &Draft::get(&dta, "/v1/log/entries", "from=0"))
+        .json();
+    let own = Vec::from_iter(before.iter().filter(|entry| entry["customer"] == "acme"));
+    assert_eq!((page["entries"].clone(), own.len()), (json!(own), 5));
+    let is_a_count = |entry: &Value| entry["event"] == "refusal-counts";
+    assert!(dta.audit_entries()[before.len()..].iter().all(is_a_count));
+}
+
+#[test]
+fn no_request_waits_for_a_proof_or_a_note_that_cannot_be_had() {
+    let (dta, acme) = site();
+    acme.fetch().ok();
+    dta.sign_all();
+    acme.fetch().ok();
+    dta.sign_all();
+    dta.sh("cp -a state/audit/tile whole; for tile in state/audit/tile/0/*/*; do head -c 32 /dev/zero | dd of=$tile conv=notrunc; done").ok();
+    let (code, statement) = acme.statement(&[]);
+    assert_eq!((code, statement), (1, Value::Null));
+    assert!(!acme.request(&["key"]).ok().contains("WARNING"));
+    let unproved = acme.evidence(&dta).join("unproved").display().to_string();
+    acme.sh(&format!(
+        "test -e {unproved}; touch -d '2 hours ago' {unproved}"
+    ))
+    .ok();
+    says(acme.request(&["key"]).ok(), "WARNING");
+
+    acme.sh("mv seen/notes notes; touch seen/notes").ok();
+    let revoked = acme.request(&["revoke", "--identity", &new_identity()]);
+    says(&revoked.stderr, "this request is not noted");
+    revoked.ok();
+    acme.sh("rm seen/notes; mv notes seen").ok();
+    // The writer has derived a wider tile since.
+    dta.sign_all();
+    let (code, statement) = acme.statement(&[]);
+    assert_eq!((code, &statement["unproved"]), (0, &Value::Null));
+    assert!(!acme.evidence(&dta).join("unproved").exists());
+}
+
+#[test]
+fn an_archived_shard_is_a_gap_in_the_statement_and_none_in_the_proofs() {
+    let (mut dta, acme) = site();
+    acme.request(&["log", "--declare"]).ok();
+    acme.is_robbed_at(&dta);
+    dta.close_a_shard();
+    dta.archive();
+    acme.fetch().ok();
+    dta.sign_all();
+    let (code, statement) = acme.statement(&[]);
+    assert_eq!(
+        (code, &statement["accounted"], &statement["unproved"]),
+        (0, &json!(1), &Value::Null)
+    );
+    assert_eq!(statement["gaps"][0][1], 4_864);
+}

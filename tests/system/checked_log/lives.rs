@@ -1,0 +1,402 @@
+//! A login and a shop share their D-TAs through a seeded mix of ordinary events. None raises an alarm, and what is planted
+//! afterwards is found.
+
+use std::path::Path;
+
+use rustix::process::Signal;
+
+use super::*;
+use crate::backup::{lose_the_disk, restore};
+use crate::common::login_site::{ETC, LoginSite};
+use crate::common::machine::Machine;
+use crate::common::process::{dta, wait_for};
+use crate::common::visitor::Visitor;
+use crate::reshare_faults::Dice;
+
+type Event = (&'static str, fn(&mut Life));
+
+const EVENTS: [Event; 12] = [
+    ("a killed verifier", |life| life.site.start_verifier()),
+    ("a killed authority", Life::kill_an_authority),
+    ("a member away, and retries", Life::do_without_a_proxy),
+    ("a second verifier", Life::use_a_second_verifier),
+    ("a ticket", Life::redeem_a_ticket),
+    ("a command with the login's key", Life::run_a_command),
+    ("a split", Life::split),
+    ("new signing keys", Life::replace_the_keys),
+    ("an archived shard", Life::archive),
+    ("a restored login", Life::restore_the_login),
+    ("a restored D-TA", |life| life.restore_a_dta(true)),
+    ("a lost log", |life| life.restore_a_dta(false)),
+];
+const EARLIER: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/target/release-0.4.0/release/dta"
+);
+
+#[derive(Clone, Copy)]
+enum Plant {
+    Nothing,
+    Fork,
+    Theft,
+}
+
+struct Life {
+    site: LoginSite,
+    shop: Customer,
+    third: Option<Dta>,
+    users: u32,
+    dice: Dice,
+}
+
+impl Life {
+    fn begin(has_postgres: bool) -> Self {
+        let site = LoginSite::prepare("https")
+            .with_postgres(has_postgres)
+            .running();
+        let shop = Customer::of(&site.dtas.each_ref(), "shop");
+        let roles = ["enrol", "permit", "server-share", "revoke", "ticket"];
+        shop.sh("dta request new-key --out all.key").ok();
+        for dta in &site.dtas {
+            shop.add_key(
+                dta,
+                &shop.arg("all.pub"),
+                &roles.map(|role| ["--role", role]).concat(),
+            )
+            .ok();
+        }
+        shop.sh("cp customer.toml undeclared.toml; sed -i s/customer.key/all.key/ customer.toml; dta request log --declare").ok();
+        Self {
+            site,
+            shop,
+            third: None,
+            users: 0,
+            dice: Dice::new(),
+        }
+    }
+
+    fn dtas(&self) -> impl Iterator<Item = &Dta> {
+        self.site.dtas.iter().chain(&self.third)
+    }
+
+    fn any_dta(&mut self) -> &mut Dta {
+        &mut self.site.dtas[self.dice.below(2) as usize]
+    }
+
+    /// Without the reload, the verifier would ask its D-TAs again only after a minute.
+    fn wake_until(&self, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+        let mut status = Value::Null;
+        wait_for(what, || {
+            self.site.verifier.as_ref().unwrap().signal(Signal::HUP);
+            std::thread::sleep(std::time::Duration::from_millis(200));
+            status = self
+                .site
+                .run("user status --json")
+                .stdout
+                .parse()
+                .unwrap_or_default();
+            is_so(&status)
+        });
+        status
+    }
+
+    fn work(&mut self) {
+        self.wake_until("the D-TAs", |status| {
+            let dtas = status["dtas"].as_object();
+            status["health"]["reason"].is_null()
+                && dtas.is_some_and(|all| all.values().all(Value::is_null))
+        });
+        self.users += 1;
+        let name = format!("user{}", self.users);
+        self.site.enrolled(&name);
+        self.shop.fetch().ok();
+        if self.dice.below(2) == 0 {
+            self.site.run(&format!("user revoke {name} --all")).ok();
+            self.shop
+                .request(&["revoke", "--identity", &new_identity()])
+                .ok();
+        }
+    }
+
+    fn kill_an_authority(&mut self) {
+        let dta = self.any_dta();
+        dta.authority = None;
+        dta.start_authority();
+        dta.unlock(&[1]);
+    }
+
+    fn do_without_a_proxy(&mut self) {
+        self.site.dtas[1].proxy = None;
+        assert_ne!(self.shop.fetch().code, 0);
+        self.site
+            .run(&format!("user revoke user{} --all", self.users));
+        self.site.dtas[1].start_proxy();
+    }
+
+    fn use_a_second_verifier(&mut self) {
+        if self.site.postgres.is_none() {
+            return self.site.start_portal();
+        }
+        let two = Machine::join(&self.site, "two");
+        self.site.enrolled("far");
+        two.run(&self.site, "user revoke far --all").ok();
+        assert_eq!(Visitor::at(&self.site, two.port).get("/health").status, 200);
+    }
+
+    fn redeem_a_ticket(&mut self) {
+        let script = format!(
+            "recipient=$(dta request new-device-key --out device.hpke | grep -o '[0-9a-f]\\{{64\\}}')
+             dta request ticket --identity {0} --recipient $recipient --out tickets
+             mkdir device; cp *.pem device; grep -v key_file customer.toml >device/customer.toml
+             dta request client-share --config device/customer.toml --identity {0} --ticket tickets --device-key device.hpke",
+            new_identity()
+        );
+        self.shop.sh(&script).ok();
+    }
+
+    /// With a verifier to note the request, and without one.
+    fn run_a_command(&mut self) {
+        let line = format!("request server-share --config {ETC}/customer.toml");
+        self.site.run(&line).ok();
+        self.site.verifier.take().unwrap().terminate();
+        self.site.run(&line).ok();
+        self.site.start_verifier();
+    }
+
+    fn split(&mut self) {
+        let (site, third) = (&self.site, LoginSite::found_dta("three"));
+        let (key, customer) = (format!("{ETC}/customer.key"), &site.customer);
+        // The split goes by `customer.toml`, which therefore becomes the verifier's own.
+        customer
+            .sh(&format!(
+                "cp {key} customer.key; openssl pkey -in {key} -pubout -out customer.pub"
+            ))
+            .ok();
+        site.configure("verifier", "customer = '../../../customer.toml'");
+        customer
+            .sh(&format!(
+                "sed -i 's,^key_file.*,key_file = \"{key}\",' customer.toml"
+            ))
+            .ok();
+        self.site.start_verifier();
+        let (site, section) = (&self.site, self.site.customer.section(&third));
+        let split = |flags: &str| site.run(&format!("request split --no-wait --json {flags}"));
+        let ordered = split(&format!(
+            "--threshold 2 --add {section} --server-share {ETC}/server-share"
+        ));
+        let order: Value = ordered
+            .stdout
+            .parse()
+            .unwrap_or_else(|_| panic!("{ordered:?}"));
+        site.customer.all_join(
+            &[&site.dtas[0], &site.dtas[1], &third],
+            order["words"].as_str().unwrap(),
+        );
+        split("").ok();
+        site.customer
+            .sh(&format!(
+                "sed 's,{ETC}/,,; s,^ca_file = \",&../../../,' customer.toml >{ETC}/customer.toml"
+            ))
+            .ok();
+        site.configure("verifier", "customer = 'customer.toml'");
+        self.third = Some(third);
+        self.site.start_verifier();
+    }
+
+    fn replace_the_keys(&mut self) {
+        let site = &self.site;
+        for (customer, config) in [
+            (&site.customer, format!("{ETC}/customer.toml")),
+            (&self.shop, "customer.toml".to_owned()),
+        ] {
+            customer.sh(&format!("dta request new-key --out next.key; mkdir orders
+                dta request sign-key --config {config} --key next.pub --out orders $(printf -- '--role %s ' enrol permit server-share revoke)
+                ")).ok();
+            for dta in self
+                .dtas()
+                .filter(|dta| customer.name == "login" || dta.name != "three")
+            {
+                let order = format!("{}/{}-*", customer.arg("orders"), dta.name);
+                dta.sh(&format!(
+                    "dta customer key add {} --signed-by {order}",
+                    customer.name
+                ))
+                .ok();
+            }
+        }
+        site.customer
+            .sh(&format!("cp next.key {ETC}/customer.key"))
+            .ok();
+        // The shop goes on with both of its keys.
+        self.shop.sh("sed s/all.key/next.key/ customer.toml >next.toml; dta request log --config next.toml --declare; dta request server-share --config next.toml").ok();
+        self.site.start_verifier();
+    }
+
+    fn archive(&mut self) {
+        let dta = self.any_dta();
+        dta.close_a_shard();
+        dta.archive();
+    }
+
+    fn restore_the_login(&mut self) {
+        self.site.run("user backup --out night.db").ok();
+        self.work();
+        self.site.verifier = None;
+        self.site.empty_postgres();
+        self.site.run("user restore night.db").ok();
+        self.site.start_verifier();
+    }
+
+    fn restore_a_dta(&mut self, has_its_log: bool) {
+        let dta = self.any_dta();
+        dta.sh("rm -rf night.backup saved; dta backup --out night.backup")
+            .ok();
+        lose_the_disk(dta);
+        let (saved, name) = (dta.arg("saved"), dta.name.clone());
+        let log: &[&str] = if has_its_log {
+            &["--audit", &saved]
+        } else {
+            &["--log-is-lost"]
+        };
+        restore(dta, "night.backup", log).ok();
+        dta.start_authority();
+        dta.unlock_anew();
+        if !has_its_log {
+            self.site
+                .run(&format!("login accept-log --root . --dta {name} --yes"))
+                .ok();
+            self.shop
+                .request(&["accept-log", "--dta", &name, "--yes"])
+                .ok();
+            // The memory of the split's command.
+            self.site
+                .run(&format!("request accept-log --dta {name} --yes"));
+        }
+    }
+
+    /// A verifier, an authority and a client of 0.4.0 each take a turn.
+    fn go_back_a_release(&mut self) {
+        let earlier = Path::new(EARLIER);
+        self.site.program = earlier.to_owned();
+        self.site.start_verifier();
+        self.work();
+        self.site.program = dta().to_owned();
+        self.site.start_verifier();
+        for program in [earlier, dta()] {
+            let one = &mut self.site.dtas[0];
+            (one.program, one.authority) = (program.to_owned(), None);
+            one.start_authority();
+            one.unlock(&[1]);
+            self.work();
+        }
+        self.shop
+            .sh(&format!(
+                "{EARLIER} request server-share --config undeclared.toml"
+            ))
+            .ok();
+    }
+
+    /// Has the verifier read all logs to their ends, which the last policy's event shows. Returns what it has found.
+    fn compared(&self) -> Value {
+        let changes = || {
+            self.site
+                .run("user events --last 1000")
+                .ok()
+                .matches("last.example")
+                .count()
+        };
+        let before = changes();
+        for dta in self.dtas() {
+            dta.sh("echo \"origins = ['https://x$RANDOM.last.example']\" >policy; dta customer policy set login --file policy").ok();
+            dta.sign_all();
+        }
+        let all = before + self.dtas().count();
+        self.wake_until("the comparison", |status| {
+            changes() >= all && status["logs"]["unchecked"] == serde_json::json!({})
+        });
+        self.site.json("user status")["logs"].take()
+    }
+}
+
+fn live(mut events: Vec<Event>, has_postgres: bool, plant: Plant) {
+    let mut life = Life::begin(has_postgres);
+    life.work();
+    while !events.is_empty() {
+        let (name, event) = events.swap_remove(life.dice.below(events.len() as u64) as usize);
+        println!("{name}");
+        event(&mut life);
+        life.work();
+    }
+    assert_eq!(life.compared()["found"], 0);
+    assert_eq!(life.shop.statement(&[]).0, 0);
+    assert!(
+        !life
+            .site
+            .run("user events --last 1000")
+            .ok()
+            .contains("unknown-request")
+    );
+    let at = life.dice.below(2) as usize;
+    match plant {
+        Plant::Nothing => return,
+        Plant::Theft => {
+            let read = |path| {
+                wire::keys::SigningKey::from_pem(&std::fs::read_to_string(path).unwrap()).unwrap()
+            };
+            life.site.customer.key = read(life.site.path(ETC).join("customer.key"));
+            life.shop.key = read(life.shop.path("all.key"));
+            life.site.customer.is_robbed_at(&life.site.dtas[at]);
+            life.shop.is_robbed_at(&life.site.dtas[at]);
+            assert_eq!(life.compared()["found"], 1);
+        }
+        Plant::Fork => {
+            life.site.dtas[at].snapshot();
+            life.site.dtas[at].unlock(&[1]);
+            life.work();
+            life.compared();
+            life.shop.request(&["log"]).ok();
+            life.site.dtas[at].fork();
+            let name = &life.site.dtas[at].name;
+            life.wake_until("the refusal", |status| {
+                status["logs"]["unchecked"][name]["is_refused"] == true
+            });
+        }
+    }
+    life.shop.request(&["log"]).failed(4);
+}
+
+/// The gate's four lives share the events between them.
+fn quarter(number: usize) -> Vec<Event> {
+    EVENTS.into_iter().skip(number).step_by(4).collect()
+}
+
+#[test]
+fn a_first_ordinary_life_raises_no_alarm() {
+    live(quarter(0), false, Plant::Nothing);
+}
+
+#[test]
+fn a_second_ordinary_life_raises_no_alarm() {
+    live(quarter(1), false, Plant::Nothing);
+}
+
+#[test]
+fn after_an_ordinary_life_a_fork_is_found() {
+    live(quarter(2), false, Plant::Fork);
+}
+
+#[test]
+fn after_an_ordinary_life_a_thief_is_found() {
+    live(quarter(3), true, Plant::Theft);
+}
+
+#[test]
+#[ignore = "needs the program of 0.4.0"]
+fn lives_with_every_event_and_processes_of_the_last_release_raise_only_true_alarms() {
+    let all = [&EVENTS[..], &[("0.4.0", Life::go_back_a_release)]].concat();
+    for has_postgres in [false, true] {
+        for plant in [Plant::Theft, Plant::Nothing, Plant::Fork, Plant::Nothing] {
+            live(all.clone(), has_postgres, plant);
+        }
+    }
+}
