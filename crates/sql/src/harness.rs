@@ -34,7 +34,7 @@ pub fn made_once(name: &str, directories: &[&Path], make: impl FnOnce()) {
     let lock = File::create(template.with_extension("lock")).unwrap();
     lock.lock().unwrap();
     let copy = |from: &Path, to: &Path| {
-        said(Command::new("cp").arg("-aT").args([from, to])).unwrap();
+        output_of(Command::new("cp").arg("-aT").args([from, to])).unwrap();
     };
     if template.exists() {
         drop(lock);
@@ -178,7 +178,7 @@ impl Cluster {
 
     pub fn try_sql(&self, database: &str, sql: &str) -> Result<String, String> {
         let mut psql = self.client("psql");
-        said(psql.args(["-XqAt", "-d", database, "-c", sql]))
+        output_of(psql.args(["-XqAt", "-d", database, "-c", sql]))
     }
 
     /// One of PostgreSQL's programs, as the superuser of this cluster.
@@ -207,13 +207,13 @@ impl Cluster {
     }
 
     fn tool(&self, name: &str, arguments: &str) {
-        said(self.command(program(name)).args(arguments.split(' '))).unwrap();
+        output_of(self.command(program(name)).args(arguments.split(' '))).unwrap();
     }
 
     fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new(program);
         command.current_dir(self.directory.path());
-        if let Some((uid, gid)) = stand_in() {
+        if let Some((uid, gid)) = unprivileged_user() {
             command.uid(uid).gid(gid);
         }
         command
@@ -242,7 +242,7 @@ impl Pooler {
             "/../../target/pgbouncer/usr/sbin/pgbouncer"
         );
         let program = std::env::var("DTA_TEST_PGBOUNCER").unwrap_or(debians.to_owned());
-        let version = said(Command::new(&program).arg("--version")).unwrap();
+        let version = output_of(Command::new(&program).arg("--version")).unwrap();
         let minor: u32 = version.split('.').nth(1).unwrap().parse().unwrap();
         let directory = tempfile::TempDir::with_prefix_in("dta-pooler-", "/tmp").unwrap();
         own(directory.path(), 0o755);
@@ -256,7 +256,7 @@ impl Pooler {
             cluster.port
         );
         settings.extend((minor >= 21).then_some("max_prepared_statements = 200\n"));
-        settings.extend(stand_in().map(|_| "user = nobody\n"));
+        settings.extend(unprivileged_user().map(|_| "user = nobody\n"));
         fs::write(directory.path().join("settings"), settings).unwrap();
         let script = r#""$0" settings >log 2>&1 </dev/null & read -r _; kill -KILL $!"#;
         let mut command = Command::new("/bin/sh");
@@ -295,7 +295,7 @@ impl Drop for Pooler {
 }
 
 /// The server refuses to run as root.
-fn stand_in() -> Option<(u32, u32)> {
+fn unprivileged_user() -> Option<(u32, u32)> {
     rustix::process::geteuid().is_root().then(|| {
         let user = base::User::try_from("nobody".to_owned()).unwrap();
         (user.uid, user.account().unwrap().1)
@@ -303,7 +303,7 @@ fn stand_in() -> Option<(u32, u32)> {
 }
 
 fn own(path: &Path, mode: u32) {
-    let (uid, gid) = stand_in().unzip();
+    let (uid, gid) = unprivileged_user().unzip();
     chown(path, uid, gid).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
@@ -319,7 +319,7 @@ fn program(name: &str) -> PathBuf {
         .unwrap_or_else(|| name.into())
 }
 
-fn said(command: &mut Command) -> Result<String, String> {
+fn output_of(command: &mut Command) -> Result<String, String> {
     let output = command
         .output()
         .expect("packaging/scripts/prerequisites.sh tests installs PostgreSQL");

@@ -19,7 +19,7 @@ use std::time::Instant;
 use tokio::task::block_in_place;
 
 pub use self::postgres::{Address, Postgres, Server};
-pub use self::sqlite::{Sqlite, Witness};
+pub use self::sqlite::{CommitObserver, Sqlite};
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -192,9 +192,9 @@ impl Session<'_> {
     }
 
     /// Lets PostgreSQL answer the open transaction's commit before it is durable. A crash of the server may then lose it.
-    pub fn commit_lazily(&self) {
+    pub fn commit_asynchronously(&self) {
         if let Link::Postgres(session) = &self.link {
-            session.commit_lazily();
+            session.commit_asynchronously();
         }
     }
 
@@ -202,24 +202,24 @@ impl Session<'_> {
     ///
     /// On PostgreSQL, `queries` runs and finds no rows. What it has asked goes with the next real query, after every lock
     /// and write before that. The answers hold until the next round trip or lock, or a write to a table that they name.
-    pub fn foresee(&self, queries: impl FnOnce()) {
+    pub fn prefetch(&self, queries: impl FnOnce()) {
         if let Link::Postgres(session) = &self.link {
-            session.foresee(queries);
+            session.prefetch(queries);
         }
     }
 
     /// Leaves an answer of the server with this connection, so that its next users need not ask again.
-    pub fn leave_note(&self, note: Vec<Value>, until: Instant) {
+    pub fn cache_row(&self, row: Vec<Value>, until: Instant) {
         if let Link::Postgres(session) = &self.link {
-            session.leave_note(note, until);
+            session.cache_row(row, until);
         }
     }
 
-    /// What [`Self::leave_note`] has left, while it holds. Only a busy pool of direct connections to PostgreSQL has notes.
-    pub fn note(&self) -> Option<Vec<Value>> {
+    /// What [`Self::cache_row`] has left, while it holds. Only a busy pool of direct connections to PostgreSQL has notes.
+    pub fn cached_row(&self) -> Option<Vec<Value>> {
         match &self.link {
             Link::Sqlite(_) => None,
-            Link::Postgres(session) => session.note(),
+            Link::Postgres(session) => session.cached_row(),
         }
     }
 
@@ -257,7 +257,7 @@ impl Session<'_> {
     }
 
     /// The end of a `SELECT` that locks its rows, and leaves out those that another transaction has.
-    pub fn unless_busy(&self) -> &'static str {
+    pub fn skip_locked(&self) -> &'static str {
         match self.link {
             Link::Sqlite(_) => "",
             Link::Postgres(_) => "FOR NO KEY UPDATE SKIP LOCKED",

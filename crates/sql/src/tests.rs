@@ -12,7 +12,8 @@ use crate::End::{Commit, RollBack};
 use crate::harness::{Cluster, Pooler};
 use crate::postgres::{Route, translated};
 use crate::{
-    Address, Database, Error, Link, Postgres, Result, Server, Session, Sqlite, Value, Witness,
+    Address, CommitObserver, Database, Error, Link, Postgres, Result, Server, Session, Sqlite,
+    Value,
 };
 
 const ADD: &str = "UPDATE account SET user = user + 1";
@@ -20,8 +21,8 @@ const ADD: &str = "UPDATE account SET user = user + 1";
 #[derive(Default)]
 struct Commits(AtomicI64);
 
-impl Witness for Commits {
-    fn count(&self) -> &'static str {
+impl CommitObserver for Commits {
+    fn counting_statement(&self) -> &'static str {
         "SELECT 0"
     }
 
@@ -213,19 +214,19 @@ fn a_requirement_that_is_not_met_undoes_its_transaction_even_if_the_caller_looks
 }
 
 #[test]
-fn a_foreseen_answer_is_never_older_than_a_lock_or_a_write() {
+fn a_prefetched_answer_is_never_older_than_a_lock_or_a_write() {
     on_both(|database| {
         let [session, other] = [(); 2].map(|()| database.session().unwrap());
-        let foresee = || {
-            session.foresee(|| drop(row(&session, "SELECT user FROM account", &[])));
+        let prefetch = || {
+            session.prefetch(|| drop(row(&session, "SELECT user FROM account", &[])));
             row(&session, "SELECT 1", &[]).unwrap();
         };
         let add_beside = || other.transaction(Shared, Commit, || other.run(ADD, Vec::new()));
-        foresee();
+        prefetch();
         add_beside().unwrap();
         let seen = session.transaction(Shared, Commit, || {
             let first = balance(&session);
-            foresee();
+            prefetch();
             // SQLite has one writer.
             let is_beside = matches!(database, Database::Postgres(_));
             match is_beside {
@@ -234,7 +235,7 @@ fn a_foreseen_answer_is_never_older_than_a_lock_or_a_write() {
             }
             session.lock("account")?;
             let second = balance(&session);
-            foresee();
+            prefetch();
             session.run(ADD, Vec::new())?;
             Ok::<_, Error>([first, second, balance(&session)])
         });
@@ -243,11 +244,11 @@ fn a_foreseen_answer_is_never_older_than_a_lock_or_a_write() {
 }
 
 #[test]
-fn a_statement_is_prepared_once_and_a_foreseen_query_comes_with_the_next() {
+fn a_statement_is_prepared_once_and_a_prefetched_query_comes_with_the_next() {
     let database = on_postgres(Cluster::shared());
     let [session, other] = [(); 2].map(|()| database.session().unwrap());
     assert_eq!(route(&session), Route::Direct);
-    session.foresee(|| drop(row(&session, "SELECT user FROM account", &[])));
+    session.prefetch(|| drop(row(&session, "SELECT user FROM account", &[])));
     row(&session, "SELECT 1", &[]).unwrap();
     other
         .transaction(Shared, Commit, || other.run(ADD, Vec::new()))
@@ -269,8 +270,8 @@ fn a_pooler_is_noticed_and_no_setting_stays_behind_it() {
     let (database, pooler) = pooled();
     let session = database.session().unwrap();
     let expected = match pooler.carries_prepared_statements {
-        true => Route::Preparing,
-        false => Route::Forgetting,
+        true => Route::PreparingPooler,
+        false => Route::PlainPooler,
     };
     assert_eq!(route(&session), expected);
     let patience = || row(&session, "SELECT current_setting('lock_timeout')", &[]);
@@ -299,18 +300,18 @@ fn a_transaction_is_read_committed_even_if_the_servers_default_is_stricter() {
 }
 
 #[test]
-fn a_note_stays_with_its_direct_connection_and_serves_only_a_busy_pool_in_time() {
-    let note = vec![Value::Integer(7)];
+fn a_cached_row_stays_with_its_direct_connection_and_serves_only_a_busy_pool_in_time() {
+    let cached = vec![Value::Integer(7)];
     let later = Instant::now() + Duration::from_secs(3_600);
     let (behind, _pooler) = pooled();
     for (database, found) in [(on_postgres(Cluster::shared()), 1), (behind, 0)] {
-        database.session().unwrap().leave_note(note.clone(), later);
-        assert_eq!(database.session().unwrap().note(), None);
-        let crowd = [(); 8].map(|()| database.session().unwrap());
-        let notes = || Vec::from_iter(crowd.iter().filter_map(Session::note));
-        assert_eq!(notes(), vec![note.clone(); found]);
-        crowd[0].leave_note(note.clone(), Instant::now());
-        assert!(notes().is_empty());
+        database.session().unwrap().cache_row(cached.clone(), later);
+        assert_eq!(database.session().unwrap().cached_row(), None);
+        let sessions = [(); 8].map(|()| database.session().unwrap());
+        let cached_rows = || Vec::from_iter(sessions.iter().filter_map(Session::cached_row));
+        assert_eq!(cached_rows(), vec![cached.clone(); found]);
+        sessions[0].cache_row(cached.clone(), Instant::now());
+        assert!(cached_rows().is_empty());
     }
 }
 
@@ -324,18 +325,18 @@ fn a_connection_that_the_server_has_closed_meanwhile_is_not_used() {
 }
 
 #[test]
-fn a_crash_loses_a_lazy_commit_only_if_no_other_has_followed_it() {
+fn a_crash_loses_an_asynchronous_commit_only_if_no_other_has_followed_it() {
     let mut cluster = Cluster::running("fsync = off\nautovacuum = off");
     let database = on_postgres(&cluster);
     // With this process frozen, only a commit that waits for the log writes it.
     let writer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'";
     let writer = Pid::from_raw(cluster.sql("postgres", writer).parse().unwrap()).unwrap();
     kill_process(writer, Signal::STOP).unwrap();
-    for (amount, is_lazy) in [(1, true), (10, false), (100, true)] {
+    for (amount, is_asynchronous) in [(1, true), (10, false), (100, true)] {
         let session = database.session().unwrap();
         let add = || {
-            if is_lazy {
-                session.commit_lazily();
+            if is_asynchronous {
+                session.commit_asynchronously();
             }
             let sql = "UPDATE account SET user = user + ?1";
             session.run(sql, vec![Value::Integer(amount)])

@@ -244,9 +244,9 @@ impl<'a> Login<'a> {
         self.store.record(&notes, self.now, self.address)
     }
 
-    /// Announces what [`Self::note_routine`] reads for an event of this kind.
-    pub(crate) fn foresee_note(&self, note: &Note<'_>) {
-        self.store.foresee(|store| {
+    /// Prefetches what [`Self::note_routine`] reads for an event of this kind.
+    pub(crate) fn prefetch_note(&self, note: &Note<'_>) {
+        self.store.prefetch(|store| {
             let sum = (note.what == What::TokenRefreshed)
                 .then(|| store.last_alike(note, Some(self.address), self.midnight()));
             (store.count_events(note, self.midnight()), sum)

@@ -44,9 +44,9 @@ pub(crate) enum Route {
     Direct,
     /// A pooler that prepares our statements on whichever connection it lends us: PgBouncer 1.21 or later, with
     /// `max_prepared_statements`.
-    Preparing,
+    PreparingPooler,
     /// Any other pooler. Nothing outlasts a transaction.
-    Forgetting,
+    PlainPooler,
 }
 
 pub(super) struct Connection {
@@ -55,7 +55,7 @@ pub(super) struct Connection {
     pub(super) route: Route,
     pub(super) prepared: Prepared,
     /// What its last user has left for the next, and until when that holds.
-    pub(super) note: RefCell<Option<(Vec<Value>, Instant)>>,
+    pub(super) cached_row: RefCell<Option<(Vec<Value>, Instant)>>,
     /// The server's last warning.
     pub(super) warning: Arc<Mutex<Option<String>>>,
     pub(super) driver: Driver,
@@ -68,7 +68,7 @@ pub(super) struct Driver {
     pub(super) is_lost: bool,
 }
 
-pub(super) enum Unopened {
+pub(super) enum OpenError {
     Refused(Error),
     Silent,
     System(std::io::Error),
@@ -76,9 +76,9 @@ pub(super) enum Unopened {
 
 impl Connection {
     /// It blocks.
-    pub(super) fn open(server: &Server, host: &Config) -> Result<Self, Unopened> {
+    pub(super) fn open(server: &Server, host: &Config) -> Result<Self, OpenError> {
         let runtime = Builder::new_current_thread().enable_all().build();
-        let (runtime, warning) = (runtime.map_err(Unopened::System)?, Arc::default());
+        let (runtime, warning) = (runtime.map_err(OpenError::System)?, Arc::default());
         let noted = Arc::clone(&warning);
         let opening = async {
             let (client, mut stream) = host.connect(server.tls.clone()).await?;
@@ -109,18 +109,18 @@ impl Connection {
                 client,
                 route,
                 prepared: Prepared::default(),
-                note: RefCell::default(),
+                cached_row: RefCell::default(),
                 warning,
                 driver: Driver {
                     running: Some((runtime, task)),
                     is_lost: false,
                 },
             }),
-            Ok(Err(error)) => Err(Unopened::Refused(error)),
+            Ok(Err(error)) => Err(OpenError::Refused(error)),
             Err(_) => {
                 // The search for the host's address may still hang.
                 runtime.shutdown_background();
-                Err(Unopened::Silent)
+                Err(OpenError::Silent)
             }
         }
     }
@@ -142,7 +142,7 @@ impl Connection {
     }
 
     /// How a transaction that writes begins.
-    pub(super) fn beginning(&self) -> String {
+    pub(super) fn begin_statement(&self) -> String {
         match self.route {
             Route::Direct => "BEGIN".to_owned(),
             _ => format!("BEGIN {ISOLATION}; {}", settings("SET LOCAL")),
@@ -167,8 +167,8 @@ impl Route {
         let renamed = client.query(sql, &[]).await;
         client.batch_execute("ROLLBACK").await?;
         Ok(match renamed.is_ok_and(|rows| !rows.is_empty()) {
-            true => Self::Preparing,
-            false => Self::Forgetting,
+            true => Self::PreparingPooler,
+            false => Self::PlainPooler,
         })
     }
 }

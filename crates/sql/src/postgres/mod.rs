@@ -4,10 +4,10 @@
 //! with the next query or with the commit.
 
 mod address;
-mod company;
 mod connection;
-mod foresight;
+mod group_commit;
 mod pool;
+mod prefetch;
 mod statement;
 mod trust;
 
@@ -25,11 +25,11 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, RowStream};
 
 pub use self::address::{Address, Server};
-use self::company::{COMPANY, Company};
 use self::connection::Connection;
 pub(crate) use self::connection::Route;
-use self::foresight::{Foresight, Rows};
+use self::group_commit::{GROUP_SIZE, GroupCommit};
 use self::pool::{Connector, Pool, explain};
+use self::prefetch::{Prefetch, Rows};
 #[cfg(test)]
 pub(crate) use self::statement::translated;
 use self::statement::{Statement, owned};
@@ -41,14 +41,14 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const SCAN_WITHIN: Duration = Duration::from_secs(120);
 const NO_ANSWER: &str = "no answer in time";
 /// How many statements may wait to be sent together.
-const MOST_WAITING: usize = 256;
+const MOST_QUEUED: usize = 256;
 /// It may scan, so it is planned as the server would by itself.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL idle_in_transaction_session_timeout = '10min';
     SET LOCAL lock_timeout TO DEFAULT; SET LOCAL plan_cache_mode TO DEFAULT; SET LOCAL enable_seqscan TO DEFAULT";
 /// Every writer takes this lock. A pair of keys never meets the single keys of named locks.
-const ENTER_ALONE: &str = "SELECT pg_advisory_xact_lock(1146372428, 0)";
-const ENTER: &str = "SELECT pg_advisory_xact_lock_shared(1146372428, 0)";
-const ENTER_AND_LOCK: &str =
+const LOCK_EXCLUSIVE: &str = "SELECT pg_advisory_xact_lock(1146372428, 0)";
+const LOCK_SHARED: &str = "SELECT pg_advisory_xact_lock_shared(1146372428, 0)";
+const LOCK_SHARED_AND_NAME: &str =
     "SELECT pg_advisory_xact_lock_shared(1146372428, 0), pg_advisory_xact_lock(?1)";
 
 /// Keeps the pools' time, so that callers need no runtime of their own.
@@ -63,7 +63,7 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 
 pub struct Postgres {
     pool: Pool,
-    company: Company,
+    group_commit: GroupCommit,
 }
 
 impl Postgres {
@@ -71,7 +71,7 @@ impl Postgres {
     pub fn new(server: Server) -> Self {
         Self {
             pool: Pool::new(server),
-            company: Company::default(),
+            group_commit: GroupCommit::default(),
         }
     }
 
@@ -85,7 +85,7 @@ impl Postgres {
             loop {
                 let connection = RUNTIME.block_on(self.pool.get(ANSWER_WITHIN))?;
                 // A note shows that the server has just answered on this connection, so it is not probed.
-                if self.note_of(&connection).is_some() || !connection.is_closed() {
+                if self.cached_row_of(&connection).is_some() || !connection.is_closed() {
                     return Ok::<_, Error>(connection);
                 }
                 Object::take(connection).driver.is_lost = true;
@@ -95,17 +95,17 @@ impl Postgres {
             database: self,
             connection: Some(connection),
             transaction: RefCell::default(),
-            waiting: RefCell::default(),
-            foresight: RefCell::default(),
+            queued: RefCell::default(),
+            prefetch: RefCell::default(),
             is_clean: Cell::new(true),
             is_lost: Cell::new(false),
         })
     }
 
-    fn note_of<'c>(&self, connection: &'c Connection) -> Option<Ref<'c, Vec<Value>>> {
-        let held = Ref::filter_map(connection.note.borrow(), |left| {
-            let (note, until) = left.as_ref()?;
-            (Instant::now() < *until && self.pool.users() >= COMPANY).then_some(note)
+    fn cached_row_of<'c>(&self, connection: &'c Connection) -> Option<Ref<'c, Vec<Value>>> {
+        let held = Ref::filter_map(connection.cached_row.borrow(), |cached| {
+            let (row, until) = cached.as_ref()?;
+            (Instant::now() < *until && self.pool.users() >= GROUP_SIZE).then_some(row)
         });
         held.ok()
     }
@@ -116,8 +116,8 @@ pub(crate) struct Session<'d> {
     /// `None` only while it is dropped.
     connection: Option<Object<Connector>>,
     transaction: RefCell<Option<Transaction>>,
-    waiting: RefCell<Vec<Waiting>>,
-    foresight: RefCell<Foresight>,
+    queued: RefCell<Vec<Queued>>,
+    prefetch: RefCell<Prefetch>,
     /// No transaction is open, so the next caller can have the connection.
     is_clean: Cell<bool>,
     is_lost: Cell<bool>,
@@ -129,12 +129,12 @@ struct Transaction {
     is_begun: bool,
     /// A named lock that goes with the beginning.
     first_lock: Option<Value>,
-    is_lazy: bool,
+    is_asynchronous: bool,
     /// After an error, all else fails with it. A caller who overlooks one thus commits nothing.
     failure: Option<Error>,
 }
 
-enum Waiting {
+enum Queued {
     Script(String),
     /// With what its caller has required, if anything.
     Statement(Statement, Vec<Value>, Option<&'static str>),
@@ -151,16 +151,16 @@ impl Session<'_> {
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
         self.is_clean.set(false);
-        self.foresight.borrow_mut().forget();
+        self.prefetch.borrow_mut().drop_answers();
         self.transaction.replace(Some(Transaction {
             access,
             is_begun: false,
             first_lock: None,
-            is_lazy: false,
+            is_asynchronous: false,
             failure: None,
         }));
         let done = work();
-        self.foresight.take();
+        self.prefetch.take();
         let failure = self.in_transaction(|open| open.failure.take()).flatten();
         if done.is_ok() && end == End::Commit && failure.is_none() {
             let committed = self.commit(access);
@@ -170,7 +170,7 @@ impl Session<'_> {
             committed?;
             return done;
         }
-        self.waiting.take();
+        self.queued.take();
         let ended = match self.transaction.take().is_some_and(|open| open.is_begun) {
             true => self.script("ROLLBACK"),
             false => Ok(()),
@@ -183,14 +183,16 @@ impl Session<'_> {
 
     /// The server reports success, with only a warning, if somebody cancels its wait for the standby.
     fn commit(&self, access: Access) -> Result<()> {
-        if self.in_transaction(|open| open.is_lazy) == Some(true) {
-            let lazy = Waiting::Script("SET LOCAL synchronous_commit = off".to_owned());
-            self.waiting.borrow_mut().push(lazy);
+        if self.in_transaction(|open| open.is_asynchronous) == Some(true) {
+            let setting = Queued::Script("SET LOCAL synchronous_commit = off".to_owned());
+            self.queued.borrow_mut().push(setting);
         } else if access == Access::Shared {
-            self.database.company.gather(self.database.pool.users());
+            self.database
+                .group_commit
+                .wait_for_group(self.database.pool.users());
         }
         lock(&self.connection().warning).take();
-        let committed = self.ask(ANSWER_WITHIN, self.client().batch_execute("COMMIT"));
+        let committed = self.round_trip(ANSWER_WITHIN, self.client().batch_execute("COMMIT"));
         committed.map_err(|error| match error {
             Error::Postgres(why) if why == NO_ANSWER => Error::Postgres(format!(
                 "{why} to a commit; is a standby of `synchronous_standby_names` connected?"
@@ -203,12 +205,12 @@ impl Session<'_> {
         }
     }
 
-    pub(crate) fn commit_lazily(&self) {
-        self.in_transaction(|open| open.is_lazy = true);
+    pub(crate) fn commit_asynchronously(&self) {
+        self.in_transaction(|open| open.is_asynchronous = true);
     }
 
     pub(crate) fn lock(&self, name: &str) -> Result<()> {
-        self.foresight.borrow_mut().forget();
+        self.prefetch.borrow_mut().drop_answers();
         let hash = base::sha256(name.as_bytes()).0;
         let key = Value::Integer(i64::from_be_bytes(std::array::from_fn(|at| hash[at])));
         if let Some(open) = &mut *self.transaction.borrow_mut()
@@ -218,22 +220,22 @@ impl Session<'_> {
             open.first_lock = Some(key);
             return Ok(());
         }
-        self.hold_back("SELECT pg_advisory_xact_lock(?1)", vec![key], None)
+        self.enqueue("SELECT pg_advisory_xact_lock(?1)", vec![key], None)
     }
 
     pub(crate) fn run(&self, sql: &str, values: Vec<Value>) -> Result<()> {
-        self.foresight.borrow_mut().outdate(sql);
-        self.hold_back(sql, values, None)?;
-        if self.waiting.borrow().len() < MOST_WAITING {
+        self.prefetch.borrow_mut().invalidate(sql);
+        self.enqueue(sql, values, None)?;
+        if self.queued.borrow().len() < MOST_QUEUED {
             return Ok(());
         }
-        self.ask(self.patience(), async { Ok(()) })
+        self.round_trip(self.time_limit(), async { Ok(()) })
     }
 
     /// The server itself must fail, since the commit may be on its way too. SQL has no statement for that, but a cast will
     /// do, and its message tells the reader of the server's log what has happened.
     pub(crate) fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
-        self.foresight.borrow_mut().outdate(sql);
+        self.prefetch.borrow_mut().invalidate(sql);
         let returning = if sql.starts_with("SELECT") {
             ""
         } else {
@@ -242,12 +244,12 @@ impl Session<'_> {
         let sql = format!(
             "WITH met AS ({sql} {returning}) SELECT (CASE count(*) WHEN 0 THEN 'refused as intended: {what}' ELSE '0' END)::integer FROM met"
         );
-        self.hold_back(&sql, values, Some(what))
+        self.enqueue(&sql, values, Some(what))
     }
 
     pub(crate) fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
         let statement = self.statement(sql, values)?;
-        self.ask(self.patience(), async {
+        self.round_trip(self.time_limit(), async {
             let mut rows = pin!(statement.send(self.client(), values).await?);
             while rows.try_next().await?.is_some() {}
             Ok(rows.rows_affected().unwrap_or(0))
@@ -255,25 +257,25 @@ impl Session<'_> {
     }
 
     pub(crate) fn script(&self, sql: &str) -> Result<()> {
-        self.ask(self.patience(), self.client().batch_execute(sql))
+        self.round_trip(self.time_limit(), self.client().batch_execute(sql))
     }
 
-    pub(crate) fn foresee(&self, queries: impl FnOnce()) {
-        let before = std::mem::replace(&mut self.foresight.borrow_mut().is_looking, true);
+    pub(crate) fn prefetch(&self, queries: impl FnOnce()) {
+        let before = std::mem::replace(&mut self.prefetch.borrow_mut().is_recording, true);
         queries();
-        self.foresight.borrow_mut().is_looking = before;
+        self.prefetch.borrow_mut().is_recording = before;
     }
 
     /// Behind a pooler, the next query may reach another server.
-    pub(crate) fn leave_note(&self, note: Vec<Value>, until: Instant) {
+    pub(crate) fn cache_row(&self, row: Vec<Value>, until: Instant) {
         if self.connection().route == Route::Direct {
-            self.connection().note.replace(Some((note, until)));
+            self.connection().cached_row.replace(Some((row, until)));
         }
     }
 
-    pub(crate) fn note(&self) -> Option<Vec<Value>> {
-        let note = self.database.note_of(self.connection());
-        note.as_deref().cloned()
+    pub(crate) fn cached_row(&self) -> Option<Vec<Value>> {
+        let row = self.database.cached_row_of(self.connection());
+        row.as_deref().cloned()
     }
 
     pub(crate) fn each<E: From<Error>>(
@@ -282,7 +284,7 @@ impl Session<'_> {
         values: &[Value],
         mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let known = self.foresight.borrow_mut().answer(sql, values);
+        let known = self.prefetch.borrow_mut().answer(sql, values);
         if let Some(rows) = known {
             return rows.into_iter().try_for_each(take);
         }
@@ -291,10 +293,10 @@ impl Session<'_> {
             loop {
                 let next = match rows.try_next().now_or_never() {
                     Some(next) => Some(next),
-                    None => self.connection().wait(self.patience(), rows.try_next()),
+                    None => self.connection().wait(self.time_limit(), rows.try_next()),
                 };
                 let next = next.map(|next| next?.as_ref().map(owned).transpose());
-                match self.judge(next.map(|next| next.map_err(|error| (error, None))))? {
+                match self.check_answer(next.map(|next| next.map_err(|error| (error, None))))? {
                     Some(row) => take(row)?,
                     None => return Ok(()),
                 }
@@ -307,26 +309,26 @@ impl Session<'_> {
         self.connection().route
     }
 
-    /// Asks the foreseen queries too.
+    /// Asks the prefetched queries too.
     fn query(&self, sql: &str, values: &[Value]) -> Result<RowStream> {
-        let wanted = self.foresight.borrow_mut().take_along_with(sql, values);
+        let wanted = self.prefetch.borrow_mut().take_along_with(sql, values);
         for (sql, values) in &wanted {
-            self.hold_back(sql, values.clone(), None)?;
+            self.enqueue(sql, values.clone(), None)?;
         }
         let statement = self.statement(sql, values)?;
         let (mut earlier, rows) =
-            self.exchange(self.patience(), statement.send(self.client(), values))?;
+            self.pipeline(self.time_limit(), statement.send(self.client(), values))?;
         let answers = earlier.split_off(earlier.len().saturating_sub(wanted.len()));
         let answers = answers.iter().map(|rows| rows.iter().map(owned).collect());
         let answers: Result<Vec<Rows>, _> = answers.collect();
-        let answers = self.judge(Some(answers.map_err(|error| (error, None))))?;
-        self.foresight.borrow_mut().learn(wanted, answers);
+        let answers = self.check_answer(Some(answers.map_err(|error| (error, None))))?;
+        self.prefetch.borrow_mut().keep_answers(wanted, answers);
         Ok(rows)
     }
 
-    fn hold_back(&self, sql: &str, values: Vec<Value>, what: Option<&'static str>) -> Result<()> {
-        let waiting = Waiting::Statement(self.statement(sql, &values)?, values, what);
-        self.waiting.borrow_mut().push(waiting);
+    fn enqueue(&self, sql: &str, values: Vec<Value>, what: Option<&'static str>) -> Result<()> {
+        let queued = Queued::Statement(self.statement(sql, &values)?, values, what);
+        self.queued.borrow_mut().push(queued);
         Ok(())
     }
 
@@ -334,14 +336,16 @@ impl Session<'_> {
     fn statement(&self, sql: &str, values: &[Value]) -> Result<Statement> {
         let connection = self.connection();
         let prepared = match (connection.route, self.in_transaction(|open| open.access)) {
-            (_, Some(Access::Snapshot)) | (Route::Forgetting, _) | (Route::Preparing, None) => None,
+            (_, Some(Access::Snapshot))
+            | (Route::PlainPooler, _)
+            | (Route::PreparingPooler, None) => None,
             _ => Some(match connection.prepared.get(sql) {
                 Some(known) => known,
                 None => {
                     self.expect_no_failure()?;
                     let adding = connection.prepared.add(self.client(), sql, values);
-                    let added = connection.wait(self.patience(), adding);
-                    self.judge(added.map(|added| added.map_err(|error| (error, None))))?
+                    let added = connection.wait(self.time_limit(), adding);
+                    self.check_answer(added.map(|added| added.map_err(|error| (error, None))))?
                 }
             }),
         };
@@ -349,52 +353,52 @@ impl Session<'_> {
     }
 
     /// What waits to be sent, after the transaction's beginning if that is still owed.
-    fn outgoing(&self) -> Result<Vec<Waiting>> {
-        let owed = self.in_transaction(|open| {
+    fn outgoing(&self) -> Result<Vec<Queued>> {
+        let unsent = self.in_transaction(|open| {
             (!open.is_begun).then(|| (open.access, open.first_lock.clone()))
         });
-        let Some((access, first_lock)) = owed.flatten() else {
-            return Ok(self.waiting.take());
+        let Some((access, first_lock)) = unsent.flatten() else {
+            return Ok(self.queued.take());
         };
         let entry = match (access, &first_lock) {
             (Access::Snapshot, _) => None,
-            (Access::Exclusive, _) => Some(ENTER_ALONE),
-            (Access::Shared, None) => Some(ENTER),
-            (Access::Shared, Some(_)) => Some(ENTER_AND_LOCK),
+            (Access::Exclusive, _) => Some(LOCK_EXCLUSIVE),
+            (Access::Shared, None) => Some(LOCK_SHARED),
+            (Access::Shared, Some(_)) => Some(LOCK_SHARED_AND_NAME),
         };
         let mut all = match entry {
-            None => vec![Waiting::Script(BEGIN_SNAPSHOT.to_owned())],
+            None => vec![Queued::Script(BEGIN_SNAPSHOT.to_owned())],
             Some(sql) => {
                 let values = Vec::from_iter(first_lock);
-                let entry = Waiting::Statement(self.statement(sql, &values)?, values, None);
-                vec![Waiting::Script(self.connection().beginning()), entry]
+                let entry = Queued::Statement(self.statement(sql, &values)?, values, None);
+                vec![Queued::Script(self.connection().begin_statement()), entry]
             }
         };
         self.in_transaction(|open| open.is_begun = true);
-        all.append(&mut self.waiting.borrow_mut());
+        all.append(&mut self.queued.borrow_mut());
         Ok(all)
     }
 
-    fn ask<T>(
+    fn round_trip<T>(
         &self,
-        patience: Duration,
+        time_limit: Duration,
         last: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T> {
-        self.exchange(patience, last).map(|(_, answer)| answer)
+        self.pipeline(time_limit, last).map(|(_, answer)| answer)
     }
 
     /// Sends the waiting statements and `last`, and only then reads their answers.
-    fn exchange<T>(
+    fn pipeline<T>(
         &self,
-        patience: Duration,
+        time_limit: Duration,
         last: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<(Vec<Vec<tokio_postgres::Row>>, T)> {
         self.expect_no_failure()?;
-        self.foresight.borrow_mut().forget();
-        let waiting = self.outgoing()?;
+        self.prefetch.borrow_mut().drop_answers();
+        let queued = self.outgoing()?;
         let answers = async {
             let mut sent = Vec::new();
-            for statement in &waiting {
+            for statement in &queued {
                 // The first poll sends it, so this keeps their order. No answer can have come by then.
                 let mut answer = Box::pin(statement.send(self.client()));
                 (&mut answer).now_or_never().transpose()?;
@@ -411,7 +415,7 @@ impl Session<'_> {
             let (earlier, last) = futures_util::future::join(earlier, last).await;
             Ok((earlier?, last.map_err(|error| (error, None))?))
         };
-        self.judge(self.connection().wait(patience, answers))
+        self.check_answer(self.connection().wait(time_limit, answers))
     }
 
     fn expect_no_failure(&self) -> Result<()> {
@@ -424,7 +428,7 @@ impl Session<'_> {
 
     /// If this server is gone or no longer the primary, the idle connections lead there too. And if it has lost our
     /// statements, they go by the same route.
-    fn judge<T>(&self, answer: Option<Result<T, Fault>>) -> Result<T> {
+    fn check_answer<T>(&self, answer: Option<Result<T, Fault>>) -> Result<T> {
         let (error, is_lost) = match answer {
             Some(Ok(answer)) => return Ok(answer),
             Some(Err((error, Some(what))))
@@ -433,13 +437,13 @@ impl Session<'_> {
                 (Error::Unmet(what), false)
             }
             Some(Err((error, _))) => {
-                let hopeless = [
+                let fatal = [
                     SqlState::READ_ONLY_SQL_TRANSACTION,
                     SqlState::INVALID_SQL_STATEMENT_NAME,
                     SqlState::DUPLICATE_PSTATEMENT,
                     SqlState::FEATURE_NOT_SUPPORTED,
                 ];
-                let is_lost = error.code().is_none_or(|code| hopeless.contains(code));
+                let is_lost = error.code().is_none_or(|code| fatal.contains(code));
                 (Error::Postgres(explain(&error)), is_lost)
             }
             None => (Error::Postgres(NO_ANSWER.to_owned()), true),
@@ -452,7 +456,7 @@ impl Session<'_> {
         Err(error)
     }
 
-    fn patience(&self) -> Duration {
+    fn time_limit(&self) -> Duration {
         match self.in_transaction(|open| open.access) {
             Some(Access::Snapshot | Access::Exclusive) => SCAN_WITHIN,
             _ => ANSWER_WITHIN,
@@ -484,7 +488,7 @@ impl Drop for Session<'_> {
     }
 }
 
-impl Waiting {
+impl Queued {
     async fn send(&self, client: &Client) -> Result<Vec<tokio_postgres::Row>, Fault> {
         match self {
             Self::Script(sql) => {

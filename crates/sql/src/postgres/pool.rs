@@ -14,7 +14,7 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
-use super::connection::{Connection, Unopened};
+use super::connection::{Connection, OpenError};
 use super::trust::Flaw;
 use super::{RUNTIME, Server};
 use crate::{Error, Result};
@@ -27,7 +27,7 @@ const IDLE_FOR: Duration = Duration::from_secs(5);
 pub(super) struct Pool {
     connections: managed::Pool<Connector>,
     /// Those who have found the server full, in their order.
-    line: tokio::sync::Mutex<()>,
+    queue: tokio::sync::Mutex<()>,
     freed: Notify,
     closer: JoinHandle<()>,
 }
@@ -38,7 +38,7 @@ pub(super) struct Connector {
     primary: Mutex<Option<usize>>,
 }
 
-pub(super) enum Unconnected {
+pub(super) enum ConnectError {
     /// With the server's words for its limit.
     Full(String),
     Failed(Error),
@@ -58,7 +58,7 @@ impl Pool {
         Self {
             closer: RUNTIME.spawn(close_spares(connections.clone())),
             connections,
-            line: tokio::sync::Mutex::default(),
+            queue: tokio::sync::Mutex::default(),
             freed: Notify::new(),
         }
     }
@@ -70,10 +70,10 @@ impl Pool {
     pub(super) async fn get(&self, within: Duration) -> Result<Object<Connector>> {
         let mut why = "no connection became free".to_owned();
         let waiting = async {
-            let (mut turn, mut is_full) = (None, self.line.try_lock().is_err());
+            let (mut turn, mut is_full) = (None, self.queue.try_lock().is_err());
             loop {
                 if is_full && turn.is_none() {
-                    turn = Some(self.line.lock().await);
+                    turn = Some(self.queue.lock().await);
                 }
                 let freed = self.freed.notified();
                 if is_full && self.connections.status().available == 0 {
@@ -81,10 +81,10 @@ impl Pool {
                 }
                 match self.connections.get().await {
                     Ok(connection) => return Ok(connection),
-                    Err(PoolError::Backend(Unconnected::Full(limit))) => {
+                    Err(PoolError::Backend(ConnectError::Full(limit))) => {
                         (is_full, why) = (true, format!("no connection became free ({limit})"));
                     }
-                    Err(PoolError::Backend(Unconnected::Failed(error))) => return Err(error),
+                    Err(PoolError::Backend(ConnectError::Failed(error))) => return Err(error),
                     Err(_) => return Err(Error::Postgres("the pool is closed".to_owned())),
                 }
             }
@@ -135,9 +135,9 @@ async fn close_spares(connections: managed::Pool<Connector>) {
 
 impl Manager for Connector {
     type Type = Connection;
-    type Error = Unconnected;
+    type Error = ConnectError;
 
-    async fn create(&self) -> Result<Connection, Unconnected> {
+    async fn create(&self) -> Result<Connection, ConnectError> {
         let (server, known) = (lock(&self.server).clone(), *lock(&self.primary));
         let (hosts, first) = (&server.hosts, known.unwrap_or(0));
         let (mut reasons, mut remedy, mut is_full) = (Vec::new(), None, false);
@@ -150,15 +150,15 @@ impl Manager for Connector {
                     *lock(&self.primary) = Some(at);
                     return Ok(connection);
                 }
-                Err(Unopened::Refused(error)) => {
+                Err(OpenError::Refused(error)) => {
                     let flaw = Flaw::behind(&error);
                     let why = flaw.map_or_else(|| explain(&error), Flaw::to_string);
                     reasons.push(format!("{name}: {why}"));
                     remedy = remedy.or(flaw.map(|flaw| flaw.remedy.clone()));
                     is_full |= error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS);
                 }
-                Err(Unopened::Silent) => reasons.push(format!("{name}: no answer")),
-                Err(Unopened::System(error)) => reasons.push(format!("{name}: {error}")),
+                Err(OpenError::Silent) => reasons.push(format!("{name}: no answer")),
+                Err(OpenError::System(error)) => reasons.push(format!("{name}: {error}")),
             }
             if is_full && known == Some(at) {
                 break;
@@ -167,14 +167,14 @@ impl Manager for Connector {
         let reasons = reasons.join("; ");
         let what = format!("cannot reach a primary ({reasons})");
         Err(match remedy {
-            _ if is_full => Unconnected::Full(reasons),
-            Some(remedy) => Unconnected::Failed(Error::Certificate { what, remedy }),
-            None => Unconnected::Failed(Error::Postgres(what)),
+            _ if is_full => ConnectError::Full(reasons),
+            Some(remedy) => ConnectError::Failed(Error::Certificate { what, remedy }),
+            None => ConnectError::Failed(Error::Postgres(what)),
         })
     }
 
     /// Only its user can ask [`Connection::is_closed`].
-    async fn recycle(&self, _: &mut Connection, _: &Metrics) -> RecycleResult<Unconnected> {
+    async fn recycle(&self, _: &mut Connection, _: &Metrics) -> RecycleResult<ConnectError> {
         Ok(())
     }
 }

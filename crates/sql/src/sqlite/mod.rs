@@ -1,6 +1,6 @@
 //! SQLite: any number of readers, and one writer whose transactions share their commits.
 
-mod log;
+mod checkpoint;
 mod writer;
 
 use std::cell::{Cell, RefCell};
@@ -14,9 +14,9 @@ use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, OpenFlags, ToSql, params_from_iter};
 use tokio::task::block_in_place;
 
-use self::log::Checkpointer;
+use self::checkpoint::Checkpointer;
 pub(crate) use self::writer::Outcome;
-use self::writer::{Desk, Waiter, Writer};
+use self::writer::{Waiter, WriteConnection, Writer};
 use crate::{Access, End, Error, Result, Value};
 
 /// A replicator holds the write lock for moments.
@@ -30,9 +30,9 @@ pub struct Sqlite {
 }
 
 /// Remembers, outside the database, how far it has come.
-pub trait Witness: Send + Sync {
+pub trait CommitObserver: Send + Sync {
     /// A statement that counts a commit, and returns its number.
-    fn count(&self) -> &'static str;
+    fn counting_statement(&self) -> &'static str;
     fn committed(&self, number: i64) -> std::io::Result<()>;
     /// The main file has every commit up to the last, without the log.
     fn checkpointed(&self) -> std::io::Result<()>;
@@ -54,18 +54,18 @@ impl Sqlite {
     }
 
     /// Turns on the write-ahead log, with which readers and the writer do not wait for each other.
-    pub fn serve(&mut self, witness: Arc<dyn Witness>) -> Result<()> {
-        self.alone(
+    pub fn serve(&mut self, observer: Arc<dyn CommitObserver>) -> Result<()> {
+        self.execute_standalone(
             "PRAGMA journal_mode = WAL; PRAGMA wal_autocheckpoint = 0; PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192",
         )?;
-        self.checkpointer = Some(Checkpointer::start(&self.path, &self.writer, witness)?);
+        self.checkpointer = Some(Checkpointer::start(&self.path, &self.writer, observer)?);
         self.empty_log()
     }
 
     /// Statements that allow neither a transaction nor another connection, such as `VACUUM`.
-    pub fn alone(&mut self, sql: &str) -> Result<()> {
+    pub fn execute_standalone(&mut self, sql: &str) -> Result<()> {
         lock(&self.readers).clear();
-        Ok(self.writer.desk().db.execute_batch(sql)?)
+        Ok(self.writer.between_batches().db.execute_batch(sql)?)
     }
 
     /// Moves the log into the main file and truncates it, so that nothing deleted is left there. A long reader, such as a
@@ -79,13 +79,13 @@ impl Sqlite {
     pub(crate) fn session(&self) -> Result<Session<'_>> {
         let idle = lock(&self.readers).pop();
         let reader = idle.map_or_else(|| connect_to_read(&self.path), Ok)?;
-        self.writer.arrive();
+        self.writer.add_session();
         Ok(Session {
             sqlite: self,
             reader: Some(reader),
-            desk: RefCell::new(None),
+            connection: RefCell::new(None),
             waiter: Cell::new(Waiter::Thread),
-            owed: Cell::new(None),
+            pending_commit: Cell::new(None),
         })
     }
 }
@@ -95,10 +95,10 @@ pub(crate) struct Session<'d> {
     /// `None` only while it is dropped.
     reader: Option<Connection>,
     /// The writer's connection, while it is this session's turn.
-    desk: RefCell<Option<MutexGuard<'d, Desk>>>,
+    connection: RefCell<Option<MutexGuard<'d, WriteConnection>>>,
     waiter: Cell<Waiter>,
     /// The commit of its last transaction, if nobody has waited for it yet.
-    owed: Cell<Option<Arc<Outcome>>>,
+    pending_commit: Cell<Option<Arc<Outcome>>>,
 }
 
 impl Session<'_> {
@@ -108,17 +108,17 @@ impl Session<'_> {
         end: End,
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
-        self.catch_up()?;
+        self.wait_for_pending_commit()?;
         let (writer, waiter) = (&self.sqlite.writer, self.waiter.get());
         if access == Access::Snapshot {
             let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
             return block_in_place(work);
         }
         let take_turn = || {
-            let (done, outcome) = writer.take_turn(&self.desk, (end, waiter), work)?;
+            let (done, outcome) = writer.take_turn(&self.connection, (end, waiter), work)?;
             match waiter {
                 Waiter::Thread => outcome.block()?,
-                Waiter::Task => self.owed.set(Some(outcome)),
+                Waiter::Task => self.pending_commit.set(Some(outcome)),
             }
             done
         };
@@ -133,7 +133,7 @@ impl Session<'_> {
         self.waiter.set(Waiter::Task);
         let done = work();
         self.waiter.set(Waiter::Thread);
-        (done, self.owed.take())
+        (done, self.pending_commit.take())
     }
 
     pub(crate) fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
@@ -173,21 +173,21 @@ impl Session<'_> {
         &self,
         work: impl FnOnce(&Connection) -> Result<T, E>,
     ) -> Result<T, E> {
-        match &*self.desk.borrow() {
-            Some(desk) => work(&desk.db),
+        match &*self.connection.borrow() {
+            Some(connection) => work(&connection.db),
             None => {
-                self.catch_up()?;
+                self.wait_for_pending_commit()?;
                 work(self.reader())
             }
         }
     }
 
     /// What comes after a transaction must see it, and must not happen if it fails.
-    fn catch_up(&self) -> Result<()> {
-        let Some(outcome) = self.owed.take() else {
+    fn wait_for_pending_commit(&self) -> Result<()> {
+        let Some(outcome) = self.pending_commit.take() else {
             return Ok(());
         };
-        block_in_place(|| outcome.block()).inspect_err(|_| self.owed.set(Some(outcome)))
+        block_in_place(|| outcome.block()).inspect_err(|_| self.pending_commit.set(Some(outcome)))
     }
 
     fn reader(&self) -> &Connection {
@@ -197,7 +197,7 @@ impl Session<'_> {
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        self.sqlite.writer.leave();
+        self.sqlite.writer.remove_session();
         lock(&self.sqlite.readers).extend(self.reader.take());
     }
 }

@@ -16,33 +16,33 @@ use rusqlite::Connection;
 use tokio::sync::Notify;
 use tokio::task::{block_in_place, spawn_blocking};
 
-use super::{Witness, failed};
+use super::{CommitObserver, failed};
 use crate::{End, Result};
 
 /// How long a batch stays open while others are about: this for each member of the last one, within these bounds.
 /// Somebody who is alone never waits.
-const GATHER: Duration = Duration::from_millis(1);
-const GATHER_FOR: (u32, u32) = (2, 10);
+const DELAY_PER_MEMBER: Duration = Duration::from_millis(1);
+const DELAY_STEPS: (u32, u32) = (2, 10);
 /// After this many changed rows, the log is due for a checkpoint.
 const LONG_LOG: u64 = 4_000;
 
 pub(super) struct Writer {
-    desk: Mutex<Desk>,
+    connection: Mutex<WriteConnection>,
     sessions: AtomicUsize,
     /// The members of the last batch. After several, the next one is likely to have several too.
-    crowd: AtomicU32,
+    last_batch_size: AtomicU32,
 }
 
-pub(super) struct Desk {
+pub(super) struct WriteConnection {
     pub(super) db: Connection,
-    pub(super) watchers: Option<Watchers>,
+    pub(super) hooks: Option<Hooks>,
     batch: Option<Batch>,
     /// The connection's count of changed rows at the last call for a checkpoint.
     logged_from: u64,
 }
 
-pub(super) struct Watchers {
-    pub(super) witness: Arc<dyn Witness>,
+pub(super) struct Hooks {
+    pub(super) observer: Arc<dyn CommitObserver>,
     pub(super) checkpointer: SyncSender<()>,
 }
 
@@ -84,96 +84,103 @@ impl Outcome {
 impl Writer {
     pub(super) fn new(db: Connection) -> Self {
         Self {
-            desk: Mutex::new(Desk {
+            connection: Mutex::new(WriteConnection {
                 db,
-                watchers: None,
+                hooks: None,
                 batch: None,
                 logged_from: 0,
             }),
             sessions: AtomicUsize::new(0),
-            crowd: AtomicU32::new(0),
+            last_batch_size: AtomicU32::new(0),
         }
     }
 
-    pub(super) fn arrive(&self) {
+    pub(super) fn add_session(&self) {
         self.sessions.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn leave(&self) {
+    pub(super) fn remove_session(&self) {
         self.sessions.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Whether the caller has the only session, and nobody came along lately.
     pub(super) fn is_quiet(&self) -> bool {
-        self.sessions.load(Ordering::Relaxed) <= 1 && self.crowd.load(Ordering::Relaxed) <= 1
+        self.sessions.load(Ordering::Relaxed) <= 1
+            && self.last_batch_size.load(Ordering::Relaxed) <= 1
     }
 
     /// The connection between two batches.
-    pub(super) fn desk(&self) -> MutexGuard<'_, Desk> {
-        let mut desk = lock(&self.desk);
-        desk.commit();
-        desk
+    pub(super) fn between_batches(&self) -> MutexGuard<'_, WriteConnection> {
+        let mut connection = lock(&self.connection);
+        connection.commit();
+        connection
     }
 
     /// `work` finds the connection in `seat`. Its result holds only once the outcome says so.
     pub(super) fn take_turn<'w, T, E>(
         self: &'w Arc<Self>,
-        seat: &RefCell<Option<MutexGuard<'w, Desk>>>,
+        slot: &RefCell<Option<MutexGuard<'w, WriteConnection>>>,
         (end, waiter): (End, Waiter),
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<(Result<T, E>, Arc<Outcome>)> {
-        let mut desk = match (self.desk.try_lock().ok(), waiter) {
-            (Some(desk), _) => desk,
-            (None, Waiter::Thread) => lock(&self.desk),
+        let mut connection = match (self.connection.try_lock().ok(), waiter) {
+            (Some(connection), _) => connection,
+            (None, Waiter::Thread) => lock(&self.connection),
             // A sync may be under way.
-            (None, Waiter::Task) => block_in_place(|| lock(&self.desk)),
+            (None, Waiter::Task) => block_in_place(|| lock(&self.connection)),
         };
-        let is_first = desk.batch.is_none();
-        let outcome = desk.join()?;
-        seat.replace(Some(desk));
+        let is_first = connection.batch.is_none();
+        let outcome = connection.join()?;
+        slot.replace(Some(connection));
         // The others wait for this batch, so it must end even after a panic.
         let done = catch_unwind(AssertUnwindSafe(work));
-        let mut desk = seat.take().expect("nobody else takes it");
+        let mut connection = slot.take().expect("nobody else takes it");
         let is_kept = end == End::Commit && matches!(done, Ok(Ok(_)));
-        let gathers = is_first && is_kept && !self.is_quiet() && desk.has_changes();
+        let is_delayed = is_first && is_kept && !self.is_quiet() && connection.has_changes();
         match (is_first, is_kept) {
-            (true, true) if gathers => {}
-            (true, true) => self.commit(&mut desk),
-            (true, false) => desk.close(Ok(())),
-            (false, _) => desk.release(is_kept),
+            (true, true) if is_delayed => {}
+            (true, true) => self.commit(&mut connection),
+            (true, false) => connection.close(Ok(())),
+            (false, _) => connection.release(is_kept),
         }
-        drop(desk);
-        if gathers {
+        drop(connection);
+        if is_delayed {
             let (writer, outcome) = (Arc::clone(self), Arc::clone(&outcome));
-            let gather = move || writer.gather(&outcome);
+            let commit_after_delay = move || writer.commit_after_delay(&outcome);
             match waiter {
-                Waiter::Thread => gather(),
-                Waiter::Task => drop(spawn_blocking(gather)),
+                Waiter::Thread => commit_after_delay(),
+                Waiter::Task => drop(spawn_blocking(commit_after_delay)),
             }
         }
         Ok((done.unwrap_or_else(|panic| resume_unwind(panic)), outcome))
     }
 
-    fn gather(&self, outcome: &Outcome) {
-        let (least, most) = GATHER_FOR;
-        std::thread::sleep(GATHER * self.crowd.load(Ordering::Relaxed).clamp(least, most));
-        let mut desk = lock(&self.desk);
+    fn commit_after_delay(&self, outcome: &Outcome) {
+        let (least, most) = DELAY_STEPS;
+        std::thread::sleep(
+            DELAY_PER_MEMBER
+                * self
+                    .last_batch_size
+                    .load(Ordering::Relaxed)
+                    .clamp(least, most),
+        );
+        let mut connection = lock(&self.connection);
         if outcome.result.get().is_none() {
-            self.commit(&mut desk);
+            self.commit(&mut connection);
         }
     }
 
-    fn commit(&self, desk: &mut Desk) {
-        let members = desk.batch.as_ref().map_or(0, |batch| batch.members);
-        self.crowd.store(members, Ordering::Relaxed);
-        desk.commit();
+    fn commit(&self, connection: &mut WriteConnection) {
+        let members = connection.batch.as_ref().map_or(0, |batch| batch.members);
+        self.last_batch_size.store(members, Ordering::Relaxed);
+        connection.commit();
     }
 }
 
-impl Desk {
+impl WriteConnection {
     fn join(&mut self) -> Result<Arc<Outcome>> {
         // `IMMEDIATE`, because SQLite waits for a replicator's lock only at the beginning.
-        self.say(match self.batch {
+        self.execute(match self.batch {
             None => "BEGIN IMMEDIATE",
             Some(_) => "SAVEPOINT member",
         })?;
@@ -190,9 +197,9 @@ impl Desk {
     fn release(&mut self, is_kept: bool) {
         let undone = match is_kept {
             true => Ok(()),
-            false => self.say("ROLLBACK TO member"),
+            false => self.execute("ROLLBACK TO member"),
         };
-        if let Err(error) = undone.and_then(|()| self.say("RELEASE member")) {
+        if let Err(error) = undone.and_then(|()| self.execute("RELEASE member")) {
             self.close(Err(error));
         }
     }
@@ -205,27 +212,27 @@ impl Desk {
     }
 
     fn count_and_commit(&mut self) -> Result<()> {
-        let Some(watchers) = self.watchers.as_ref().filter(|_| self.has_changes()) else {
-            return self.say("COMMIT");
+        let Some(hooks) = self.hooks.as_ref().filter(|_| self.has_changes()) else {
+            return self.execute("COMMIT");
         };
         let number = self
             .db
-            .prepare_cached(watchers.witness.count())?
+            .prepare_cached(hooks.observer.counting_statement())?
             .query_one([], |row| row.get(0))?;
-        self.say("COMMIT")?;
+        self.execute("COMMIT")?;
         if self.db.total_changes() - self.logged_from > LONG_LOG {
             self.logged_from = self.db.total_changes();
             // If it is at work, one more call is waiting already.
-            let _ = watchers.checkpointer.try_send(());
+            let _ = hooks.checkpointer.try_send(());
         }
-        watchers.witness.committed(number).map_err(failed)
+        hooks.observer.committed(number).map_err(failed)
     }
 
     /// Rolls back what is not committed, and answers the members.
     fn close(&mut self, outcome: Result<()>) {
         let undone = match self.db.is_autocommit() {
             true => Ok(()),
-            false => self.say("ROLLBACK"),
+            false => self.execute("ROLLBACK"),
         };
         if let Some(batch) = self.batch.take() {
             let _ = batch.outcome.result.set(outcome.and(undone));
@@ -239,7 +246,7 @@ impl Desk {
             .is_some_and(|batch| batch.began_at != self.db.total_changes())
     }
 
-    fn say(&self, sql: &str) -> Result<()> {
+    fn execute(&self, sql: &str) -> Result<()> {
         self.db.prepare_cached(sql)?.execute([])?;
         Ok(())
     }

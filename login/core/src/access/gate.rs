@@ -519,10 +519,10 @@ impl<'s> Login<'s> {
         )
     }
 
-    /// Announces [`Self::check_device`].
-    pub(crate) fn foresee_device(&self, device: DeviceId, user: UserId) {
+    /// Prefetches what [`Self::check_device`] reads.
+    pub(crate) fn prefetch_device(&self, device: DeviceId, user: UserId) {
         self.store
-            .foresee(|store| (store.device(device), store.find_user(user)));
+            .prefetch(|store| (store.device(device), store.find_user(user)));
     }
 
     /// The rules of [`Locked::recognise`]. `user` comes from the device's name or its session, never from its row.
@@ -532,7 +532,7 @@ impl<'s> Login<'s> {
         device: DeviceId,
         user: UserId,
     ) -> Result<(User, Device)> {
-        self.foresee_device(device, user);
+        self.prefetch_device(device, user);
         let device = self.store.device(device)?.ok_or(Refusal::Removed)?;
         self.check_row(master, device, user)
     }

@@ -221,7 +221,7 @@ impl Login<'_> {
         request: &Request,
     ) -> Result<Response> {
         let code = admitted.code(request.authorization.clone(), session.sid, session.began)?;
-        self.store.commit_lazily();
+        self.store.commit_asynchronously();
         Ok(self.back_to(request, ("code", &code.0)))
     }
 

@@ -137,13 +137,13 @@ impl Login<'_> {
             .unwrap_or(Err(DEAD_REFRESH))
     }
 
-    /// Returns the user to lock, and announces what the gate and the mint will read under that lock.
+    /// Returns the user to lock, and prefetches what the gate and the mint will read under that lock.
     fn owner_to_serve(&self, grant: &Grant, flow: Flow) -> UserId {
-        self.foresee_device(grant.device, grant.user);
+        self.prefetch_device(grant.device, grant.user);
         self.store
-            .foresee(|store| store.surplus_grants(grant.user, true, budgets::TOKENS));
+            .prefetch(|store| store.surplus_grants(grant.user, true, budgets::TOKENS));
         let (device, client) = (Some(grant.device), Some(&*grant.authorization.client));
-        self.foresee_note(&Note::about(
+        self.prefetch_note(&Note::about(
             flow.event_of_tokens(),
             grant.user,
             device,

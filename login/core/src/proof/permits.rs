@@ -11,7 +11,7 @@ use crate::{DAY, Login, Result, Seconds, budgets};
 impl Login<'_> {
     /// The key of a device that may log in, and its permit if that is stored.
     pub fn permit(&self, name: &DeviceName, day: u32) -> Result<(MasterId, Option<Hex<48>>)> {
-        self.store.foresee(|store| store.permit(name.id(), day));
+        self.store.prefetch(|store| store.permit(name.id(), day));
         let (_, device) = self.check_name(&self.settings.master, name)?;
         Ok((device.master, self.store.permit(device.identity, day)?))
     }

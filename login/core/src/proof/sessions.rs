@@ -79,9 +79,9 @@ impl Login<'_> {
             crate::unless_refused(who)?.map_or(Ok(None), |who| work(who, &session))
         };
         let user_of = |session: &Session| {
-            self.foresee_device(session.device, session.user);
+            self.prefetch_device(session.device, session.user);
             self.store
-                .foresee(|store| store.surplus_grants(session.user, false, budgets::OPEN_CODES));
+                .prefetch(|store| store.surplus_grants(session.user, false, budgets::OPEN_CODES));
             session.user
         };
         self.with_locked(|| self.awake_session(browser), user_of, enter)

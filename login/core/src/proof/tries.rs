@@ -167,7 +167,8 @@ impl Login<'_> {
 
     fn spend_try(&self, master: &Master, attempt: &Try, receipt: Hash) -> Result<u32> {
         let lately = budgets::tries(attempt.device);
-        self.store.foresee(|store| store.left_of(&lately, self.now));
+        self.store
+            .prefetch(|store| store.left_of(&lately, self.now));
         let (_, before) = self.check_device(master, attempt.device, attempt.user)?;
         self.store.answer_once(attempt.challenge, attempt.expires)?;
         if attempt.proof == Proof::Missing {
@@ -275,7 +276,7 @@ impl Login<'_> {
         master: &Master,
         refund: &Refund,
     ) -> Result<(Recognised<'tx, 's>, Finished)> {
-        self.store.foresee(|store| {
+        self.store.prefetch(|store| {
             let (user, kept) = (refund.user, budgets::SESSIONS - 1);
             (
                 store.find_user(user),
@@ -283,7 +284,7 @@ impl Login<'_> {
                 store.surplus_sessions(user, kept),
             )
         });
-        self.foresee_note(&Note::about(
+        self.prefetch_note(&Note::about(
             What::Login,
             refund.user,
             Some(refund.device),

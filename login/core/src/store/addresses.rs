@@ -25,9 +25,9 @@ impl Store<'_> {
         Ok(given.filter(|given| given.is_of(user)))
     }
 
-    /// Announces [`Self::given_address`].
-    pub(crate) fn foresee_given_address(&self, user: UserId) {
-        self.foresee(|store| store.site_value::<GivenAddress>(&address_row(user)));
+    /// Prefetches what [`Self::given_address`] reads.
+    pub(crate) fn prefetch_given_address(&self, user: UserId) {
+        self.prefetch(|store| store.site_value::<GivenAddress>(&address_row(user)));
     }
 
     /// The records for a few users, or for all. The caller asks [`GivenAddress::is_of`].

@@ -166,16 +166,20 @@ impl Store<'_> {
         let mut rows = self.rows(sql, &[], |row| Ok(row.to_vec()))?;
         let row = rows.pop().ok_or_else(no_meta)?;
         let (head, life) = (self.head_in(&row)?, life_of_head(column(&row, 0)?));
-        self.sql.leave_note(row, asked + life);
+        self.sql.cache_row(row, asked + life);
         Ok(head)
     }
 
     /// Under load, the head that this connection has just read serves again, which saves a third of the round trips. The
     /// decision is then like one that began a moment earlier, and its transactions check the era as always.
     pub(super) fn recent_head(&self, era: Era, anchored: i64) -> Result<Head> {
-        let noted = self.sql.note().map(|row| self.head_in(&row)).transpose()?;
-        let noted = noted.filter(|head| head.era == era && head.generation >= anchored);
-        noted.map_or_else(|| self.cluster_head(), Ok)
+        let cached = self
+            .sql
+            .cached_row()
+            .map(|row| self.head_in(&row))
+            .transpose()?;
+        let cached = cached.filter(|head| head.era == era && head.generation >= anchored);
+        cached.map_or_else(|| self.cluster_head(), Ok)
     }
 
     /// Returns when every verifier's next decision will see what has been committed so far.

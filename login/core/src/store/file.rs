@@ -87,7 +87,7 @@ impl Database {
         drop(store);
         if version == 1 {
             // It left deleted rows in its free pages.
-            database.sqlite().alone("VACUUM")?;
+            database.sqlite().execute_standalone("VACUUM")?;
         }
         home.watch_the_file()?;
         let home = Arc::new(home);
@@ -119,7 +119,9 @@ impl Database {
     /// Nothing is synced until the file gets its name, and no journal is left after a commit.
     pub(super) fn in_scratch(path: &Path) -> Result<Self> {
         let mut database = Self::in_file(path)?;
-        database.sqlite().alone("PRAGMA synchronous = OFF")?;
+        database
+            .sqlite()
+            .execute_standalone("PRAGMA synchronous = OFF")?;
         Ok(database)
     }
 
@@ -130,7 +132,7 @@ impl Database {
 
     /// Makes a database that a killed verifier has left whole without its log.
     pub(super) fn fold_log(path: &Path) -> Result<()> {
-        Ok(Sqlite::open(path)?.alone("PRAGMA journal_mode = DELETE")?)
+        Ok(Sqlite::open(path)?.execute_standalone("PRAGMA journal_mode = DELETE")?)
     }
 
     fn sqlite(&mut self) -> &mut Sqlite {

@@ -177,7 +177,7 @@ impl Home {
     }
 
     pub(super) fn anchor(&self, generation: i64) -> Result<()> {
-        sql::Witness::committed(self, generation).map_err(at(&self.path(ANCHOR)))
+        sql::CommitObserver::committed(self, generation).map_err(at(&self.path(ANCHOR)))
     }
 
     /// The highest that this process has anchored.
@@ -255,8 +255,8 @@ impl Home {
     }
 }
 
-impl sql::Witness for Home {
-    fn count(&self) -> &'static str {
+impl sql::CommitObserver for Home {
+    fn counting_statement(&self) -> &'static str {
         "UPDATE meta SET generation = generation + 1 RETURNING generation"
     }
 

@@ -119,13 +119,13 @@ impl Store<'_> {
 
     /// Only for a transaction that grants nothing until a later, durable one uses what it has written. A crash then loses
     /// both or neither. The era is no help here: it outlasts the crash of a single server process.
-    pub(crate) fn commit_lazily(&self) {
-        self.sql.commit_lazily();
+    pub(crate) fn commit_asynchronously(&self) {
+        self.sql.commit_asynchronously();
     }
 
-    /// See [`Session::foresee`].
-    pub(crate) fn foresee<T>(&self, queries: impl FnOnce(&Self) -> T) {
-        self.sql.foresee(|| drop(queries(self)));
+    /// See [`Session::prefetch`].
+    pub(crate) fn prefetch<T>(&self, queries: impl FnOnce(&Self) -> T) {
+        self.sql.prefetch(|| drop(queries(self)));
     }
 
     pub(crate) fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {

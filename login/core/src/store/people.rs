@@ -300,7 +300,7 @@ impl Store<'_> {
         let sql = format!(
             "UPDATE device SET permits_until = ?2 + 1 WHERE identity IN (SELECT identity {valid} {})
              AND (permits_until = ?2 OR (permits_until < ?2 AND ?2 <= ?3))",
-            self.sql.unless_busy()
+            self.sql.skip_locked()
         );
         self.run(&sql, &[&device, &day, &today])
     }

@@ -46,10 +46,10 @@ impl Store<'_> {
         loop {
             let found: Vec<Value> = self.column(&find, values)?;
             for keys in found.chunks(AT_ONCE) {
-                let (among, unless_busy) =
-                    (places(values.len() + 1, keys.len()), self.sql.unless_busy());
+                let (among, skip_locked) =
+                    (places(values.len() + 1, keys.len()), self.sql.skip_locked());
                 let sql = format!(
-                    "DELETE FROM {table} WHERE ({condition}) AND {key} IN (SELECT {key} FROM {table} WHERE {key} IN ({among}) {unless_busy})"
+                    "DELETE FROM {table} WHERE ({condition}) AND {key} IN (SELECT {key} FROM {table} WHERE {key} IN ({among}) {skip_locked})"
                 );
                 let keys = keys.iter().map(|key| key as &dyn ToColumn);
                 self.run(&sql, &Vec::from_iter(values.iter().copied().chain(keys)))?;

@@ -7,25 +7,25 @@ use std::time::Duration;
 use base::sync::lock;
 
 /// How many commits go together. With fewer sessions than that in use, no commit waits.
-pub(super) const COMPANY: usize = 8;
+pub(super) const GROUP_SIZE: usize = 8;
 const LONGEST_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
-pub(super) struct Company {
+pub(super) struct GroupCommit {
     /// How many companies have left, and how many commits wait for the next.
     count: Mutex<(u64, usize)>,
-    left: Condvar,
+    released: Condvar,
 }
 
-impl Company {
+impl GroupCommit {
     /// Returns when the caller's commit is to be sent.
-    pub(super) fn gather(&self, sessions: usize) {
+    pub(super) fn wait_for_group(&self, sessions: usize) {
         let mut count = lock(&self.count);
         let own = count.0;
         count.1 += 1;
-        if sessions >= COMPANY && count.1 < COMPANY {
+        if sessions >= GROUP_SIZE && count.1 < GROUP_SIZE {
             let waited = self
-                .left
+                .released
                 .wait_timeout_while(count, LONGEST_WAIT, |count| count.0 == own);
             (count, _) = waited.unwrap_or_else(std::sync::PoisonError::into_inner);
         }
@@ -33,7 +33,7 @@ impl Company {
             let waiting = std::mem::replace(&mut *count, (own + 1, 0)).1;
             drop(count);
             if waiting > 1 {
-                self.left.notify_all();
+                self.released.notify_all();
             }
         }
     }

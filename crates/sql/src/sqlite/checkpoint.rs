@@ -12,8 +12,8 @@ use std::time::Duration;
 use base::sync::lock;
 use rusqlite::Connection;
 
-use super::writer::{Watchers, Writer};
-use super::{Witness, connect, failed};
+use super::writer::{Hooks, Writer};
+use super::{CommitObserver, connect, failed};
 use crate::Result;
 
 /// So many pages take a few milliseconds to copy.
@@ -30,21 +30,21 @@ pub(super) struct Checkpointer {
 struct Log {
     db: Mutex<Connection>,
     writer: Arc<Writer>,
-    witness: Arc<dyn Witness>,
+    observer: Arc<dyn CommitObserver>,
 }
 
 impl Checkpointer {
     pub(super) fn start(
         path: &Path,
         writer: &Arc<Writer>,
-        witness: Arc<dyn Witness>,
+        observer: Arc<dyn CommitObserver>,
     ) -> Result<Self> {
         let db = connect(path)?;
         db.busy_timeout(WAIT_FOR_READERS)?;
         let log = Arc::new(Log {
             db: Mutex::new(db),
             writer: Arc::clone(writer),
-            witness: Arc::clone(&witness),
+            observer: Arc::clone(&observer),
         });
         let ((checkpointer, calls), own) = (sync_channel(1), Arc::clone(&log));
         let thread = std::thread::Builder::new()
@@ -56,8 +56,8 @@ impl Checkpointer {
                 }
             })
             .map_err(failed)?;
-        writer.desk().watchers = Some(Watchers {
-            witness,
+        writer.between_batches().hooks = Some(Hooks {
+            observer,
             checkpointer,
         });
         Ok(Self {
@@ -73,7 +73,7 @@ impl Checkpointer {
 
 impl Drop for Checkpointer {
     fn drop(&mut self) {
-        self.log.writer.desk().watchers = None;
+        self.log.writer.between_batches().hooks = None;
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
@@ -81,7 +81,7 @@ impl Drop for Checkpointer {
 impl Log {
     fn checkpoint(&self, last_mode: &str) -> Result<()> {
         let db = lock(&self.db);
-        if !self.witness.is_in_place() {
+        if !self.observer.is_in_place() {
             return Ok(());
         }
         // Returns the log's length, and how much of it the main file has.
@@ -101,10 +101,10 @@ impl Log {
             }
             before = copied;
         }
-        let _stopped = self.writer.desk();
+        let _stopped = self.writer.between_batches();
         match pass(last_mode)? {
             (length @ 0.., copied) if length == copied => {
-                self.witness.checkpointed().map_err(failed)
+                self.observer.checkpointed().map_err(failed)
             }
             _ => Ok(()),
         }
