@@ -11,6 +11,7 @@ mod postgres;
 mod sqlite;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use tokio::task::block_in_place;
 
 pub use self::postgres::{Address, Postgres, Server};
 pub use self::sqlite::{CommitObserver, Sqlite};
+pub use self::text::{Sql, Table};
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -168,26 +170,34 @@ impl Session<'_> {
 
     /// A statement of the open transaction. PostgreSQL gets it with the next query or the commit, and its error comes
     /// from there.
-    pub fn run(&self, sql: &str, values: Vec<Value>) -> Result<()> {
-        debug_assert!(self.access.get().is_some(), "{sql}");
+    pub fn run<'t>(&self, sql: impl Into<Sql<'t>>, values: Vec<Value>) -> Result<()> {
+        let sql: Sql<'t> = sql.into();
+        debug_assert!(self.access.get().is_some(), "{sql:?}");
         refuse_nul(&values)?;
         match &self.link {
-            Link::Sqlite(session) => session.count(sql, &values).map(drop),
-            Link::Postgres(session) => session.run(sql, values),
+            Link::Sqlite(session) => session.count(sql.text(), &values).map(drop),
+            Link::Postgres(session) => session.run(&sql, values),
         }
     }
 
-    /// As [`Self::run`], for a statement that must change a row. On PostgreSQL it may also be a query that must find one.
-    /// Otherwise the transaction fails with [`Error::Unmet`] and `what`, which must have no apostrophe.
-    pub fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
-        debug_assert!(self.access.get().is_some(), "{sql}");
+    /// Runs a statement that must change a row, as [`Self::run`] does. On PostgreSQL, the statement may also be a query
+    /// from [`Sql::select`] that must find a row. Without such a row, the transaction fails with [`Error::Unmet`] and
+    /// `what`, which must have no apostrophe.
+    pub fn require<'t>(
+        &self,
+        sql: impl Into<Sql<'t>>,
+        values: Vec<Value>,
+        what: &'static str,
+    ) -> Result<()> {
+        let sql: Sql<'t> = sql.into();
+        debug_assert!(self.access.get().is_some(), "{sql:?}");
         refuse_nul(&values)?;
         match &self.link {
             Link::Sqlite(session) => {
-                let is_met = session.count(sql, &values)? > 0;
+                let is_met = session.count(sql.text(), &values)? > 0;
                 is_met.then_some(()).ok_or(Error::Unmet(what))
             }
-            Link::Postgres(session) => session.require(sql, values, what),
+            Link::Postgres(session) => session.require(&sql, values, what),
         }
     }
 
@@ -198,10 +208,15 @@ impl Session<'_> {
         }
     }
 
-    /// Announces queries, which saves their round trips and changes no result.
+    /// Prefetches the queries that `queries` makes, which saves their round trips. On SQLite it does nothing.
     ///
-    /// On PostgreSQL, `queries` runs and finds no rows. What it has asked goes with the next real query, after every lock
-    /// and write before that. The answers hold until the next round trip or lock, or a write to a table that they name.
+    /// On PostgreSQL, `queries` runs at once, and each query in it is recorded and finds no rows. The session sends the
+    /// recorded queries with the next real query, after all earlier locks and writes. All of these queries must come from
+    /// [`Sql::select`]. An answer serves once. The session drops it at the next round trip or lock, and at any write that
+    /// is not declared to be for another table.
+    ///
+    /// # Panics
+    /// If a recorded query has a subquery. With debug assertions, also if a recorded query is plain text.
     pub fn prefetch(&self, queries: impl FnOnce()) {
         if let Link::Postgres(session) = &self.link {
             session.prefetch(queries);
@@ -243,16 +258,17 @@ impl Session<'_> {
 
     /// Hands out the rows as they arrive, so they need not fit into memory. On PostgreSQL, `take` must not use this
     /// session.
-    pub fn each<E: From<Error>>(
+    pub fn each<'t, E: From<Error>>(
         &self,
-        sql: &str,
+        sql: impl Into<Sql<'t>>,
         values: &[Value],
         take: impl FnMut(Vec<Value>) -> Result<(), E>,
     ) -> Result<(), E> {
+        let sql: Sql<'t> = sql.into();
         refuse_nul(values)?;
         match &self.link {
-            Link::Sqlite(session) => session.each(sql, values, take),
-            Link::Postgres(session) => session.each(sql, values, take),
+            Link::Sqlite(session) => session.each(sql.text(), values, take),
+            Link::Postgres(session) => session.each(&sql, values, take),
         }
     }
 

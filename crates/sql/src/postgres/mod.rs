@@ -33,7 +33,8 @@ use self::prefetch::{Prefetch, Rows};
 #[cfg(test)]
 pub(crate) use self::statement::translated;
 use self::statement::{Statement, owned};
-use crate::{Access, End, Error, Result, Value};
+use crate::text::Effect;
+use crate::{Access, End, Error, Result, Sql, Value};
 
 /// For a connection, and for each answer. Longer than a lock may take, so that the server's own message comes first.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
@@ -223,9 +224,9 @@ impl Session<'_> {
         self.enqueue("SELECT pg_advisory_xact_lock(?1)", vec![key], None)
     }
 
-    pub(crate) fn run(&self, sql: &str, values: Vec<Value>) -> Result<()> {
+    pub(crate) fn run(&self, sql: &Sql<'_>, values: Vec<Value>) -> Result<()> {
         self.prefetch.borrow_mut().invalidate(sql);
-        self.enqueue(sql, values, None)?;
+        self.enqueue(sql.text(), values, None)?;
         if self.queued.borrow().len() < MOST_QUEUED {
             return Ok(());
         }
@@ -234,13 +235,18 @@ impl Session<'_> {
 
     /// The server itself must fail, since the commit may be on its way too. SQL has no statement for that, but a cast will
     /// do, and its message tells the reader of the server's log what has happened.
-    pub(crate) fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
+    pub(crate) fn require(
+        &self,
+        sql: &Sql<'_>,
+        values: Vec<Value>,
+        what: &'static str,
+    ) -> Result<()> {
         self.prefetch.borrow_mut().invalidate(sql);
-        let returning = if sql.starts_with("SELECT") {
-            ""
-        } else {
-            "RETURNING 1"
+        let returning = match sql.effect {
+            Effect::Reads(_) => "",
+            Effect::Writes(_) | Effect::Unknown => "RETURNING 1",
         };
+        let sql = sql.text();
         let sql = format!(
             "WITH met AS ({sql} {returning}) SELECT (CASE count(*) WHEN 0 THEN 'refused as intended: {what}' ELSE '0' END)::integer FROM met"
         );
@@ -280,7 +286,7 @@ impl Session<'_> {
 
     pub(crate) fn each<E: From<Error>>(
         &self,
-        sql: &str,
+        sql: &Sql<'_>,
         values: &[Value],
         mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
     ) -> Result<(), E> {
@@ -310,12 +316,12 @@ impl Session<'_> {
     }
 
     /// Asks the prefetched queries too.
-    fn query(&self, sql: &str, values: &[Value]) -> Result<RowStream> {
+    fn query(&self, sql: &Sql<'_>, values: &[Value]) -> Result<RowStream> {
         let wanted = self.prefetch.borrow_mut().take_along_with(sql, values);
-        for (sql, values) in &wanted {
-            self.enqueue(sql, values.clone(), None)?;
+        for query in &wanted {
+            self.enqueue(&query.text, query.values.clone(), None)?;
         }
-        let statement = self.statement(sql, values)?;
+        let statement = self.statement(sql.text(), values)?;
         let (mut earlier, rows) =
             self.pipeline(self.time_limit(), statement.send(self.client(), values))?;
         let answers = earlier.split_off(earlier.len().saturating_sub(wanted.len()));

@@ -1,38 +1,63 @@
-//! Queries that are asked before their turn, and their answers. See [`crate::Session::prefetch`].
+//! Prefetch: a session sends queries before their turn, and keeps the answers until the caller asks.
+//!
+//! Gain: with pipelining, a transaction of a login takes two round trips instead of one for each query.
+//!
+//! Invariant: the caller gets no answer that is older than this session's last lock, the beginning of its transaction,
+//! or its last write to the query's table. What another session commits without a lock may be missed, as if the query
+//! had come one round trip earlier.
+//!
+//! | what happens | the answers that it drops |
+//! |---|---|
+//! | a lock, a round trip, the beginning or the end of a transaction | all |
+//! | a write that declares its table | the answers from that table |
+//! | any other queued statement | all |
+//! | the caller takes an answer | that answer |
 
-use crate::Value;
+use crate::text::Effect;
+use crate::{Sql, Value};
 
-pub(super) type Query = (String, Vec<Value>);
 pub(super) type Rows = Vec<Vec<Value>>;
+
+pub(super) struct Query {
+    pub(super) text: String,
+    pub(super) values: Vec<Value>,
+    /// The only table that the query reads.
+    table: &'static str,
+}
 
 #[derive(Default)]
 pub(super) struct Prefetch {
-    /// Queries are only noted.
+    /// While this is set, the session records queries instead of sending them.
     pub(super) is_recording: bool,
+    /// The recorded queries that the session has not sent yet.
     wanted: Vec<Query>,
-    /// They came with the last round trip.
+    /// The answers that came with the last round trip.
     answers: Vec<(Query, Rows)>,
 }
 
 impl Prefetch {
-    /// `None` if the server must be asked. An answer serves once.
-    pub(super) fn answer(&mut self, sql: &str, values: &[Value]) -> Option<Rows> {
-        let is_it = |query: &Query| query.0 == sql && query.1 == values;
-        let known = self.answers.iter().position(|(query, _)| is_it(query));
+    /// The prefetched rows of this query, or `None` if the session must ask the server. While the session records, every
+    /// query finds no rows.
+    pub(super) fn answer(&mut self, sql: &Sql<'_>, values: &[Value]) -> Option<Rows> {
+        let known = self
+            .answers
+            .iter()
+            .position(|(query, _)| query.is(sql, values));
         if !self.is_recording {
             return known.map(|at| self.answers.swap_remove(at).1);
         }
-        debug_assert!(sql.starts_with("SELECT"), "{sql}");
-        if known.is_none() && !self.wanted.iter().any(is_it) {
-            self.wanted.push((sql.to_owned(), values.to_vec()));
+        if known.is_none() && !self.wanted.iter().any(|query| query.is(sql, values)) {
+            self.wanted.extend(Query::declared(sql, values));
         }
         Some(Vec::new())
     }
 
-    /// The queries that go just before this one. It may write, and then their answers would be stale.
-    pub(super) fn take_along_with(&mut self, sql: &str, values: &[Value]) -> Vec<Query> {
+    /// The recorded queries, for the session to send just before `sql`. None go with a statement that may write, because
+    /// their answers would be stale on arrival.
+    pub(super) fn take_along_with(&mut self, sql: &Sql<'_>, values: &[Value]) -> Vec<Query> {
         let mut wanted = std::mem::take(&mut self.wanted);
-        wanted.retain(|query| sql.starts_with("SELECT") && (query.0 != sql || query.1 != values));
+        let only_reads = matches!(sql.effect, Effect::Reads(_));
+        wanted.retain(|query| only_reads && !query.is(sql, values));
         wanted
     }
 
@@ -40,18 +65,50 @@ impl Prefetch {
         self.answers = queries.into_iter().zip(answers).collect();
     }
 
-    /// Drops the answers that this statement could change: those whose text has the name of its table anywhere.
-    pub(super) fn invalidate(&mut self, statement: &str) {
-        debug_assert!(!self.is_recording, "{statement}");
-        let rest = ["INSERT INTO ", "UPDATE ", "DELETE FROM "]
-            .iter()
-            .find_map(|verb| statement.strip_prefix(verb));
-        let table = rest.and_then(|rest| rest.split_whitespace().next());
-        self.answers
-            .retain(|((sql, _), _)| table.is_some_and(|table| !sql.contains(table)));
+    /// Drops every answer that the statement `sql` could change.
+    pub(super) fn invalidate(&mut self, sql: &Sql<'_>) {
+        debug_assert!(!self.is_recording, "{sql:?}");
+        match sql.effect {
+            Effect::Writes(table) => self.answers.retain(|(query, _)| query.table != table),
+            // A queued query may wait for a lock.
+            Effect::Reads(_) | Effect::Unknown => self.drop_answers(),
+        }
     }
 
     pub(super) fn drop_answers(&mut self) {
         self.answers.clear();
+    }
+}
+
+impl Query {
+    /// `None` unless `sql` comes from [`Sql::select`]. The session then sends it in its turn.
+    fn declared(sql: &Sql<'_>, values: &[Value]) -> Option<Self> {
+        debug_assert!(
+            matches!(sql.effect, Effect::Reads(_)),
+            "build a prefetched query with `Sql::select`: {sql:?}"
+        );
+        let Effect::Reads(table) = sql.effect else {
+            return None;
+        };
+        // A subquery could read a table that is not declared. This check can only refuse: it never keeps an answer.
+        let words = sql
+            .text()
+            .split(|c: char| !c.is_ascii_alphabetic() && c != '_');
+        let queries = words.filter(|word| {
+            word.eq_ignore_ascii_case("SELECT") || word.eq_ignore_ascii_case("TABLE")
+        });
+        assert!(
+            queries.count() == 1,
+            "a prefetched query cannot have a subquery: {sql:?}"
+        );
+        Some(Self {
+            text: sql.text().to_owned(),
+            values: values.to_vec(),
+            table,
+        })
+    }
+
+    fn is(&self, sql: &Sql<'_>, values: &[Value]) -> bool {
+        self.text == sql.text() && self.values == values
     }
 }

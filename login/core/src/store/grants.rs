@@ -1,6 +1,9 @@
 //! The queries about what lets somebody in for a while: invitations, sessions, codes and tokens.
 
+use sql::Sql;
+
 use super::columns::Values;
+use super::tables::{CODE, SESSION};
 use super::{Store, among};
 use crate::access::Minted;
 use crate::ids::{DeviceId, Maker, SessionId, UserId};
@@ -156,7 +159,8 @@ impl Store<'_> {
     /// The user's sessions but for the `kept` that were used last.
     pub(crate) fn surplus_sessions(&self, user: UserId, kept: u32) -> Result<Vec<SessionId>> {
         // The index alone answers this, and most users have few.
-        if self.value::<u32>("SELECT count(*) FROM session WHERE user = ?1", &[&user])? <= kept {
+        let count = Sql::select("count(*)", SESSION, "user = ?1");
+        if self.value::<u32>(count, &[&user])? <= kept {
             return Ok(Vec::new());
         }
         let sql =
@@ -231,10 +235,9 @@ impl Store<'_> {
         most: u32,
     ) -> Result<Vec<String>> {
         let stage = if of_tokens { "NOT NULL" } else { "NULL" };
-        let sql = format!(
-            "SELECT hash FROM code WHERE user = ?1 AND token_hash IS {stage} ORDER BY expires DESC LIMIT ?2 OFFSET ?2"
-        );
-        self.column(&sql, &[&user, &(most - 1)])
+        let condition =
+            format!("user = ?1 AND token_hash IS {stage} ORDER BY expires DESC LIMIT ?2 OFFSET ?2");
+        self.column(Sql::select("hash", CODE, condition), &[&user, &(most - 1)])
     }
 
     /// Ends the user's refresh tokens at one application. Their access tokens last their time.
@@ -266,7 +269,7 @@ impl Store<'_> {
     }
 
     pub(crate) fn end_grant(&self, hash: &str) -> Result<()> {
-        self.run("DELETE FROM code WHERE hash = ?1", &[&hash])
+        self.run(Sql::delete(CODE, "hash = ?1"), &[&hash])
     }
 
     pub(super) fn end_codes_and_sessions(&self) -> Result<()> {

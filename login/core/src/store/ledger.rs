@@ -1,8 +1,10 @@
 //! The queries about the service's own books: events, budgets, the outbox, an import, and its one row of `meta`.
 
 use base::Hash;
+use sql::Sql;
 
 use super::columns::{ToColumn, Values, column, to_columns};
+use super::tables::{EVENT, SPENT};
 use super::{AT_ONCE, Store, places, rows_of};
 use crate::events::What;
 use crate::ids::{DeviceId, Epoch, LetterId, UserId};
@@ -79,11 +81,14 @@ impl Store<'_> {
             ) = (note.what.name(), note);
             to_columns(&[&at, &what, &user, device, client, &address, detail])
         };
-        let sql = format!(
-            "INSERT INTO event (at, what, user, device, client, address, detail) VALUES {}",
+        let rest = format!(
+            "(at, what, user, device, client, address, detail) VALUES {}",
             rows_of(7, notes.len())
         );
-        self.write(&sql, notes.iter().flat_map(row).collect())
+        self.write(
+            Sql::insert(EVENT, rest),
+            notes.iter().flat_map(row).collect(),
+        )
     }
 
     /// The last `most` events, for all users or for this one, oldest first.
@@ -138,7 +143,7 @@ impl Store<'_> {
     /// The rows that have the user and the kind of `note`.
     pub(crate) fn count_events(&self, note: &Note<'_>, since: Seconds) -> Result<u32> {
         self.value(
-            "SELECT count(*) FROM event WHERE user = ?1 AND at >= ?2 AND what = ?3",
+            Sql::select("count(*)", EVENT, "user = ?1 AND at >= ?2 AND what = ?3"),
             &[&note.user, &since, &note.what.name()],
         )
     }
@@ -150,9 +155,10 @@ impl Store<'_> {
         address: Option<&str>,
         since: Seconds,
     ) -> Result<Option<Sum>> {
-        let sql = "SELECT rowid, detail FROM event WHERE user = ?1 AND at >= ?2 AND what = ?3
+        let condition = "user = ?1 AND at >= ?2 AND what = ?3
                    AND coalesce(device, '') = coalesce(?4, '') AND coalesce(client, '') = coalesce(?5, '')
                    AND address = coalesce(?6, address) ORDER BY at DESC, rowid DESC LIMIT 1";
+        let sql = Sql::select("rowid, detail", EVENT, condition);
         let what = note.what.name();
         let values: Values<'_> = &[
             &note.user,
@@ -177,7 +183,7 @@ impl Store<'_> {
     pub(crate) fn add_to(&self, sum: &Sum, at: Seconds) -> Result<()> {
         let detail = format!("{} times until {}", sum.times.saturating_add(1), moment(at));
         self.run(
-            "UPDATE event SET detail = ?2 WHERE rowid = ?1",
+            Sql::update(EVENT, "detail = ?2 WHERE rowid = ?1"),
             &[&sum.row, &detail],
         )
     }
@@ -208,7 +214,7 @@ impl Store<'_> {
     }
 
     pub(crate) fn left_of(&self, budget: &Budget, now: Seconds) -> Result<u32> {
-        let sql = "SELECT count(*) FROM spent WHERE who = ?1 AND what = ?2 AND expires > ?3";
+        let sql = Sql::select("count(*)", SPENT, "who = ?1 AND what = ?2 AND expires > ?3");
         Ok(budget
             .most
             .saturating_sub(self.value(sql, &[&budget.who, &budget.what, &now])?))
@@ -230,7 +236,10 @@ impl Store<'_> {
 
     /// Only what has a `receipt` can be refunded.
     pub(crate) fn spend(&self, budget: &Budget, now: Seconds, receipt: Option<Hash>) -> Result<()> {
-        let sql = "INSERT INTO spent (what, who, at, expires, receipt) VALUES (?1, ?2, ?3, ?4, ?5)";
+        let sql = Sql::insert(
+            SPENT,
+            "(what, who, at, expires, receipt) VALUES (?1, ?2, ?3, ?4, ?5)",
+        );
         self.run(
             sql,
             &[
@@ -253,7 +262,7 @@ impl Store<'_> {
     }
 
     pub(crate) fn refund(&self, budget: &Budget, receipt: Hash) -> Result<()> {
-        let sql = "DELETE FROM spent WHERE who = ?1 AND what = ?2 AND receipt = ?3";
+        let sql = Sql::delete(SPENT, "who = ?1 AND what = ?2 AND receipt = ?3");
         self.run(sql, &[&budget.who, &budget.what, &receipt])
     }
 

@@ -9,6 +9,7 @@
 //! | this one | one decision's transactions and locks |
 //! | `people`, `addresses`, `grants`, `visits`, `ledger`, `pending`, `crew`, `site`, `sweep` | the queries |
 //! | `sealed`, `columns`, `row_key` | rows and their MACs |
+//! | `tables` | the tables that statements declare, for prefetching |
 //! | `database`, `home`, `refunds` | what a verifier keeps while it runs |
 //! | `file`, `schema`, `upgrade` | opening `login.db` |
 //! | `cluster`, `catalogue`, `marks` | opening PostgreSQL, and noticing that it has gone back |
@@ -34,6 +35,7 @@ mod schema;
 mod sealed;
 mod site;
 mod sweep;
+mod tables;
 mod upgrade;
 mod visits;
 
@@ -41,7 +43,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt::Write;
 use std::sync::Arc;
 
-use sql::{Access, End, Session, Unconfirmed, Value};
+use sql::{Access, End, Session, Sql, Unconfirmed, Value};
 
 pub use self::backup::{Restored, Trust};
 pub use self::catalogue::ConnectionLimit;
@@ -164,16 +166,16 @@ impl Store<'_> {
         });
     }
 
-    fn run(&self, sql: &str, values: Values<'_>) -> Result<()> {
+    fn run<'t>(&self, sql: impl Into<Sql<'t>>, values: Values<'_>) -> Result<()> {
         self.write(sql, to_columns(values))
     }
 
-    fn write(&self, sql: &str, values: Vec<Value>) -> Result<()> {
+    fn write<'t>(&self, sql: impl Into<Sql<'t>>, values: Vec<Value>) -> Result<()> {
         self.atomically(|| Ok(self.sql.run(sql, values)?))
     }
 
     /// Unless the statement changes a row, the transaction is refused as expired. That may show only at its end.
-    fn require(&self, sql: &str, values: Values<'_>) -> Result<()> {
+    fn require(&self, sql: Sql<'_>, values: Values<'_>) -> Result<()> {
         self.atomically(|| Ok(self.sql.require(sql, to_columns(values), TOO_LATE)?))
     }
 
@@ -182,9 +184,9 @@ impl Store<'_> {
         self.atomically(|| Ok(self.sql.count(sql, &to_columns(values))? > 0))
     }
 
-    fn rows<T>(
+    fn rows<'t, T>(
         &self,
-        sql: &str,
+        sql: impl Into<Sql<'t>>,
         values: Values<'_>,
         read: impl Fn(&[Value]) -> Result<T>,
     ) -> Result<Vec<T>> {
@@ -195,12 +197,16 @@ impl Store<'_> {
         Ok(all)
     }
 
-    fn column<T: FromColumn>(&self, sql: &str, values: Values<'_>) -> Result<Vec<T>> {
+    fn column<'t, T: FromColumn>(
+        &self,
+        sql: impl Into<Sql<'t>>,
+        values: Values<'_>,
+    ) -> Result<Vec<T>> {
         self.rows(sql, values, |row| column(row, 0))
     }
 
     /// The answer to a query that always has one.
-    fn value<T: FromColumn>(&self, sql: &str, values: Values<'_>) -> Result<T> {
+    fn value<'t, T: FromColumn>(&self, sql: impl Into<Sql<'t>>, values: Values<'_>) -> Result<T> {
         self.column(sql, values)?.pop().ok_or_else(no_meta)
     }
 }

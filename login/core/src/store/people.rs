@@ -1,9 +1,11 @@
 //! The queries about users, their devices, and the devices' news and permits.
 
 use base::Hex;
+use sql::Sql;
 use unicode_normalization::UnicodeNormalization;
 
 use super::columns::{ToColumn, column};
+use super::tables::{NEWS, PERMIT};
 use super::{AT_ONCE, Store, among};
 use crate::ids::{DeviceId, MasterId, UserId};
 use crate::names::{folded, mailbox};
@@ -262,7 +264,7 @@ impl Store<'_> {
 
     /// The devices that were enrolled since this one last asked.
     pub(crate) fn take_news(&self, device: DeviceId) -> Result<Vec<DeviceId>> {
-        let news = self.column("SELECT about FROM news WHERE device = ?1", &[&device])?;
+        let news = self.column(Sql::select("about", NEWS, "device = ?1"), &[&device])?;
         if !news.is_empty() {
             self.run("DELETE FROM news WHERE device = ?1", &[&device])?;
         }
@@ -270,7 +272,7 @@ impl Store<'_> {
     }
 
     pub(crate) fn permit(&self, device: DeviceId, day: u32) -> Result<Option<Hex<48>>> {
-        let sql = "SELECT permit FROM permit WHERE device = ?1 AND day = ?2";
+        let sql = Sql::select("permit", PERMIT, "device = ?1 AND day = ?2");
         Ok(self.column(sql, &[&device, &day])?.pop())
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use sql::Value;
+use sql::{Sql, Value};
 
 use super::columns::{ToColumn, Values, column};
 use super::row_key::RowKey;
@@ -12,10 +12,13 @@ use crate::{Error, Result};
 
 pub(super) struct Table {
     name: &'static str,
+    declared: sql::Table,
     /// The first is the primary key. `mac` follows the last.
     columns: &'static [&'static str],
     /// How many of them it had when it got its MACs.
     original: usize,
+    /// All columns and `mac`, with commas between them.
+    listed: &'static str,
     select: &'static str,
     /// Each column but the first, set to the value that an `INSERT` brought.
     replace: &'static str,
@@ -44,8 +47,10 @@ macro_rules! sealed {
         $(impl Sealed for $record {
             const TABLE: Table = Table {
                 name: $table,
+                declared: sql::Table::named($table),
                 columns: &[name!($key), $(name!($field)),+],
                 original: $original,
+                listed: concat!(name!($key), ", ", $(name!($field), ", ",)+ "mac"),
                 select: concat!("SELECT ", name!($key), ", ", $(name!($field), ", ",)+ "mac FROM ", $table),
                 replace: concat!($(name!($field), " = excluded.", name!($field), ", ",)+ "mac = excluded.mac"),
             };
@@ -124,8 +129,12 @@ impl Store<'_> {
         for wanted in wanted.chunks(AT_ONCE) {
             let wanted = Vec::from_iter(wanted.iter().map(ToColumn::to_column));
             let among = places(1, wanted.len());
-            let sql = format!("{} WHERE {name} IN ({among})", table.select);
-            self.sql.each(&sql, &wanted, |row| {
+            let sql = Sql::select(
+                table.listed,
+                table.declared,
+                format_args!("{name} IN ({among})"),
+            );
+            self.sql.each(sql, &wanted, |row| {
                 self.believe(table, &row)?;
                 if !wanted.contains(&row[at]) {
                     return Err(self.doubt(format!("an index of the table `{}`", table.name)));
@@ -164,41 +173,44 @@ impl Store<'_> {
             return Ok(());
         }
         let width = table.columns.len() + 1;
-        let sql = format!(
-            "INSERT INTO {} ({}, mac) VALUES {} ON CONFLICT ({}) DO UPDATE SET {}",
-            table.name,
-            table.columns.join(", "),
+        let rest = format!(
+            "({}) VALUES {} ON CONFLICT ({}) DO UPDATE SET {}",
+            table.listed,
             rows_of(width, values.len() / width),
             table.columns[0],
             table.replace
         );
-        self.write(&sql, values)
+        self.write(Sql::insert(table.declared, rest), values)
     }
 
     /// Replaces a row only if it is still `old`, and returns whether it did.
     pub(super) fn swap<R: Sealed>(&self, old: &R, new: &R) -> Result<bool> {
-        self.swap_by(Self::changes, old, new)
+        self.swap_by(
+            |store, sql, values| store.changes(sql.text(), values),
+            old,
+            new,
+        )
     }
 
     /// Gives `write` the statement for that. It has only the columns that differ, which spares their indexes.
     pub(super) fn swap_by<R: Sealed, T>(
         &self,
-        write: impl FnOnce(&Self, &str, Values<'_>) -> Result<T>,
+        write: impl FnOnce(&Self, Sql<'static>, Values<'_>) -> Result<T>,
         old: &R,
         new: &R,
     ) -> Result<T> {
         let (table, old, new) = (&R::TABLE, old.values(), new.values());
         let macs = [&old, &new].map(|values| table.mac(&self.key, values));
         let mut values: Vec<&dyn ToColumn> = vec![&old[0], &macs[0], &macs[1]];
-        let mut sql = format!("UPDATE {} SET mac = ?3", table.name);
+        let mut rest = "mac = ?3".to_owned();
         for (at, name) in table.columns.iter().enumerate() {
             if old[at] != new[at] {
                 values.push(&new[at]);
-                sql += &format!(", {name} = ?{}", values.len());
+                rest += &format!(", {name} = ?{}", values.len());
             }
         }
-        sql += &format!(" WHERE {} = ?1 AND mac = ?2", table.columns[0]);
-        write(self, &sql, &values)
+        rest += &format!(" WHERE {} = ?1 AND mac = ?2", table.columns[0]);
+        write(self, Sql::update(table.declared, rest), &values)
     }
 
     /// Checks every MAC, one row at a time.

@@ -1,6 +1,9 @@
 //! The queries about applications that must hear when a session ends. A row grants nothing, so it has no MAC.
 
+use sql::Sql;
+
 use super::columns::column;
+use super::tables::VISIT;
 use super::{Codes, Store};
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::Grant;
@@ -20,7 +23,7 @@ impl Store<'_> {
     /// Keeps at most `most` of the user's. The oldest ends, so that nobody escapes a logout by making many.
     pub(crate) fn save_visit(&self, grant: &Grant, expires: Seconds, most: u32) -> Result<()> {
         self.expect_lock(grant.user);
-        let sql = "INSERT INTO visit VALUES (?1, ?2, ?3, ?4, ?5, ?6, NULL, 0)
+        let rest = "VALUES (?1, ?2, ?3, ?4, ?5, ?6, NULL, 0)
                    ON CONFLICT (sid, client) DO UPDATE SET device = excluded.device, expires = excluded.expires";
         let Grant {
             sid,
@@ -31,12 +34,12 @@ impl Store<'_> {
             ..
         } = grant;
         self.run(
-            sql,
+            Sql::insert(VISIT, rest),
             &[sid, &authorization.client, user, device, began, &expires],
         )?;
-        let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND due IS NULL AND sid IN
+        let rest = "due = 0 WHERE user = ?1 AND due IS NULL AND sid IN
                    (SELECT sid FROM visit WHERE user = ?1 AND due IS NULL ORDER BY expires DESC LIMIT ?2 OFFSET ?2)";
-        self.run(sql, &[user, &most])
+        self.run(Sql::update(VISIT, rest), &[user, &most])
     }
 
     /// Ends the user's tokens, approvals, passwords and sessions at one application.
