@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use crate::Server;
 
-/// Stops the server when its standard input closes, so none outlives its test, however that ends.
+/// A script that stops the server when the script's standard input closes. So no server outlives its test, however the
+/// test ends.
 const SUPERVISOR: &str = r#""$1" -D data >>log 2>&1 </dev/null & read -r keep; kill -QUIT $! 2>/dev/null; wait; [ -n "$keep" ] || rm -rf "$PWD""#;
 
 /// Whether this run of the login's tests is the one on PostgreSQL.
@@ -51,7 +52,7 @@ pub fn made_once(name: &str, directories: &[&Path], make: impl FnOnce()) {
     fs::rename(new, template).unwrap();
 }
 
-/// It has the role `dta`, and listens on a Unix socket in its directory.
+/// A PostgreSQL cluster that has the role `dta`, and listens on a Unix socket in its directory.
 pub struct Cluster {
     directory: tempfile::TempDir,
     port: u16,
@@ -59,7 +60,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// One for all tests of this process that leave the server alone.
+    /// The cluster for all tests of this process that leave the server alone.
     pub fn shared() -> &'static Self {
         static SHARED: LazyLock<Cluster> = LazyLock::new(|| Cluster::running("fsync = off"));
         &SHARED
@@ -73,7 +74,7 @@ impl Cluster {
         cluster
     }
 
-    /// Not started yet. Over TCP it will want TLS and a password.
+    /// Makes a cluster without starting it. Over TCP, the cluster asks for TLS and a password.
     pub fn made(port: u16) -> Self {
         let cluster = Self::empty(port);
         made_once("postgres", &[&cluster.path("data")], || {
@@ -88,7 +89,7 @@ impl Cluster {
         cluster
     }
 
-    /// A copy that follows this one once it is started. Its name there is `standby`.
+    /// Makes a standby, which follows this cluster once it is started. The primary knows it by the name `standby`.
     pub fn standby(&self, port: u16) -> Self {
         let standby = Self::empty(port);
         let (host, port) = (self.directory.path().display(), self.port);
@@ -100,7 +101,7 @@ impl Cluster {
         standby
     }
 
-    /// Takes effect at the next start.
+    /// Adds lines to `postgresql.conf`. They take effect at the next start.
     pub fn configure(&self, settings: &str) {
         let path = self.path("data/postgresql.conf");
         let (host, port) = (self.directory.path().display(), self.port);
@@ -118,7 +119,7 @@ impl Cluster {
         own(&self.path(name), 0o600);
     }
 
-    /// Stops it first, as a crash would.
+    /// Starts the server. If the server is running, this first stops it as a crash would.
     pub fn start(&mut self, environment: &[(String, String)]) {
         self.stop();
         let mut command = self.command("/bin/sh");
@@ -136,7 +137,7 @@ impl Cluster {
             assert!(began.elapsed() < Duration::from_secs(60), "{log}");
             std::thread::sleep(Duration::from_millis(20));
         }
-        // A standby has it already, and so has a cluster that ran before.
+        // A standby has the role already, and so has a cluster that ran before.
         let _ = self.try_sql("postgres", "CREATE ROLE dta LOGIN");
     }
 
@@ -230,12 +231,13 @@ impl Drop for Cluster {
 pub struct Pooler {
     directory: tempfile::TempDir,
     supervisor: Child,
-    /// Whether it is recent enough for that.
+    /// Whether this PgBouncer is recent enough to carry prepared statements.
     pub carries_prepared_statements: bool,
 }
 
 impl Pooler {
-    /// Debian's, unless `DTA_TEST_PGBOUNCER` names another. It has so many `connections` to the server.
+    /// Starts Debian's PgBouncer, unless `DTA_TEST_PGBOUNCER` names another. The pooler has at most `connections`
+    /// connections to the server.
     pub fn before(cluster: &Cluster, database: &str, connections: usize) -> Self {
         let debians = concat!(
             env!("CARGO_MANIFEST_DIR"),
@@ -294,7 +296,7 @@ impl Drop for Pooler {
     }
 }
 
-/// The server refuses to run as root.
+/// The user and the group for the server if the tests run as root, because the server refuses to run as root.
 fn unprivileged_user() -> Option<(u32, u32)> {
     rustix::process::geteuid().is_root().then(|| {
         let user = base::User::try_from("nobody".to_owned()).unwrap();

@@ -1,7 +1,23 @@
 //! One text of SQL, and one kind of transaction, for SQLite and PostgreSQL.
 //!
-//! Statements are written as for SQLite, with `?1` for a parameter. Values are integers, text and bytes. Every call is
-//! synchronous. One that has to wait first frees its thread of a Tokio runtime, if it is on one.
+//! Callers write statements as for SQLite, with `?1` for a parameter. Values are integers, text and bytes. Every call
+//! is synchronous. On a Tokio runtime, a call that has to wait first hands its thread's other tasks to another thread.
+//!
+//! Each optimisation states its gain and its invariant where it is implemented. The figures are from
+//! `docs/performance.md`.
+//!
+//! | optimisation | where |
+//! |---|---|
+//! | pipelining | `postgres/mod.rs` |
+//! | prefetch | `postgres/prefetch.rs`, with the declarations of [`Sql`] |
+//! | group commit | `postgres/group_commit.rs`, `sqlite/writer.rs` |
+//! | prepared statements | `postgres/statement.rs`, `connect` in `sqlite/mod.rs` |
+//! | settings once for each connection, and generic plans | `postgres/connection.rs` |
+//! | reuse of connections | `postgres/pool.rs`, `sqlite/mod.rs` |
+//! | checkpoints in the background | `sqlite/checkpoint.rs` |
+//! | asynchronous commit | [`Session::commit_asynchronously`] |
+//! | a cached row | [`Session::cache_row`] |
+//! | a task that waits for the commit | [`Session::ahead_of_commit`] |
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -35,7 +51,7 @@ pub enum Error {
     /// The certificate of a PostgreSQL server was refused.
     #[error("{what}")]
     Certificate { what: String, remedy: String },
-    /// PostgreSQL cannot store it, so neither database is asked.
+    /// A text value contains NUL. PostgreSQL cannot store NUL, so this crate refuses it on both databases.
     #[error("text cannot contain the character NUL")]
     Nul,
     /// See [`Session::require`].
@@ -62,14 +78,14 @@ pub enum Database {
     Postgres(Postgres),
 }
 
-/// What a transaction does, and so what it must wait for.
+/// What a transaction does. This decides which other transactions it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It only reads, and sees one moment however long it takes. Nobody waits for it.
+    /// The transaction only reads, and sees the database as of one moment. No other transaction waits for it.
     Snapshot,
-    /// It writes beside others, and guards what it checks by [`Session::lock`].
+    /// The transaction writes beside others, and guards what it checks with [`Session::lock`].
     Shared,
-    /// It writes while nobody else does.
+    /// The transaction writes while no other does.
     Exclusive,
 }
 
@@ -91,7 +107,7 @@ enum Link<'d> {
     Postgres(Box<postgres::Session<'d>>),
 }
 
-/// A result that nobody can see until it is durable.
+/// A result that the caller can take only after its commit is durable.
 #[must_use]
 pub struct Unconfirmed<T> {
     value: T,
@@ -120,11 +136,12 @@ impl Database {
 }
 
 impl Session<'_> {
-    /// Returns `Ok` only once the commit is durable, and never repeats one. After an error of `work`, nothing has changed.
-    /// A nested call joins the outer transaction.
+    /// Runs `work` in a transaction. Returns `Ok` only once the commit is durable, unless `work` calls
+    /// [`Self::commit_asynchronously`] or runs within [`Self::ahead_of_commit`]. The session never repeats a commit. If
+    /// `work` returns an error, nothing has changed. A nested call joins the outer transaction.
     ///
     /// # Panics
-    /// If it needs more than the outer transaction gives.
+    /// If a nested call asks for a rollback, or for an access that the outer transaction does not give.
     pub fn transaction<T, E: From<Error>>(
         &self,
         access: Access,
@@ -144,8 +161,13 @@ impl Session<'_> {
         done
     }
 
-    /// Lets a task wait for the last commit of `work`, which costs less than a thread's wait. Within `work`, only the
-    /// session's next use waits for a commit, so nothing else there may rest on one. It needs a Tokio runtime.
+    /// Runs `work`, and lets a task wait for its last commit on SQLite. It needs a Tokio runtime.
+    ///
+    /// Gain: no thread is blocked while the group commit waits. There is no separate figure.
+    ///
+    /// Invariant: the result of `work` stays in [`Unconfirmed`] until the commit is durable, and the session's next use
+    /// waits for the commit too. Within `work`, a transaction returns before its commit, so `work` must do nothing
+    /// outside the database that rests on the commit.
     pub fn ahead_of_commit<T>(&self, work: impl FnOnce() -> T) -> Unconfirmed<T> {
         let (value, commit) = match &self.link {
             Link::Sqlite(session) => session.ahead_of_commit(work),
@@ -154,13 +176,13 @@ impl Session<'_> {
         Unconfirmed { value, commit }
     }
 
-    /// That of the open transaction.
+    /// The access of the open transaction, or `None` outside a transaction.
     pub fn access(&self) -> Option<Access> {
         self.access.get()
     }
 
-    /// Until this transaction ends, no other gets past the lock of this name. Later queries see what its last holder
-    /// committed. SQLite has one writer, so there is nothing to do.
+    /// Takes the lock `name` until the open transaction ends. Later queries see what the lock's last holder committed.
+    /// SQLite has only one writer, so it needs no lock.
     pub fn lock(&self, name: &str) -> Result<()> {
         match (&self.link, self.access.get()) {
             (Link::Postgres(session), Some(Access::Shared)) => session.lock(name),
@@ -168,8 +190,8 @@ impl Session<'_> {
         }
     }
 
-    /// A statement of the open transaction. PostgreSQL gets it with the next query or the commit, and its error comes
-    /// from there.
+    /// Runs a statement in the open transaction. On PostgreSQL, the session queues the statement until the next query
+    /// or the commit, and that call returns the statement's error.
     pub fn run<'t>(&self, sql: impl Into<Sql<'t>>, values: Vec<Value>) -> Result<()> {
         let sql: Sql<'t> = sql.into();
         debug_assert!(self.access.get().is_some(), "{sql:?}");
@@ -201,7 +223,12 @@ impl Session<'_> {
         }
     }
 
-    /// Lets PostgreSQL answer the open transaction's commit before it is durable. A crash of the server may then lose it.
+    /// Lets PostgreSQL confirm the open transaction's commit before the commit is durable (`synchronous_commit = off`).
+    ///
+    /// Gain: of the four transactions of a code flow, only three wait for the disk.
+    ///
+    /// Invariant: a crash of the server can lose this commit, but only if no durable commit has followed it. So the
+    /// transaction must grant nothing until a later, durable transaction uses what it wrote.
     pub fn commit_asynchronously(&self) {
         if let Link::Postgres(session) = &self.link {
             session.commit_asynchronously();
@@ -223,14 +250,20 @@ impl Session<'_> {
         }
     }
 
-    /// Leaves an answer of the server with this connection, so that its next users need not ask again.
+    /// Caches one row with this connection, so that its next sessions need not ask the server again before `until`.
+    ///
+    /// Gain: each such session saves a round trip. There is no separate figure.
+    ///
+    /// Invariant: only this connection returns the row, only before `until`, and never behind a pooler. No write drops
+    /// the row, so the caller must tolerate a row of that age, or check it again in its transaction.
     pub fn cache_row(&self, row: Vec<Value>, until: Instant) {
         if let Link::Postgres(session) = &self.link {
             session.cache_row(row, until);
         }
     }
 
-    /// What [`Self::cache_row`] has left, while it holds. Only a busy pool of direct connections to PostgreSQL has notes.
+    /// The row from [`Self::cache_row`], unless it has expired. Only a direct connection to PostgreSQL returns one, and
+    /// only while its pool is busy.
     pub fn cached_row(&self) -> Option<Vec<Value>> {
         match &self.link {
             Link::Sqlite(_) => None,
@@ -238,7 +271,7 @@ impl Session<'_> {
         }
     }
 
-    /// As [`Self::run`], but it waits to learn how many rows have changed.
+    /// Runs a statement in the open transaction at once, and returns how many rows it changed.
     pub fn count(&self, sql: &str, values: &[Value]) -> Result<u64> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(values)?;
@@ -248,7 +281,8 @@ impl Session<'_> {
         }
     }
 
-    /// Statements without parameters, in the words of this session's database.
+    /// Runs statements without parameters. They are not translated, so write them in the dialect of this session's
+    /// database.
     pub fn script(&self, sql: &str) -> Result<()> {
         match &self.link {
             Link::Sqlite(session) => session.script(sql),
@@ -256,8 +290,8 @@ impl Session<'_> {
         }
     }
 
-    /// Hands out the rows as they arrive, so they need not fit into memory. On PostgreSQL, `take` must not use this
-    /// session.
+    /// Runs a query and hands its rows to `take` as they arrive, so they need not fit into memory. On PostgreSQL,
+    /// `take` must not use this session.
     pub fn each<'t, E: From<Error>>(
         &self,
         sql: impl Into<Sql<'t>>,
@@ -272,7 +306,7 @@ impl Session<'_> {
         }
     }
 
-    /// The end of a `SELECT` that locks its rows, and leaves out those that another transaction has.
+    /// The clause that makes a `SELECT` lock its rows, and skip the rows that another transaction has locked.
     pub fn skip_locked(&self) -> &'static str {
         match self.link {
             Link::Sqlite(_) => "",

@@ -3,6 +3,8 @@
 //! The declarations decide which prefetched answers a write drops. A constructor of [`Sql`] writes both the verb and the
 //! table into the text, so the text cannot name another target than the declaration does. Plain text declares nothing,
 //! and counts as a write to every table.
+//!
+//! A statement that calls a stored function which reads or writes tables must be plain text.
 
 use std::borrow::Cow;
 use std::fmt::Display;

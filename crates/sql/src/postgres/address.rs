@@ -30,7 +30,7 @@ pub struct Server {
 }
 
 impl FromStr for Address {
-    /// It never repeats the text, which may have a password.
+    /// The error never repeats the URL, which may contain a password.
     type Err = &'static str;
 
     fn from_str(url: &str) -> Result<Self, Self::Err> {
@@ -40,7 +40,7 @@ impl FromStr for Address {
         for parameter in query.split('&').filter(|one| !one.is_empty()) {
             match parameter.split_once('=').ok_or(EXPECTED)? {
                 ("host" | "port" | "user" | "password", _) => kept.push(parameter),
-                // These ask for no more than is always done.
+                // These parameters ask only for what we always do.
                 ("sslmode", "require" | "verify-ca" | "verify-full")
                 | ("target_session_attrs", "read-write" | "primary") => {}
                 ("sslmode", _) => {

@@ -1,4 +1,9 @@
-//! One connection. Whoever uses it also drives its socket, so no answer has to pass from thread to thread.
+//! One connection to PostgreSQL. The thread that uses the connection also drives its socket.
+//!
+//! Gain: no answer has to pass from one thread to another. There is no separate figure.
+//!
+//! Invariant: the socket is read only while its session waits or probes. A queued statement thus gets no answer before
+//! the session waits, and the pool must probe an idle connection with [`Connection::is_closed`].
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
@@ -17,16 +22,22 @@ use super::statement::Prepared;
 use super::{RUNTIME, Server};
 use crate::Value;
 
-/// For each host. The driver's own limit covers only TCP, and a frozen server still accepts.
+/// How long connecting to one host may take. The driver's own limit covers only TCP, and a frozen server still accepts
+/// TCP connections.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 
 /// A query after a lock must see what the lock's last holder has committed, whatever the server's default is.
 const ISOLATION: &str = "ISOLATION LEVEL READ COMMITTED";
 
-/// A frozen process keeps its locks for 10 seconds.
+/// The settings of every transaction that writes. With them, a frozen verifier keeps its locks for only 10 seconds.
 ///
-/// A statement is planned once, perhaps while its table is empty. So the planner must take an index wherever there is
-/// one. Where there is none, the price that it then assumes would start the compiler.
+/// The server plans a prepared statement once, perhaps while its table is empty. So the planner must take an index
+/// wherever there is one. Where there is none, the planner assumes a cost so high that it would start the JIT compiler.
+///
+/// Gain: a direct connection sends the settings once, not in each transaction. There is no separate figure.
+///
+/// Invariant: every transaction that writes begins with these settings on every route, and none of them stays behind on
+/// a pooler's connection. The planner's settings change no result.
 const SETTINGS: [&str; 7] = [
     "synchronous_commit = on",
     "lock_timeout = '15s'",
@@ -40,21 +51,21 @@ const SETTINGS: [&str; 7] = [
 /// What stands between a connection and the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// Nothing, so settings and prepared statements last.
+    /// No pooler, so settings and prepared statements last as long as the connection.
     Direct,
     /// A pooler that prepares our statements on whichever connection it lends us: PgBouncer 1.21 or later, with
     /// `max_prepared_statements`.
     PreparingPooler,
-    /// Any other pooler. Nothing outlasts a transaction.
+    /// Any other pooler. No setting and no prepared statement outlasts a transaction.
     PlainPooler,
 }
 
 pub(super) struct Connection {
-    /// It goes first, so that the driver says goodbye and closes no statement one by one.
+    /// This field is dropped first, so that the driver ends the connection without closing each prepared statement.
     pub(super) client: Client,
     pub(super) route: Route,
     pub(super) prepared: Prepared,
-    /// What its last user has left for the next, and until when that holds.
+    /// The row from [`crate::Session::cache_row`], and when it expires.
     pub(super) cached_row: RefCell<Option<(Vec<Value>, Instant)>>,
     /// The server's last warning.
     pub(super) warning: Arc<Mutex<Option<String>>>,
@@ -62,9 +73,9 @@ pub(super) struct Connection {
 }
 
 pub(super) struct Driver {
-    /// `None` only while it is dropped.
+    /// `None` only while the driver is being dropped.
     running: Option<(Runtime, JoinHandle<()>)>,
-    /// The server may never answer again.
+    /// The server may never answer again, so `drop` does not wait for it.
     pub(super) is_lost: bool,
 }
 
@@ -75,7 +86,7 @@ pub(super) enum OpenError {
 }
 
 impl Connection {
-    /// It blocks.
+    /// Connects to `host` and finds the route. This blocks the thread.
     pub(super) fn open(server: &Server, host: &Config) -> Result<Self, OpenError> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let (runtime, warning) = (runtime.map_err(OpenError::System)?, Arc::default());
@@ -125,13 +136,13 @@ impl Connection {
         }
     }
 
-    /// `None` if it takes longer.
+    /// Drives the socket until `work` is done. Returns `None` if `work` takes longer than `limit`.
     pub(super) fn wait<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
         let work = async { timeout(limit, work).await.ok() };
         block_in_place(|| self.driver.runtime().block_on(work))
     }
 
-    /// Whether the server has closed it while it was idle. It waits for nothing.
+    /// Whether the server has closed the connection while it was idle. This makes no round trip.
     pub(super) fn is_closed(&self) -> bool {
         // The first turn looks at the socket, and the second reads what has come.
         self.driver.runtime().block_on(async {
@@ -141,7 +152,7 @@ impl Connection {
         self.client.is_closed()
     }
 
-    /// How a transaction that writes begins.
+    /// The SQL that begins a transaction that writes. Behind a pooler, it repeats the settings.
     pub(super) fn begin_statement(&self) -> String {
         match self.route {
             Route::Direct => "BEGIN".to_owned(),
@@ -159,8 +170,8 @@ impl Route {
         if !client.query_typed(sql, &[name]).await?.is_empty() {
             return Ok(Self::Direct);
         }
-        // One that carries prepared statements gives them names of its own. In a transaction, any pooler stays with one
-        // connection, so this statement is closed where it was prepared.
+        // A pooler that carries prepared statements gives them names of its own. During a transaction, every pooler
+        // stays with one server connection, so this statement is closed where it was prepared.
         let sql = "SELECT FROM pg_catalog.pg_prepared_statements
                    WHERE statement OPERATOR(pg_catalog.=) pg_catalog.current_query() AND pg_catalog.starts_with(name, 'PGBOUNCER_')";
         client.batch_execute("BEGIN").await?;
@@ -186,8 +197,8 @@ impl Driver {
 }
 
 impl Drop for Driver {
-    /// Closes the socket. It never asks the server to cancel, because a commit whose wait for the standby is cancelled
-    /// still takes effect.
+    /// Closes the socket. The driver never asks the server to cancel, because a commit whose wait for the standby is
+    /// cancelled still takes effect.
     fn drop(&mut self) {
         let Some((runtime, task)) = self.running.take() else {
             return;
@@ -195,7 +206,7 @@ impl Drop for Driver {
         if self.is_lost {
             return runtime.shutdown_background();
         }
-        // After a goodbye, the server logs no error.
+        // If the driver gets to send `Terminate`, the server logs no error.
         RUNTIME.spawn_blocking(move || {
             drop(runtime.block_on(async { timeout(CONNECT_WITHIN, task).await }));
         });

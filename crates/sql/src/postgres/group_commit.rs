@@ -1,5 +1,11 @@
-//! Under load, commits go to the server together, so that they share its syncs. The server could wait for that itself, but
-//! only a superuser may ask it to.
+//! Group commit: under load, sessions send their commits together, so that the commits share the server's syncs. The
+//! server could delay commits itself (`commit_delay`), but only a superuser may set that.
+//!
+//! Gain: a code flow has three durable commits, and needs 2.2 syncs under load. Release 0.3.0 needed 3.5
+//! (`docs/performance.md`).
+//!
+//! Invariant: this module only delays a commit, by at most `LONGEST_WAIT`. Each session still sends its own `COMMIT`,
+//! and waits for the server's answer to it.
 
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
@@ -12,13 +18,13 @@ const LONGEST_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(super) struct GroupCommit {
-    /// How many companies have left, and how many commits wait for the next.
+    /// How many groups have been released, and how many commits wait in the next group.
     count: Mutex<(u64, usize)>,
     released: Condvar,
 }
 
 impl GroupCommit {
-    /// Returns when the caller's commit is to be sent.
+    /// Returns when the caller should send its commit. `sessions` is the number of sessions in use.
     pub(super) fn wait_for_group(&self, sessions: usize) {
         let mut count = lock(&self.count);
         let own = count.0;

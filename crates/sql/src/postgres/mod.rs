@@ -1,7 +1,14 @@
 //! PostgreSQL, at READ COMMITTED and with advisory locks.
 //!
-//! A round trip costs more than most statements. So a session holds back all that it need not hear about, and sends it
-//! with the next query or with the commit.
+//! Pipelining: a round trip costs more than most statements. So a session queues each statement whose answer it does
+//! not need yet, and sends the queue with the next query or with the commit.
+//!
+//! Gain: with prefetch, a transaction of a login takes two round trips. The optimisations of this folder were measured
+//! only together, and with the other changes since release 0.3.0. Code flows rose from 106 to 181 a second, and the
+//! server's work for one fell from 7.0 to 2.6 P, the unit of `docs/performance.md`.
+//!
+//! Invariant: the server gets the statements in the order of the calls. After any statement fails, the transaction
+//! cannot commit, even if the caller overlooks the error.
 
 mod address;
 mod connection;
@@ -36,23 +43,25 @@ use self::statement::{Statement, owned};
 use crate::text::Effect;
 use crate::{Access, End, Error, Result, Sql, Value};
 
-/// For a connection, and for each answer. Longer than a lock may take, so that the server's own message comes first.
+/// How long a session waits for a connection, and for each answer. It is longer than `lock_timeout`, so that the
+/// server's own message comes first.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// The same in a snapshot or an exclusive transaction, which may scan large tables.
+/// How long a snapshot or an exclusive transaction waits for each answer. Both may scan large tables.
 const SCAN_WITHIN: Duration = Duration::from_secs(120);
 const NO_ANSWER: &str = "no answer in time";
 /// How many statements may wait to be sent together.
 const MOST_QUEUED: usize = 256;
-/// It may scan, so it is planned as the server would by itself.
+/// Begins a snapshot. A snapshot may scan, so it gets the server's default settings for the planner.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL idle_in_transaction_session_timeout = '10min';
     SET LOCAL lock_timeout TO DEFAULT; SET LOCAL plan_cache_mode TO DEFAULT; SET LOCAL enable_seqscan TO DEFAULT";
-/// Every writer takes this lock. A pair of keys never meets the single keys of named locks.
+/// Every transaction that writes takes this advisory lock, either exclusively or shared. The lock has a pair of keys,
+/// so it cannot collide with a named lock, which has a single key.
 const LOCK_EXCLUSIVE: &str = "SELECT pg_advisory_xact_lock(1146372428, 0)";
 const LOCK_SHARED: &str = "SELECT pg_advisory_xact_lock_shared(1146372428, 0)";
 const LOCK_SHARED_AND_NAME: &str =
     "SELECT pg_advisory_xact_lock_shared(1146372428, 0), pg_advisory_xact_lock(?1)";
 
-/// Keeps the pools' time, so that callers need no runtime of their own.
+/// Runs the pools' timers, so that callers need no runtime of their own.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -68,7 +77,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// It connects when it is first used.
+    /// Makes a pool, which connects when a session first needs it.
     pub fn new(server: Server) -> Self {
         Self {
             pool: Pool::new(server),
@@ -76,7 +85,7 @@ impl Postgres {
         }
     }
 
-    /// Further connections are made with this password and these roots.
+    /// Makes all further connections with the password and the root certificates of `server`.
     pub fn follow(&self, server: Server) {
         self.pool.follow(server);
     }
@@ -85,7 +94,9 @@ impl Postgres {
         let connection = block_in_place(|| {
             loop {
                 let connection = RUNTIME.block_on(self.pool.get(ANSWER_WITHIN))?;
-                // A note shows that the server has just answered on this connection, so it is not probed.
+                // A cached row shows that the server has just answered on this connection, so we save the probe (no
+                // separate figure). If the server has closed the connection since, the session fails with an error and
+                // commits nothing.
                 if self.cached_row_of(&connection).is_some() || !connection.is_closed() {
                     return Ok::<_, Error>(connection);
                 }
@@ -114,7 +125,7 @@ impl Postgres {
 
 pub(crate) struct Session<'d> {
     database: &'d Postgres,
-    /// `None` only while it is dropped.
+    /// `None` only while the session is being dropped.
     connection: Option<Object<Connector>>,
     transaction: RefCell<Option<Transaction>>,
     queued: RefCell<Vec<Queued>>,
@@ -126,22 +137,23 @@ pub(crate) struct Session<'d> {
 
 struct Transaction {
     access: Access,
-    /// Whether the server has heard of it.
+    /// Whether the session has sent `BEGIN`.
     is_begun: bool,
-    /// A named lock that goes with the beginning.
+    /// The key of the first named lock. The session takes it in one statement with the writers' lock.
     first_lock: Option<Value>,
     is_asynchronous: bool,
-    /// After an error, all else fails with it. A caller who overlooks one thus commits nothing.
+    /// The transaction's error. Every later round trip fails with it, so a caller who overlooks an error commits
+    /// nothing.
     failure: Option<Error>,
 }
 
 enum Queued {
     Script(String),
-    /// With what its caller has required, if anything.
+    /// A statement, its values, and the message for [`Error::Unmet`] if it must change or find a row.
     Statement(Statement, Vec<Value>, Option<&'static str>),
 }
 
-/// An error of the driver, with the requirement of its statement.
+/// An error of the driver, with the message for [`Error::Unmet`] if its statement had one.
 type Fault = (tokio_postgres::Error, Option<&'static str>);
 
 impl Session<'_> {
@@ -182,7 +194,8 @@ impl Session<'_> {
         Ok(done)
     }
 
-    /// The server reports success, with only a warning, if somebody cancels its wait for the standby.
+    /// Commits, and treats a warning as a failure. If somebody cancels the server's wait for the standby, the server
+    /// reports success with only a warning.
     fn commit(&self, access: Access) -> Result<()> {
         if self.in_transaction(|open| open.is_asynchronous) == Some(true) {
             let setting = Queued::Script("SET LOCAL synchronous_commit = off".to_owned());
@@ -233,8 +246,9 @@ impl Session<'_> {
         self.round_trip(self.time_limit(), async { Ok(()) })
     }
 
-    /// The server itself must fail, since the commit may be on its way too. SQL has no statement for that, but a cast will
-    /// do, and its message tells the reader of the server's log what has happened.
+    /// Queues a statement that must change or find a row. The server itself must fail the transaction otherwise,
+    /// because `COMMIT` may be in the same pipeline. SQL has no statement that raises an error, so we cast a text to an
+    /// integer. That text tells the reader of the server's log what has happened.
     pub(crate) fn require(
         &self,
         sql: &Sql<'_>,
@@ -272,7 +286,7 @@ impl Session<'_> {
         self.prefetch.borrow_mut().is_recording = before;
     }
 
-    /// Behind a pooler, the next query may reach another server.
+    /// Caches nothing behind a pooler, where the next query may reach another server.
     pub(crate) fn cache_row(&self, row: Vec<Value>, until: Instant) {
         if self.connection().route == Route::Direct {
             self.connection().cached_row.replace(Some((row, until)));
@@ -315,7 +329,7 @@ impl Session<'_> {
         self.connection().route
     }
 
-    /// Asks the prefetched queries too.
+    /// Sends a query, and the recorded queries of the prefetch just before it.
     fn query(&self, sql: &Sql<'_>, values: &[Value]) -> Result<RowStream> {
         let wanted = self.prefetch.borrow_mut().take_along_with(sql, values);
         for query in &wanted {
@@ -338,7 +352,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// It is prepared only where the planner has our settings.
+    /// Prepares the statement only where the planner has our settings. Elsewhere the statement goes as text.
     fn statement(&self, sql: &str, values: &[Value]) -> Result<Statement> {
         let connection = self.connection();
         let prepared = match (connection.route, self.in_transaction(|open| open.access)) {
@@ -358,7 +372,7 @@ impl Session<'_> {
         Ok(Statement::new(sql, values, prepared))
     }
 
-    /// What waits to be sent, after the transaction's beginning if that is still owed.
+    /// Takes the queue. If the transaction has not begun on the server yet, `BEGIN` and the writers' lock come first.
     fn outgoing(&self) -> Result<Vec<Queued>> {
         let unsent = self.in_transaction(|open| {
             (!open.is_begun).then(|| (open.access, open.first_lock.clone()))
@@ -393,7 +407,7 @@ impl Session<'_> {
         self.pipeline(time_limit, last).map(|(_, answer)| answer)
     }
 
-    /// Sends the waiting statements and `last`, and only then reads their answers.
+    /// Sends the queued statements and `last`, and only then reads their answers.
     fn pipeline<T>(
         &self,
         time_limit: Duration,
@@ -405,7 +419,8 @@ impl Session<'_> {
         let answers = async {
             let mut sent = Vec::new();
             for statement in &queued {
-                // The first poll sends it, so this keeps their order. No answer can have come by then.
+                // The first poll sends a statement, so polling each once keeps their order. No answer can have come
+                // yet.
                 let mut answer = Box::pin(statement.send(self.client()));
                 (&mut answer).now_or_never().transpose()?;
                 sent.push(answer);
@@ -432,8 +447,10 @@ impl Session<'_> {
         failure.flatten().map_or(Ok(()), Err)
     }
 
-    /// If this server is gone or no longer the primary, the idle connections lead there too. And if it has lost our
-    /// statements, they go by the same route.
+    /// Turns a fault or a timeout (`None`) into an error, and records the error in the open transaction.
+    ///
+    /// If the server is gone, is no longer the primary, or has lost our prepared statements, the pool's idle
+    /// connections have the same fault. So this closes them too.
     fn check_answer<T>(&self, answer: Option<Result<T, Fault>>) -> Result<T> {
         let (error, is_lost) = match answer {
             Some(Ok(answer)) => return Ok(answer),

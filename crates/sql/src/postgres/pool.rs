@@ -1,7 +1,11 @@
 //! Finds the primary, and keeps connections to it.
 //!
-//! The server may allow fewer connections than all pools together may open. Callers then wait in line for those that are
-//! open, and each pool closes what it does not use, so that the others get theirs.
+//! The server may allow fewer connections than all pools together may open. Callers then queue for the connections that
+//! are open. Each pool closes the connections that it does not use, so that the other pools can open theirs.
+//!
+//! Gain: a session finds an open connection with its prepared statements. There is no separate figure.
+//!
+//! Invariant: a connection returns to the pool only if it has no open transaction and is not lost.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -26,7 +30,7 @@ const IDLE_FOR: Duration = Duration::from_secs(5);
 
 pub(super) struct Pool {
     connections: managed::Pool<Connector>,
-    /// Those who have found the server full, in their order.
+    /// The callers who have found the server full wait for this lock, in their order.
     queue: tokio::sync::Mutex<()>,
     freed: Notify,
     closer: JoinHandle<()>,
@@ -34,12 +38,12 @@ pub(super) struct Pool {
 
 pub(super) struct Connector {
     server: Mutex<Server>,
-    /// The host that was the primary last. It is asked first, so a dead one costs its wait only once.
+    /// The index of the last known primary. The connector asks that host first, so it waits for a dead host only once.
     primary: Mutex<Option<usize>>,
 }
 
 pub(super) enum ConnectError {
-    /// With the server's words for its limit.
+    /// The server allows no more connections. The text is the server's message.
     Full(String),
     Failed(Error),
 }
@@ -51,7 +55,7 @@ impl Pool {
             server: Mutex::new(server),
             primary: Mutex::default(),
         };
-        // The last one in is used first, so that the spare ones stay idle.
+        // The connection that came back last is used first, so that the spare connections stay idle.
         let builder = managed::Pool::builder(connector).queue_mode(QueueMode::Lifo);
         let connections = builder.max_size(size).build();
         let connections = connections.expect("only a timeout needs more");
@@ -102,7 +106,7 @@ impl Pool {
         self.freed.notify_waiters();
     }
 
-    /// How many have a connection, or wait for one.
+    /// How many callers have a connection, or wait for one.
     pub(super) fn users(&self) -> usize {
         let status = self.connections.status();
         status.size - status.available + status.waiting
@@ -120,7 +124,8 @@ impl Drop for Pool {
     }
 }
 
-/// It leaves one open, so a verifier that has run never finds the server full of the others.
+/// Closes idle connections, but leaves one open. A running verifier thus keeps a connection when other verifiers fill
+/// the server.
 async fn close_spares(connections: managed::Pool<Connector>) {
     loop {
         sleep(IDLE_FOR).await;
@@ -173,13 +178,13 @@ impl Manager for Connector {
         })
     }
 
-    /// Only its user can ask [`Connection::is_closed`].
+    /// Checks nothing: [`Connection::is_closed`] blocks, so the session calls it on its own thread.
     async fn recycle(&self, _: &mut Connection, _: &Metrics) -> RecycleResult<ConnectError> {
         Ok(())
     }
 }
 
-/// Without the server's details, which can quote a row.
+/// The message of `error`, without the server's details, which can quote a row.
 pub(super) fn explain(error: &tokio_postgres::Error) -> String {
     error
         .as_db_error()

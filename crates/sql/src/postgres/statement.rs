@@ -1,4 +1,10 @@
-//! Statements in PostgreSQL's words and types. A connection prepares each once, where its route allows that.
+//! Translates statements and values for PostgreSQL, and caches prepared statements. A connection prepares each
+//! statement once, if its route allows that.
+//!
+//! Gain: the server parses and plans a statement once for each connection. `postgres/mod.rs` has the joint figure.
+//!
+//! Invariant: the cache holds plans and never rows. A prepared statement runs only for the same text, and only if the
+//! values have the types for which it was prepared.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -9,10 +15,11 @@ use tokio_postgres::{Client, Error, Row, RowStream};
 
 use crate::Value;
 
-/// For each connection. Lists of different lengths make different statements, so there is no fixed number.
+/// How many prepared statements a connection keeps. Lists of different lengths make different statements, so the cache
+/// needs a limit.
 const MOST_PREPARED: usize = 256;
 
-/// By their text as for SQLite.
+/// A connection's prepared statements, by their text before translation.
 #[derive(Default)]
 pub(super) struct Prepared(RefCell<HashMap<String, tokio_postgres::Statement>>);
 
@@ -26,7 +33,7 @@ impl Prepared {
         self.0.borrow().get(sql).cloned()
     }
 
-    /// The parameters get the types of these values.
+    /// Prepares `sql` with the types of `values`, and caches it. A full cache is emptied first.
     pub(super) async fn add(
         &self,
         client: &Client,
@@ -45,7 +52,7 @@ impl Prepared {
 }
 
 impl Statement {
-    /// `prepared`, unless it was prepared for other types.
+    /// Uses `prepared` if its types fit `values`, and the translated text otherwise.
     pub(super) fn new(
         sql: &str,
         values: &[Value],
@@ -61,7 +68,7 @@ impl Statement {
         }
     }
 
-    /// Its first poll sends it.
+    /// The first poll of this future sends the statement.
     pub(super) async fn send(&self, client: &Client, values: &[Value]) -> Result<RowStream, Error> {
         match self {
             Self::Prepared(statement) => {
@@ -79,7 +86,7 @@ impl Statement {
 
 fn type_of(value: &Value) -> Type {
     match value {
-        // The server finds its type from the statement.
+        // The server infers the type of a NULL from the statement.
         Value::Null => Type::UNKNOWN,
         Value::Integer(_) => Type::INT8,
         Value::Text(_) => Type::TEXT,
@@ -98,7 +105,8 @@ fn as_sql<'v>(value: &'v Value, wanted: &Type) -> &'v (dyn ToSql + Sync) {
     }
 }
 
-/// Turns `?1` into `$1`, and quotes the word `user`. Unquoted, it would be the role's name, without any error.
+/// Turns `?1` into `$1`, and quotes the word `user`. PostgreSQL would read an unquoted `user` as the role's name,
+/// without any error.
 pub(crate) fn translated(sql: &str) -> String {
     let (mut out, mut is_text) = (String::with_capacity(sql.len() + 16), false);
     let is_in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';

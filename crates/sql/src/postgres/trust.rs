@@ -28,7 +28,7 @@ pub(super) struct Flaw {
 
 #[derive(Debug)]
 struct Trust {
-    /// What is in `ca_file`.
+    /// The certificates in `ca_file`.
     named: Vec<CertificateDer<'static>>,
     chains: Arc<WebPkiServerVerifier>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -84,7 +84,7 @@ impl ServerCertVerifier for Trust {
         Err(CertificateError::Other(OtherError(Arc::new(flaw))).into())
     }
 
-    /// By the bare key, because rustls reads no certificate of version 1.
+    /// Checks the signature with the bare public key, because rustls reads no certificate of version 1.
     fn verify_tls13_signature(
         &self,
         message: &[u8],
@@ -110,7 +110,7 @@ impl ServerCertVerifier for Trust {
 }
 
 impl Flaw {
-    /// The one that has ended a handshake.
+    /// The flaw that ended a handshake with `error`, if a flaw did.
     pub(super) fn behind(error: &tokio_postgres::Error) -> Option<&Self> {
         let io: &std::io::Error = error.source()?.downcast_ref()?;
         match io.get_ref()?.downcast_ref()? {
@@ -127,7 +127,8 @@ fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Certif
     Ok(read.map_err(|_| CertificateError::BadEncoding)?.1)
 }
 
-/// What `psql` refuses too, whoever has signed it: another time, or another host.
+/// Finds the flaws that `psql` refuses too, whoever signed the certificate: it is for another time, or for another
+/// host.
 fn unfit(certificate: &X509Certificate<'_>, host: &str, now: UnixTime) -> Option<Flaw> {
     let (from, to) = (
         certificate.validity().not_before,
@@ -194,7 +195,7 @@ fn unchained(certificate: &X509Certificate<'_>, host: &str, refusal: &rustls::Er
     }
 }
 
-/// Keeps the key, the subject and the alternative names.
+/// The command that issues the certificate again. It keeps the key, the subject and the alternative names.
 fn renewal(certificate: &X509Certificate<'_>, host: &str) -> String {
     let (signer, places) = match is_self_signed(certificate) {
         true => ("-signkey server.key", "`ssl_cert_file` and `ca_file`"),
@@ -204,7 +205,7 @@ fn renewal(certificate: &X509Certificate<'_>, host: &str) -> String {
         ),
     };
     let mut names = alternative_names(certificate);
-    // They come from a stranger, and go into a shell.
+    // The names come from a stranger's certificate, and go into a shell command.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:*".contains(c);
     names.retain(|name| name != host && name.chars().all(is_plain));
     names.push(host.to_owned());

@@ -1,7 +1,11 @@
-//! Keeps the write-ahead log short. SQLite would do that inside some commit, and everybody would wait for it.
+//! Checkpoints in the background, which keep the write-ahead log short. A thread copies the log into the main file
+//! while the writer goes on. The thread stops the writer only for the last few pages, so that the log can begin again.
 //!
-//! So a thread copies the log into the main file beside the writer. Only for the last few pages does it stop the writer,
-//! which lets the log begin again.
+//! Gain: SQLite would make the checkpoint inside some commit, and every session would wait for all of it. There is no
+//! separate figure.
+//!
+//! Invariant: a commit is durable in the log, so a checkpoint that fails or is skipped loses nothing. The observer
+//! hears of a checkpoint only if the main file has the whole log, and while the writer is stopped.
 
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
@@ -51,7 +55,7 @@ impl Checkpointer {
             .name("checkpointer".to_owned())
             .spawn(move || {
                 for () in calls {
-                    // Nothing is lost if it fails, and `empty_log` reports a lasting cause.
+                    // Nothing is lost if a checkpoint fails, and `empty_log` reports a lasting cause.
                     let _ = own.checkpoint("RESTART");
                 }
             })

@@ -1,4 +1,7 @@
 //! SQLite: any number of readers, and one writer whose transactions share their commits.
+//!
+//! Sessions reuse the readers' connections. Gain: a session need not open the file or compile its queries. There is no
+//! separate figure. Invariant: an idle reader has no open transaction, so its next query sees every commit.
 
 mod checkpoint;
 mod writer;
@@ -19,7 +22,7 @@ pub(crate) use self::writer::Outcome;
 use self::writer::{Waiter, WriteConnection, Writer};
 use crate::{Access, End, Error, Result, Value};
 
-/// A replicator holds the write lock for moments.
+/// How long a connection waits for SQLite's write lock. A replicator holds that lock for moments.
 const WAIT_FOR_LOCK: Duration = Duration::from_secs(5);
 
 pub struct Sqlite {
@@ -29,12 +32,12 @@ pub struct Sqlite {
     writer: Arc<Writer>,
 }
 
-/// Remembers, outside the database, how far it has come.
+/// Records outside the database how many commits the database has, so that an older copy can be noticed.
 pub trait CommitObserver: Send + Sync {
     /// A statement that counts a commit, and returns its number.
     fn counting_statement(&self) -> &'static str;
     fn committed(&self, number: i64) -> std::io::Result<()>;
-    /// The main file has every commit up to the last, without the log.
+    /// Called when the main file has every commit, even without the log.
     fn checkpointed(&self) -> std::io::Result<()>;
     /// Whether the main file is still the one that the log belongs to.
     fn is_in_place(&self) -> bool;
@@ -62,14 +65,14 @@ impl Sqlite {
         self.empty_log()
     }
 
-    /// Statements that allow neither a transaction nor another connection, such as `VACUUM`.
+    /// Runs statements that allow neither a transaction nor another connection, such as `VACUUM`.
     pub fn execute_standalone(&mut self, sql: &str) -> Result<()> {
         lock(&self.readers).clear();
         Ok(self.writer.between_batches().db.execute_batch(sql)?)
     }
 
-    /// Moves the log into the main file and truncates it, so that nothing deleted is left there. A long reader, such as a
-    /// backup or a replicator, gets its way instead.
+    /// Moves the log into the main file and truncates the log, so that no deleted data stays in it. If a long reader
+    /// still needs the log, such as a backup or a replicator, the log stays as it is.
     pub fn empty_log(&self) -> Result<()> {
         self.checkpointer.as_ref().map_or(Ok(()), |checkpointer| {
             block_in_place(|| checkpointer.empty_log())
@@ -92,12 +95,12 @@ impl Sqlite {
 
 pub(crate) struct Session<'d> {
     sqlite: &'d Sqlite,
-    /// `None` only while it is dropped.
+    /// `None` only while the session is being dropped.
     reader: Option<Connection>,
     /// The writer's connection, while it is this session's turn.
     connection: RefCell<Option<MutexGuard<'d, WriteConnection>>>,
     waiter: Cell<Waiter>,
-    /// The commit of its last transaction, if nobody has waited for it yet.
+    /// The commit of this session's last transaction, if nobody has waited for it yet.
     pending_commit: Cell<Option<Arc<Outcome>>>,
 }
 
@@ -122,7 +125,8 @@ impl Session<'_> {
             }
             done
         };
-        // For somebody who is alone, handing the thread's other tasks on costs as much as the sync, and there are none.
+        // A lone session skips `block_in_place`, which costs as much as the sync. The thread has no other logins to
+        // hand on then, and only the scheduling differs.
         match waiter == Waiter::Task || writer.is_quiet() {
             true => take_turn(),
             false => block_in_place(take_turn),
@@ -182,7 +186,8 @@ impl Session<'_> {
         }
     }
 
-    /// What comes after a transaction must see it, and must not happen if it fails.
+    /// Waits for the commit of this session's last transaction. The session's next statement must see that transaction,
+    /// and must not run if its commit fails.
     fn wait_for_pending_commit(&self) -> Result<()> {
         let Some(outcome) = self.pending_commit.take() else {
             return Ok(());
@@ -202,7 +207,10 @@ impl Drop for Session<'_> {
     }
 }
 
-/// Nothing in the file can run code: triggers and views are off.
+/// Opens a connection on which nothing in the file can run code: triggers and views are off.
+///
+/// The connection caches compiled statements by their text. Gain: SQLite compiles each statement once (no separate
+/// figure). Invariant: the cache holds no rows, and SQLite compiles a statement again when the schema changes.
 fn connect(path: &Path) -> Result<Connection> {
     let db = Connection::open_with_flags(
         path,
@@ -226,15 +234,17 @@ fn connect(path: &Path) -> Result<Connection> {
     Ok(db)
 }
 
-/// Each commit empties its cache, so a small one will do. It writes only by `VACUUM INTO`, and syncing a large copy would
-/// hold up the commits.
+/// Opens a reader's connection. Each commit empties a reader's page cache, so a small cache will do.
+///
+/// The reader does not sync. Gain: syncing a large copy would hold up the commits (no separate figure). Invariant: a
+/// reader writes only copies, by `VACUUM INTO`, and never the database itself.
 fn connect_to_read(path: &Path) -> Result<Connection> {
     let db = connect(path)?;
     db.execute_batch("PRAGMA cache_size = -256; PRAGMA synchronous = OFF")?;
     Ok(db)
 }
 
-/// What is none of our kinds becomes bytes, which no reader of a number or of text accepts.
+/// Converts a column. A real number or invalid text becomes bytes, which no caller accepts as a number or as text.
 fn owned(value: ValueRef<'_>) -> Value {
     match value {
         ValueRef::Null => Value::Null,

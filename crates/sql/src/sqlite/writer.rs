@@ -1,8 +1,14 @@
-//! Group commit. Transactions take turns at one connection, and a batch of them shares one sync.
+//! Group commit. Transactions take turns at one connection, and a batch of transactions shares one sync.
 //!
-//! The first to come begins the batch and commits it. Each later one is a savepoint in it, so it fails alone. Nobody gets
-//! an answer before the commit, not even a refusal, since that may rest on what an earlier member wrote. A member waits
-//! for it with its thread, or as a task.
+//! The first transaction begins the batch and commits it. Each later member is a savepoint in the batch. A member waits
+//! for the commit with its thread, or as a task.
+//!
+//! Gain: a lone PIN login needs 2 syncs, and one of 32 at once needs 0.1. For a code flow, the figures are 4 and 0.2
+//! (`docs/performance.md`).
+//!
+//! Invariant: a member that fails undoes only its own writes. No member gets its result before the batch's commit, not
+//! even a refusal, because the refusal may rest on what an earlier member wrote. If the commit fails, every member
+//! fails.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -19,9 +25,10 @@ use tokio::task::{block_in_place, spawn_blocking};
 use super::{CommitObserver, failed};
 use crate::{End, Result};
 
-/// How long a batch stays open while others are about: this for each member of the last one, within these bounds.
-/// Somebody who is alone never waits.
+/// While other sessions are open, a batch stays open this long for each member of the last batch. A lone session never
+/// waits.
 const DELAY_PER_MEMBER: Duration = Duration::from_millis(1);
+/// The least and the most members that count for the delay.
 const DELAY_STEPS: (u32, u32) = (2, 10);
 /// After this many changed rows, the log is due for a checkpoint.
 const LONG_LOG: u64 = 4_000;
@@ -29,7 +36,7 @@ const LONG_LOG: u64 = 4_000;
 pub(super) struct Writer {
     connection: Mutex<WriteConnection>,
     sessions: AtomicUsize,
-    /// The members of the last batch. After several, the next one is likely to have several too.
+    /// How many members the last batch had. After a batch of several, the next batch is likely to have several too.
     last_batch_size: AtomicU32,
 }
 
@@ -60,7 +67,7 @@ pub(crate) struct Outcome {
     tasks: Notify,
 }
 
-/// What of a member waits for the commit.
+/// Whether a member's thread or its task waits for the commit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waiter {
     Thread,
@@ -103,20 +110,21 @@ impl Writer {
         self.sessions.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Whether the caller has the only session, and nobody came along lately.
+    /// Whether the caller has the only session, and the last batch had at most one member.
     pub(super) fn is_quiet(&self) -> bool {
         self.sessions.load(Ordering::Relaxed) <= 1
             && self.last_batch_size.load(Ordering::Relaxed) <= 1
     }
 
-    /// The connection between two batches.
+    /// Commits the open batch, and returns the connection. No batch begins while the caller holds it.
     pub(super) fn between_batches(&self) -> MutexGuard<'_, WriteConnection> {
         let mut connection = lock(&self.connection);
         connection.commit();
         connection
     }
 
-    /// `work` finds the connection in `seat`. Its result holds only once the outcome says so.
+    /// Runs `work` as a member of the open batch, or of a new batch. `work` finds the connection in `slot`. The result
+    /// of `work` counts only once the returned outcome is `Ok`.
     pub(super) fn take_turn<'w, T, E>(
         self: &'w Arc<Self>,
         slot: &RefCell<Option<MutexGuard<'w, WriteConnection>>>,
@@ -132,7 +140,7 @@ impl Writer {
         let is_first = connection.batch.is_none();
         let outcome = connection.join()?;
         slot.replace(Some(connection));
-        // The others wait for this batch, so it must end even after a panic.
+        // The other members wait for this batch, so the batch must end even after a panic.
         let done = catch_unwind(AssertUnwindSafe(work));
         let mut connection = slot.take().expect("nobody else takes it");
         let is_kept = end == End::Commit && matches!(done, Ok(Ok(_)));
@@ -193,7 +201,8 @@ impl WriteConnection {
         Ok(Arc::clone(&batch.outcome))
     }
 
-    /// Fails the whole batch if the savepoint is gone. After a full disk, SQLite rolls everything back by itself.
+    /// Ends a member's savepoint. If the savepoint is gone, the whole batch fails: after a full disk, SQLite rolls
+    /// everything back by itself.
     fn release(&mut self, is_kept: bool) {
         let undone = match is_kept {
             true => Ok(()),
@@ -222,7 +231,7 @@ impl WriteConnection {
         self.execute("COMMIT")?;
         if self.db.total_changes() - self.logged_from > LONG_LOG {
             self.logged_from = self.db.total_changes();
-            // If it is at work, one more call is waiting already.
+            // If the channel is full, the checkpointer has a request waiting already.
             let _ = hooks.checkpointer.try_send(());
         }
         hooks.observer.committed(number).map_err(failed)
