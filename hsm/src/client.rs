@@ -18,15 +18,15 @@ use crate::oaep::OaepHash;
 use crate::protocol::{self, Broken, Frame, MAX_AAD_BYTES, Reply, Request};
 use crate::types::{KeyLabel, NodeKey, Sealed, TokenInfo};
 
-/// A TPM or a smart card may search for primes for minutes.
+/// The time limit for making an RSA key. A TPM or a smart card may search for primes for minutes.
 const RSA_KEY_WITHIN: Duration = Duration::from_secs(240);
 
 /// How long the client waits.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
-    /// For the process to accept the connection and send its greeting.
+    /// How long to wait for the process to accept the connection and send its greeting.
     pub connect: Duration,
-    /// For the answer to one request.
+    /// How long to wait for the answer to one request.
     pub request: Duration,
 }
 
@@ -109,7 +109,7 @@ impl HsmClient {
         )
     }
 
-    /// Returns its public key.
+    /// Creates an RSA seal key, and returns its public key.
     pub(crate) fn create_rsa_seal_key(&self, label: &str) -> Result<Vec<u8>, HsmError> {
         let label = label.parse()?;
         Ok(self

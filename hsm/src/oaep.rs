@@ -16,7 +16,8 @@ pub enum OaepHash {
     Sha1,
 }
 
-/// `None` if `public_key` is not an RSA key of at least 2,048 bits, or `secret` is too long for it.
+/// Encrypts the hash of `aad` and `secret`. Returns `None` if `public_key` is not an RSA key of at least 2,048 bits, or
+/// `secret` is too long for it.
 pub(crate) fn encrypt(
     public_key: &[u8],
     hash: OaepHash,

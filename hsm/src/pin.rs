@@ -83,12 +83,12 @@ impl fmt::Display for PinSource {
 pub struct Pin(Zeroizing<String>);
 
 impl Pin {
-    /// The bytes, for the body of a frame.
+    /// The PIN's bytes, for the body of a frame.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
 
-    /// In bytes.
+    /// The PIN's length in bytes.
     pub fn length(&self) -> usize {
         self.0.len()
     }

@@ -55,7 +55,7 @@ pub enum Request {
     TokenInfo {},
     /// Create an AES-256 key with this label.
     CreateSealKey {
-        /// Must be unused.
+        /// The new key's label, which must be unused.
         label: KeyLabel,
     },
     /// Create an RSA-2048 key with this label. The reply's body is its public key.
@@ -73,7 +73,7 @@ pub enum Request {
     TryData {},
     /// Create a signing key with this label.
     CreateNodeKey {
-        /// Must be unused.
+        /// The new key's label, which must be unused.
         label: KeyLabel,
     },
     /// The public half of a signing key.
@@ -183,7 +183,7 @@ pub enum Reply {
     },
     /// A signing key.
     NodeKey {
-        /// Its public half.
+        /// The signing key's public half.
         key: NodeKey,
     },
     Labels {

@@ -90,9 +90,9 @@ pub(crate) struct ControllerState {
     pub(crate) retire_again: Option<Instant>,
     /// The seal key of the last reshare that this process opened. It stands in for the note that a token without data objects cannot keep.
     pub(crate) newest_key: Option<quorum::Name>,
-    /// An open drill, or a backup that was uploaded for one.
+    /// An open drill, or a backup that was uploaded for a drill.
     pub(crate) drills: Drills,
-    /// Each customer's split, until it has given this D-TA a part.
+    /// Each customer's split, until that split has given this D-TA a part.
     pub(crate) splits: BTreeMap<CustomerId, split::Pending>,
 }
 
@@ -274,7 +274,7 @@ impl Controller {
         }
         self.look_after_drills(&mut controller);
         let due = |time: &Instant| *time <= Instant::now();
-        // Keys are still owed on an HSM that was removed while unreachable.
+        // An HSM that was removed while unreachable still has keys that must be destroyed.
         if controller.retire_again.is_none() && !self.shared.status.owed_keys().is_empty() {
             controller.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
@@ -300,7 +300,8 @@ impl Controller {
         self.shared.status.report()
     }
 
-    /// Wipes first and logs afterwards, so that a failing log cannot keep secrets in memory.
+    /// Seals the authority. It wipes the secrets first and logs afterwards, so that a failing log cannot keep them in
+    /// memory.
     pub(crate) fn seal(
         &self,
         controller: &mut ControllerState,
@@ -425,13 +426,13 @@ impl Controller {
 enum Effect {
     /// A registry change that may grant something.
     Gives,
-    /// Waives the destruction of an owed key.
+    /// Waives the pending destruction of a seal key.
     Forgives,
-    /// Only a signed entry of a backup lets a split finish after a restart.
+    /// Makes a backup. After a restart, a split can finish only if a checkpoint covers the backup's entry.
     BacksUp,
     Restricts,
     Locks,
-    /// None of the above, or a ceremony that waits for its own checkpoint.
+    /// Any other operation, or a ceremony that waits for its own checkpoint.
     Other,
 }
 

@@ -136,7 +136,7 @@ impl StatusSource {
         lock(&self.keys).note_reason(hsm, reason)
     }
 
-    /// The HSMs on which seal keys are owed, and those keys.
+    /// The seal keys that must still be destroyed, and the HSMs that have them.
     pub(crate) fn owed_keys(&self) -> Vec<Member> {
         let chain = lock(&self.chain).clone();
         lock(&self.keys).owed(&chain)

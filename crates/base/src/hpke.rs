@@ -11,11 +11,12 @@ use zeroize::Zeroizing;
 pub struct Sealed {
     /// The encapsulated key.
     pub enc: [u8; 32],
-    /// Includes the 16-byte tag.
+    /// The encrypted message, with its 16-byte tag.
     pub ciphertext: Vec<u8>,
 }
 
-/// Returns `None` if `recipient` is not an X25519 key, or has small order, which would let anybody decrypt.
+/// Encrypts `plaintext` to `recipient`. Returns `None` if `recipient` is not an X25519 key, or has small order, which
+/// would let anybody decrypt.
 ///
 /// # Panics
 /// If the system's random number generator fails.
@@ -55,7 +56,7 @@ impl PrivateKey {
         X25519::sk_to_pk(&self.0).to_bytes().into()
     }
 
-    /// Returns `None` if any input differs from what [`seal`] used or produced.
+    /// Decrypts a message. Returns `None` if any input differs from what [`seal`] used or produced.
     pub fn open(
         &self,
         enc: &[u8],

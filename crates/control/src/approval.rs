@@ -366,7 +366,7 @@ pub fn approved_by(names: &dyn fmt::Display, plan: &impl Approvable) -> String {
     approved(names, plan.approval().map_or(0, |approval| approval.m))
 }
 
-/// The same line, for a caller that knows only how many approvals are needed.
+/// The line for the step that checks a plan's approvals, for a caller that knows only how many are needed.
 pub fn approved(names: &dyn fmt::Display, needed: u8) -> String {
     format!("approved by {names}; {needed} approvals are needed")
 }

@@ -108,7 +108,7 @@ pub enum GroupError {
     /// The numbers do not run from 1 to k.
     #[error("the numbers must run from 1 without a gap, but no member has number {0}")]
     Gap(u8),
-    /// Not from 2 to k.
+    /// The threshold is not from 2 to k.
     #[error(
         "the threshold must be from 2 to the number of parties, which is {parties}, but is {threshold}"
     )]
@@ -225,7 +225,7 @@ impl<C: Curve> Polynomial<C> {
 
 /// What a dealer hands out. The polynomial itself is wiped.
 pub struct Dealt<C: Curve = DefaultCurve> {
-    /// The commitments to its coefficients, lowest first.
+    /// The commitments to the polynomial's coefficients, lowest first.
     pub commitments: Vec<Commitment<C>>,
     /// `f(1)` to `f(k)`.
     pub values: Vec<MasterSecret<C>>,

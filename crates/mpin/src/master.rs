@@ -20,7 +20,8 @@ use crate::{
 /// ```
 pub struct MasterSecret<C: Curve = DefaultCurve> {
     pub(crate) scalar: Box<Zeroizing<C::Scalar>>,
-    /// Every proof needs it. Unlocking many keys should not wait for it.
+    /// The commitment, which every proof needs. It is computed on first use, so that making a secret does not wait for
+    /// it.
     commitment: OnceLock<Commitment<C>>,
 }
 
@@ -63,7 +64,8 @@ impl<C: Curve> MasterSecret<C> {
         TimePermit::new(C::g1_mul(&permit.point, &self.scalar))
     }
 
-    /// [`MasterSecret::time_permit`] for each point. They are quicker to encode than single ones.
+    /// [`MasterSecret::time_permit`] for each point. The permits are normalised together, so they are quicker to encode
+    /// than single ones.
     pub fn time_permits(&self, points: &[PermitPoint<C>]) -> Vec<TimePermit<C>> {
         let mut permits = Vec::from_iter(points.iter().map(|point| self.time_permit(point)));
         C::g1_normalise(permits.iter_mut().map(|permit| &mut **permit.point));

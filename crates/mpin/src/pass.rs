@@ -14,7 +14,7 @@ use crate::{
 
 /// How the id of a customer for machines ends, so that nobody mistakes it for one of people.
 pub const CUSTOMER_SUFFIX: &str = "-machines";
-/// In `MILAGRO`, the role `enrol` alone could make passes.
+/// The suite of passes. Under the suite `MILAGRO`, a key with the role `enrol` alone could make passes.
 pub const SUITE: Suite = Suite::Ro;
 
 /// `s * (A + A_T)`. It is not secret.
@@ -22,7 +22,7 @@ pub const SUITE: Suite = Suite::Ro;
 pub struct Pass<C: Curve = DefaultCurve>(C::G1);
 
 impl<C: Curve> Pass<C> {
-    /// Both must be the combined ones of all D-TAs.
+    /// Adds a client share and a permit. Each must already be combined from those of all D-TAs.
     pub fn new(share: &ClientShare<C>, permit: &TimePermit<C>) -> Self {
         Self(C::g1_add(&share.point, &permit.point))
     }

@@ -43,9 +43,9 @@ type G1 = <Blst as Curve>::G1;
 /// Which of the two a server is. It does not matter which one talks to the device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// It computes `e(V, Q) * e(W, S_1)`.
+    /// The server that computes `e(V, Q) * e(W, S_1)`.
     First,
-    /// It computes `e(-W, S_2)`.
+    /// The server that computes `e(-W, S_2)`.
     Second,
 }
 

@@ -34,7 +34,7 @@ impl<C: Curve> UncheckedPermit<C> {
         sum_of_distinct(points, C::g1_to_compressed, C::g1_add, C::g1_is_identity).map(Self::new)
     }
 
-    /// The same permit, if it lies in G1.
+    /// Returns this permit as a checked one, if it lies in G1.
     pub fn check(&self) -> Result<TimePermit<C>, DecodeError> {
         match C::g1_is_in_subgroup(&self.point) {
             true => Ok(TimePermit::new(**self.point)),
@@ -49,7 +49,7 @@ impl<C: Curve> UncheckedPermit<C> {
     }
 }
 
-/// The copy is wiped, too. The parts must outlive their sum, to show which of them is at fault.
+/// A clone is wiped on drop, too. The permits must outlive their sum, to show which of them is at fault.
 impl<C: Curve> Clone for UncheckedPermit<C> {
     fn clone(&self) -> Self {
         Self::new(**self.point)

@@ -374,13 +374,13 @@ pub enum AdminFault {
     /// The record's number is out of sequence.
     #[error("its set is number {have}, expected {want}")]
     Number { have: u32, want: u32 },
-    /// It names a different predecessor.
+    /// The record names a different predecessor.
     #[error("it does not follow the previous record")]
     OtherPredecessor,
     /// A different record has the same number.
     #[error("a different record has the same number: the admin set's history has forked")]
     Forked,
-    /// Its set id was used before.
+    /// The record's set id was used before.
     #[error("its set id {set_id} was used before")]
     SetIdAgain { set_id: SetId },
     #[error("it names no HSM")]

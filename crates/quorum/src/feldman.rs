@@ -219,7 +219,7 @@ pub enum CommitmentsError {
     /// A commitment is not a compressed point of G1.
     #[error("commitment {number} is not a compressed point of G1 other than the identity")]
     Point {
-        /// Its position, counting from 1.
+        /// The commitment's position, counting from 1.
         number: usize,
     },
 }

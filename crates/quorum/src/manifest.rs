@@ -245,7 +245,7 @@ impl NodeKey {
         self.algorithm
     }
 
-    /// Its public bytes, see [`NodeKey::new`].
+    /// The key's public bytes, see [`NodeKey::new`].
     pub fn public_key(&self) -> &[u8] {
         &self.public_key
     }
@@ -331,7 +331,7 @@ pub struct ManifestSignature {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSignature {
-    /// Which of the manifest's node keys made it.
+    /// The node whose key in the manifest made this signature.
     pub node: Name,
     /// 64 bytes as hex, see [`NodeKey::verify`].
     pub signature: HolderSignature,
@@ -376,7 +376,7 @@ pub enum ManifestError {
     #[error("the key of node {node} is not a valid {} public key", algorithm.as_str())]
     NodeKeyShape {
         node: Name,
-        /// The algorithm it claims.
+        /// The algorithm that the key claims.
         algorithm: NodeAlgorithm,
     },
 }

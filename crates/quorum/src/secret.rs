@@ -81,7 +81,7 @@ impl fmt::Debug for QuorumSecret {
 pub struct DomainSecretKey(Box<Zeroizing<[u8; 32]>>);
 
 impl DomainSecretKey {
-    /// Its 32 bytes, for HPKE.
+    /// The private key's 32 bytes, for HPKE.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -157,10 +157,10 @@ pub struct DomainPublicKeyError;
 pub struct SoPin(Box<Zeroizing<[u8; SoPin::LENGTH]>>);
 
 impl SoPin {
-    /// In characters.
+    /// The PIN's length in characters.
     pub const LENGTH: usize = 32;
 
-    /// Its characters: digits and lower-case letters.
+    /// The PIN's characters, which are digits and lower-case letters.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0[..]).expect("digits and letters are UTF-8")
     }

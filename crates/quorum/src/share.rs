@@ -37,11 +37,11 @@ const FIXED_BYTES: usize = 105;
 /// value.
 #[derive(Debug)]
 pub struct Share {
-    /// The authority it belongs to.
+    /// The authority that the share belongs to.
     pub genesis: AuthorityId,
-    /// The split it belongs to.
+    /// The split that the share belongs to.
     pub set_id: SetId,
-    /// The epoch of that split.
+    /// The epoch of the share's split.
     pub epoch: Epoch,
     pub threshold: Threshold,
     pub holder: Name,
@@ -113,11 +113,11 @@ impl Share {
 /// A share without its value: the first 65 + L bytes of its encoding. Not secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareHeader {
-    /// The authority it belongs to.
+    /// The authority that the share belongs to.
     pub genesis: AuthorityId,
-    /// The split it belongs to.
+    /// The split that the share belongs to.
     pub set_id: SetId,
-    /// The epoch of that split.
+    /// The epoch of the share's split.
     pub epoch: Epoch,
     pub index: ShareIndex,
     pub threshold: Threshold,

@@ -61,7 +61,7 @@ pub struct HolderSigningKey {
 }
 
 impl HolderSigningKey {
-    /// From its seed, 32 bytes from a good generator.
+    /// Makes the key from its seed, which must be 32 bytes from a cryptographic generator.
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Self {
         let pair = Ed25519KeyPair::from_seed_unchecked(&*seed)
             .expect("every 32 bytes are an Ed25519 seed");

@@ -45,7 +45,7 @@ pub enum Verdict {
     },
     /// The share was altered, or never belonged to this set.
     Damaged { damage: Damage },
-    /// It belongs to somebody other than the holder who signed for it.
+    /// The share belongs to somebody other than the holder who signed for it.
     WrongHolder { belongs_to: Name, index: ShareIndex },
 }
 
@@ -66,7 +66,7 @@ impl Verdict {
         matches!(self, Self::Accepted { .. })
     }
 
-    /// What the holder may do about it.
+    /// What the holder may do about this verdict.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Accepted { .. } => None,
@@ -139,17 +139,17 @@ pub enum Damage {
     /// The bytes do not parse as a share.
     #[error(transparent)]
     Unreadable(#[from] ShareError),
-    /// Its header disagrees with the manifest about the set or the holder.
+    /// The share's header disagrees with the manifest about the set or the holder.
     #[error("its {0} does not match the manifest")]
     Header(&'static str),
-    /// Its value does not match the set's commitments, so it is not the value that was dealt.
+    /// The share's value does not match the set's commitments, so it is not the value that was dealt.
     #[error("its value does not match the manifest's commitments")]
     Value,
 }
 
 /// Collects the shares of one set, one verdict at a time.
 ///
-/// Holds share values: dropping it wipes them.
+/// A collector holds share values, and wipes them when it is dropped.
 pub struct Collector {
     authority_id: AuthorityId,
     kind: SetKind,
@@ -159,7 +159,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// For the current unlock set of a chain.
+    /// A collector for the current unlock set of a chain.
     pub fn new(chain: &ManifestChain) -> Self {
         let unlock = &chain.current().unlock;
         Self::for_set(
@@ -169,7 +169,7 @@ impl Collector {
         )
     }
 
-    /// For the current manifest's set of this kind, if there is one.
+    /// A collector for the current manifest's set of this kind, if there is one.
     pub fn of_kind(chain: &ManifestChain, kind: SetKind) -> Option<Self> {
         let set = chain.current().set(kind)?;
         Some(Self::for_set(

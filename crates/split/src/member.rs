@@ -29,11 +29,11 @@ pub struct ThisMember<'a> {
     pub keys: Vec<Held<'a>>,
     /// The registry's generation.
     pub generation: u64,
-    /// Its generation in the last backup.
+    /// The registry's generation in the last backup.
     pub backed_up: Option<u64>,
     /// The split that M holders have signed for, while their session is open.
     pub consent: Option<Hash>,
-    /// Unix seconds.
+    /// The current time, in Unix seconds.
     pub now: u64,
 }
 
@@ -49,7 +49,7 @@ pub struct Held<'a> {
 /// What the authority must do for a request.
 #[derive(Debug)]
 pub enum Step {
-    /// Send this, once a checkpoint covers the log.
+    /// Send this answer, once a checkpoint covers the log.
     Say(Says),
     /// The key has been dealt. End the holders' consent, log it, and ask again.
     Dealt(Hash),
@@ -62,10 +62,10 @@ pub enum Step {
     },
 }
 
-/// One customer's split that has not got as far as a part. Dropping it wipes its key.
+/// One customer's split that has not given this member a part yet. Dropping it wipes the member's HPKE key.
 #[derive(Default)]
 pub struct Pending {
-    /// The order that the customer sent last. Only an operator's word makes it count.
+    /// The order that the customer sent last. It has no effect until an operator joins it.
     offered: Option<Order>,
     joined: Option<Joined>,
 }
@@ -97,7 +97,7 @@ impl Pending {
             .is_some_and(|joined| joined.dealing.is_some())
     }
 
-    /// Forgets what has expired.
+    /// Forgets the offered and the joined order if they have expired.
     pub fn expire(&mut self, now: u64) {
         self.offered.take_if(|order| now >= order.expires);
         self.joined.take_if(|joined| now >= joined.order.expires);
@@ -122,7 +122,8 @@ impl Pending {
         Ok((order.clone(), order.name_members(parties)?))
     }
 
-    /// Joins an examined order, and leaves any other. Joining the same again keeps its opening.
+    /// Joins an examined order, and leaves any other. Joining the same order again keeps this member's opening, which
+    /// is its HPKE public key.
     pub fn join(&mut self, order: Order, names: Vec<String>) -> Result<(), Refusal> {
         self.offered.take_if(|offered| *offered == order);
         if let Some(joined) = self.joined.as_mut().filter(|joined| joined.order == order) {
@@ -183,7 +184,7 @@ impl Joined {
         }
     }
 
-    /// The hash of the openings, which must have this member's own.
+    /// Checks that the request's openings include this member's current one, and returns their hash.
     fn check_openings(&self, this: &ThisMember<'_>, request: &Request) -> Result<Hash, Refusal> {
         let hash = self.order.check_openings(&request.openings)?;
         let own = request
@@ -246,7 +247,9 @@ impl Joined {
         Ok(Step::Dealt(openings))
     }
 
-    /// A complaint never shows a value or the key that opens it: that may be the point that a dishonest party lacks.
+    /// Opens and checks the values that were dealt to this member, and adds them up to its part. A refusal never shows
+    /// a value or the key that opens it, because that value may be the one point of the polynomial that a dishonest
+    /// party lacks.
     fn receive(&self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
         let (order, split) = (&self.order, self.order.hash());
         let openings = self.check_openings(this, request)?;
@@ -295,7 +298,8 @@ impl Joined {
 }
 
 impl ThisMember<'_> {
-    /// The part with this version, this member's ready for it, and the keys that its finish would wipe.
+    /// The part with this version, this member's [`Ready`] message for it, and the keys that finishing its split would
+    /// wipe.
     pub fn recall(&self, key: KeyVersion) -> Result<(Part, Ready, Vec<KeyVersion>), Refusal> {
         let found = self.parts().find(|(held, _)| held.version == key);
         let (held, part) =

@@ -41,9 +41,9 @@ pub struct Change<T> {
 /// A customer to be registered.
 #[derive(Debug)]
 pub struct NewCustomer {
-    /// Must never have been used.
+    /// The customer's name, which must never have been used.
     pub id: CustomerId,
-    /// Must allow `suite`.
+    /// The customer's policy, which must allow `suite`.
     pub policy: Policy,
     /// The suite of the first master key.
     pub suite: Suite,
@@ -55,12 +55,12 @@ pub struct NewCustomer {
 /// A signing key to be registered.
 #[derive(Clone, Debug)]
 pub struct NewSigningKey {
-    /// Must never have been used by any customer.
+    /// The key's id, which no customer may have used before.
     pub keyid: KeyId,
     pub algorithm: KeyAlgorithm,
-    /// Its public bytes, see [`KeyAlgorithm::check`].
+    /// The key's public bytes, see [`KeyAlgorithm::check`].
     pub public_key: Vec<u8>,
-    /// Must not be empty.
+    /// The key's roles. There must be at least one.
     pub roles: BTreeSet<Role>,
     pub not_before: Option<Timestamp>,
     /// The key is invalid from this time on.
@@ -71,7 +71,7 @@ pub struct NewSigningKey {
 #[derive(Debug)]
 pub struct NewMasterKey {
     pub secret: MasterSecret,
-    /// Its entry in the registry.
+    /// The master key's entry in the registry.
     pub key: MasterKey,
 }
 
@@ -385,7 +385,7 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) customer: &'a CustomerId,
     pub(crate) version: KeyVersion,
     pub(crate) suite: Suite,
-    /// What a split gave this D-TA. Without it, the secret is a fresh one.
+    /// The part that a split gave this D-TA. Without a part, the key gets a fresh secret.
     pub(crate) part: Option<(Part, MasterSecret)>,
 }
 

@@ -299,7 +299,7 @@ pub(crate) fn insert_chain(db: &Connection, chain: &ManifestChain) -> Result<(),
         .try_for_each(|(number, signed)| insert_manifest(db, number, signed))
 }
 
-/// Writes a singleton key and its escrow, replacing any earlier ones.
+/// Writes the log key or the backup key with its escrow, replacing any earlier ones.
 pub(crate) fn insert_sealed(
     db: &Connection,
     table: &'static str,

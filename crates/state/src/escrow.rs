@@ -27,7 +27,7 @@ pub struct EscrowedSecret {
     domain_set: SetId,
     #[serde(with = "hex::serde")]
     enc: [u8; 32],
-    /// Includes the 16-byte tag.
+    /// The encrypted secret, with its 16-byte tag.
     #[serde(with = "hex::serde")]
     ciphertext: Vec<u8>,
 }
@@ -40,7 +40,7 @@ pub(crate) enum Escrowed<'a> {
 }
 
 impl EscrowedSecret {
-    /// Seals to the domain set.
+    /// Seals a secret to the domain set's public key.
     pub(crate) fn seal(
         domain: &DomainSet,
         authority: AuthorityId,
@@ -75,12 +75,12 @@ impl EscrowedSecret {
         Ok(Zeroizing::new(*bytes))
     }
 
-    /// The domain set that opens it.
+    /// The domain set that opens this escrow.
     pub fn domain_set(&self) -> SetId {
         self.domain_set
     }
 
-    /// SHA-256 of its canonical JSON.
+    /// SHA-256 of this escrow's canonical JSON.
     pub(crate) fn hash(&self) -> [u8; 32] {
         let json = base::json::canonical(self);
         Sha256::digest(json).into()

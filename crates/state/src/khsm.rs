@@ -1,4 +1,4 @@
-//! `k_hsm`, the half of the lock that the HSM keeps, and its wraps.
+//! `k_hsm`, the HSM's half of the sealing key K, and its wraps.
 //!
 //! A wrap opens only **inside** the HSM: by AES-256-GCM or RSA-OAEP under the seal key of the epoch, with
 //! AAD = `dta k_hsm v1\n || authority id (32) || set id (16) || be32(epoch) || be16(n) || serial of

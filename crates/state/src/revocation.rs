@@ -30,7 +30,7 @@ pub type PointMark = [u8; 16];
 pub struct Revocation {
     /// The first day without a permit, in days since 1970-01-01.
     pub from: u32,
-    /// When it was revoked, Unix seconds.
+    /// When the identity was revoked, in Unix seconds.
     pub at: u64,
     /// The point `A` for each suite, in the order of [`mpin::Suite::ALL`].
     #[serde(with = "points")]
@@ -173,7 +173,7 @@ impl Revocations {
         }
     }
 
-    /// From checked rows.
+    /// Builds the revocations from rows whose MACs have been checked.
     fn from_rows(rows: &Rows, hash: SetHash, registry: &Registry) -> Result<Self, StateError> {
         let mut found = Self {
             hash,

@@ -1,4 +1,4 @@
-//! A customer's master keys come and go: by rotation and retirement, or by a split.
+//! Adds and removes a customer's master keys: by rotation and retirement, or by a split.
 //!
 //! After [`StateDir::rotate_master_key`] or [`StateDir::add_part`], the new key is live and earlier unretired keys are
 //! old. All are served. Retiring a key takes it out of service and wipes its sealed secret and escrow. Its row and
@@ -19,8 +19,8 @@ use crate::registry::Registry;
 use crate::seal::SealingKey;
 
 impl StateDir {
-    /// Gives no new key of these customers a version up to the one here. The registry of a restored backup lacks the
-    /// later keys, but customers may still pin them.
+    /// Makes each of these customers' new keys skip all versions up to the one given. The registry of a restored backup
+    /// lacks the later keys, but customers may still pin them.
     pub fn pass_over(&mut self, named: BTreeMap<CustomerId, KeyVersion>) {
         self.named = named;
     }
@@ -132,7 +132,7 @@ impl StateDir {
     /// Like [`StateDir::retire_master_key`], but also if a group may need the key. A part may be the last key.
     ///
     /// # Errors
-    /// The others of [`StateDir::retire_master_key`].
+    /// As [`StateDir::retire_master_key`], except for the refusals that this function overrides.
     pub fn retire_by_force(
         &mut self,
         key: &SealingKey,
@@ -181,7 +181,7 @@ impl StateDir {
         })
     }
 
-    /// A change that wipes secrets, from the write-ahead log too.
+    /// Runs a change that wipes secrets, and then removes them from the write-ahead log too.
     fn wiping<T>(
         &mut self,
         key: &SealingKey,

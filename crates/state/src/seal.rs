@@ -1,4 +1,4 @@
-//! The two locks and what they protect.
+//! The sealing key K and what it protects. K needs both "locks": `k_hsm` from the HSM, and `k_quorum` from M holders.
 //!
 //! `K = HKDF-SHA256(ikm = k_hsm || k_quorum, salt = set id, info = "dta seal v1" || be32(epoch))`, 32 bytes. K
 //! protects:
@@ -268,7 +268,7 @@ impl SealedSecret {
     }
 }
 
-/// A singleton key, sealed under K and escrowed to the domain set if there is one.
+/// The log key or the backup key, sealed under K and escrowed to the domain set if there is one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SealedKey {
     pub(crate) sealed: SealedSecret,
@@ -276,7 +276,7 @@ pub(crate) struct SealedKey {
 }
 
 impl SealedKey {
-    /// Opens its escrow with the domain key.
+    /// Opens this key's escrow with the domain key.
     pub(crate) fn open_escrow(
         &self,
         key: &DomainSecretKey,

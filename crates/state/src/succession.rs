@@ -1,4 +1,4 @@
-//! Switches to the next manifest, in one transaction: a reshare, or an HSM more or less.
+//! Switches to the next manifest in one transaction, for a reshare or to add or remove an HSM.
 //!
 //! The transaction appends the manifest, replaces the wraps, stores the transcript, and increments the generation. The
 //! generation shows whether the log or the disk is behind. After a crash, the database holds either the whole old state
@@ -43,7 +43,7 @@ pub struct Succession<'a> {
     pub transcript: &'a str,
 }
 
-/// What a new epoch seals again.
+/// The secrets that a new epoch seals again, and the keys to do that with.
 struct Resealing<'a> {
     from: &'a SealingKey,
     to: &'a SealingKey,

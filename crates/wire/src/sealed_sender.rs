@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 const VERSION: &[u8] = b"HPKE-v1";
 /// DHKEM(X25519, HKDF-SHA256).
 const KEM: &[u8] = b"KEM\x00\x20";
-/// That, HKDF-SHA256 and ChaCha20-Poly1305.
+/// The suite id for DHKEM(X25519, HKDF-SHA256), HKDF-SHA256 and ChaCha20-Poly1305.
 const SUITE: &[u8] = b"HPKE\x00\x20\x00\x01\x00\x03";
 const BASE_MODE: &[u8] = &[0];
 
@@ -39,7 +39,8 @@ pub(super) fn seal(
     Ok(Sealed { enc, ciphertext })
 }
 
-/// All that follows the key agreement. `keys` are the ephemeral public key and the recipient's.
+/// Runs the key schedule on the agreed secret `dh`, and encrypts. `keys` are the ephemeral public key and the
+/// recipient's.
 fn encrypt(
     dh: &[u8],
     keys: [[u8; 32]; 2],

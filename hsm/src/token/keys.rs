@@ -32,11 +32,11 @@ pub(super) struct CheckedKeys {
 /// `CKA_LOCAL` is not required, since NSS never sets it. `CKA_ALWAYS_SENSITIVE` and `CKA_NEVER_EXTRACTABLE` reveal an
 /// imported key.
 pub(super) struct Expected {
-    /// Must be reported true.
+    /// The attributes that the token must report as true.
     pub(super) yes: &'static [AttributeType],
-    /// Must be reported false.
+    /// The attributes that the token must report as false.
     pub(super) no: &'static [AttributeType],
-    /// Must not be reported true, but a token need not support them.
+    /// The attributes that the token must not report as true. It need not support them.
     pub(super) never: &'static [AttributeType],
 }
 
@@ -179,7 +179,7 @@ pub(super) fn seal_key_exists(login: &Login, label: &KeyLabel) -> Result<bool, F
     Ok(!find_all(session, ObjectClass::SECRET_KEY, label)?.is_empty())
 }
 
-/// Lists only private objects, since anybody can create a public one without a PIN.
+/// Lists keys by label. It lists only private objects, since anybody can create a public one without a PIN.
 pub(super) fn list(session: &Session, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, Fault> {
     let mut labels = Vec::new();
     for class in [ObjectClass::SECRET_KEY, ObjectClass::PRIVATE_KEY] {
@@ -224,7 +224,7 @@ pub(super) fn refuse_taken(session: &Session, label: &KeyLabel) -> Result<(), Fa
     refuse_found(&find_any(session, label)?, label)
 }
 
-/// The same, but ignores objects of this class.
+/// Fails if any object outside this class has this label.
 pub(super) fn refuse_taken_but(
     session: &Session,
     class: ObjectClass,

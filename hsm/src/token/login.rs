@@ -1,8 +1,9 @@
 //! The user's login, and the rule that keeps it from locking the token.
 //!
 //! Tokens refuse a wrong PIN with all sorts of codes, and many do not report their count of tries. So a PIN that fails
-//! in `C_Login` is not offered again, whatever the code, unless the token shows that it spent no try. A person lifts
-//! that by changing the PIN file or by restarting the process. No PIN is offered while only one try is left.
+//! in `C_Login` is not offered again, whatever the code, unless the token shows that it spent no try. An operator
+//! allows another try by changing the PIN file or by restarting the process. No PIN is offered while only one try is
+//! left.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -20,7 +21,7 @@ use crate::error::HsmError;
 use crate::pin::{Pin, PinMark};
 use crate::types::{LastTry, PinState, TokenId};
 
-/// What came of the PINs that this process has offered.
+/// The results of the PINs that this process has offered to the token.
 #[derive(Default)]
 pub(super) struct Offers {
     accepted: Option<PinMark>,
@@ -83,12 +84,12 @@ impl Offers {
         Err(error.into())
     }
 
-    /// Whether a PIN is being held back.
+    /// Whether this process refuses to offer a PIN again because that PIN has failed.
     pub(super) fn holds_back(&self) -> bool {
         self.refused.is_some()
     }
 
-    /// Fails as before if `pin` is the one that is held back.
+    /// Repeats the earlier error if `pin` is the PIN that has failed.
     pub(super) fn refuse_again(&self, pin: &Pin) -> Result<(), HsmError> {
         match &self.refused {
             Some((refused, error)) if *refused == pin.mark() => Err(error.clone()),
@@ -96,7 +97,7 @@ impl Offers {
         }
     }
 
-    /// Judges a failure whose code leaves it open, by what the token reports afterwards.
+    /// Whether a failed login cost no try, for an error code that does not say. The token's report afterwards decides.
     fn spent_no_try(&self, pin: &Pin, after: Option<PinState>) -> bool {
         match after {
             Some(tries) => self.reports_tries && tries == PinState::Normal,

@@ -74,7 +74,7 @@ struct State {
 #[derive(Clone, Copy)]
 enum Repeat {
     IfLost,
-    /// Some libraries read their token only when they start.
+    /// Also retry if a key is missing, because some libraries read their token only when they start.
     IfLostOrMissing,
 }
 
@@ -127,8 +127,9 @@ impl Token<'_> {
         self.create(&mut *self.turn()?, label, generate, rsa::public_key)
     }
 
-    /// Prefers Ed25519, but only if it signs the longest message. Tokens that list it fail at it in many ways: by policy,
-    /// by the size of their buffer, by a wrong signature length. With P-256 the token sees only a digest.
+    /// Creates the node key. It prefers Ed25519, but only if the token signs the longest message with it. Tokens that
+    /// list Ed25519 fail in many ways: by policy, by the size of their buffer, by a wrong signature length. With P-256
+    /// the token sees only a digest.
     pub(crate) fn create_node_key(&self, label: &KeyLabel) -> Result<NodeKey, HsmError> {
         let state = &mut *self.turn()?;
         let algs = self.run(state, Repeat::IfLost, |login, module| {
@@ -143,7 +144,7 @@ impl Token<'_> {
         let [NodeKeyAlg::Ed25519, NodeKeyAlg::EcdsaP256] = algs[..] else {
             return create(state, &algs);
         };
-        // The key lasts as long as the D-TA, so one passing error must not decide.
+        // The key lasts as long as the D-TA, so one transient error must not decide its algorithm.
         for _ in 0..2 {
             match create(state, &algs[..1]) {
                 Ok(key) => return Ok(key),
@@ -155,7 +156,7 @@ impl Token<'_> {
         create(state, &algs[1..])
     }
 
-    /// Restarts the library first, because some libraries answer from an old cache.
+    /// Lists keys by label. It restarts the library first, because some libraries answer from an old cache.
     pub(crate) fn list_keys(&self, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, HsmError> {
         let state = &mut *self.turn()?;
         state.start_over();
@@ -255,7 +256,7 @@ impl Token<'_> {
         })
     }
 
-    /// Returns the number of objects destroyed.
+    /// Destroys the key with this label, and returns the number of objects destroyed.
     pub(crate) fn destroy_key(&self, label: &KeyLabel) -> Result<usize, HsmError> {
         self.look_twice(|login| keys::destroy(login, label))
     }

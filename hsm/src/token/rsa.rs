@@ -16,7 +16,7 @@ use crate::error::HsmError;
 use crate::oaep::{self, OaepHash};
 use crate::types::{KeyLabel, PROBE_AAD};
 
-/// The only size that every TPM supports.
+/// The key's size, which is the only one that every TPM supports.
 const BITS: u64 = 2_048;
 const WHAT: &str = "seal key";
 const PRIVATE_KEY: Expected = Expected {

@@ -180,7 +180,8 @@ fn call_encrypt(
     Ok(Sealed { iv, ciphertext })
 }
 
-/// The binding returns plain vectors. Wrap them for zeroising before anything can fail.
+/// Decrypts inside the token. The binding returns plain vectors, so this function wraps each for zeroising before
+/// anything can fail.
 fn call_decrypt(
     login: &Login,
     key: ObjectHandle,

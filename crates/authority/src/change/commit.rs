@@ -1,4 +1,4 @@
-//! Switches to a manifest that M holders have signed, logs it, and keeps its papers.
+//! Switches to a manifest that M holders have signed, logs the change, and stores its transcript.
 //!
 //! The disk is updated before the token, because a disk that is behind the token would be refused as rolled back. Until
 //! the transaction, the old manifest stays in force whatever happens. After it, any remaining steps run at the next
@@ -26,14 +26,14 @@ pub(super) struct Ready<K: Kind> {
     pub(super) wraps: Vec<Wrap>,
     /// K of the next epoch, if the manifest begins one.
     pub(super) next_key: Option<SealingKey>,
-    /// It records every step and every participant before the change takes effect.
+    /// The transcript, which records every step and every participant before the change takes effect.
     pub(super) transcript: K::Transcript,
 }
 
 /// A change that is in force.
 pub(super) struct Committed<K: Kind> {
     pub(super) papers: Papers<K::Transcript>,
-    /// Whether the log has its entry. No key may be destroyed before that.
+    /// Whether the log has the change's entry. No key may be destroyed until it has.
     pub(super) logged: Result<(), Problem>,
 }
 
@@ -93,7 +93,7 @@ impl Controller {
             }
             keyring.replace_registry(change.registry)
         });
-        // If a lock came in between, there is nothing to update, but the old keys must still be destroyed.
+        // If the authority was locked meanwhile, there is nothing to update, but the old keys must still be destroyed.
         if let Ok(replaced) = replaced {
             replaced.map_err(internal)?;
         }
@@ -105,7 +105,7 @@ impl Controller {
 }
 
 impl ControllerState {
-    /// The papers of the last change of this kind, in case the process ended before it could answer.
+    /// The records of the last change of this kind, in case the process ended before it could answer the operator.
     pub(super) fn last_papers<K: Kind>(&self) -> Result<Papers<K::Transcript>, Problem> {
         let chain = self.state.chain();
         let is_of_kind = |kept: &&String| {

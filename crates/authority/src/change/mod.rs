@@ -1,9 +1,9 @@
-//! Changes of the manifest: a reshare, or an HSM more or less. At most one is open, and none while the holders are
-//! asked for a split.
+//! Changes of the manifest: a reshare, or adding or removing an HSM. At most one change is open, and none while the
+//! holders are asked for a split.
 //!
-//! Both go the same way. `order` checks the plan and its approvals. The kind of change prepares a proposal and collects
-//! the holders' answers. `commit` switches to the signed manifest in one transaction, and logs it. `retire` destroys the
-//! seal keys that are left over.
+//! Both kinds take the same steps. `order` checks the plan and its approvals. The kind of change prepares a proposal
+//! and collects the holders' answers. `commit` switches to the signed manifest in one transaction, and logs it.
+//! `retire` destroys the seal keys that are left over.
 
 mod commit;
 mod hsms;
@@ -34,18 +34,18 @@ use crate::splits::Consenting;
 
 pub(crate) use self::commit::event_of_transcript;
 
-/// What tells the two kinds of change apart, where they go the same way.
+/// What differs between the two kinds of change in the steps that they share.
 trait Kind {
     type Plan: ChangePlan;
     type Transcript: Account;
 
-    /// Its name in the process log.
+    /// The name of this kind of change in the process log.
     const NAME: &str;
-    /// The ceremonies that its transcripts name.
+    /// The ceremonies that the transcripts of this kind of change name.
     const CEREMONIES: &[CeremonyKind];
-    /// What holds after a commit has failed.
+    /// Tells the operator what is still in force after a commit has failed.
     const UNCHANGED: &str;
-    /// Why there are no papers.
+    /// Tells the operator why there are no records of such a change.
     const NEVER: &str;
     /// The problem type for a plan that gives one person two roles.
     const TWO_ROLES: ProblemType;
@@ -53,7 +53,7 @@ trait Kind {
     /// Checks the plan against the admin sets, which the manifests do not list.
     fn keep_apart(plan: &Self::Plan, state: &StateDir) -> Result<(), ApartError>;
 
-    /// Whether such a change leads from one manifest to the other.
+    /// Whether a change of this kind leads from one manifest to the other.
     fn leads(before: &Manifest, after: &Manifest) -> bool;
 
     /// The log's entry for the change that made `manifest`.
@@ -69,7 +69,7 @@ trait Kind {
 pub(crate) enum OpenChange {
     Reshare(Box<Resharing>),
     Hsms(Box<Changing>),
-    /// It changes no manifest, but the holders must stay the same until the key is dealt.
+    /// A split changes no manifest, but the holders must stay the same until the key is dealt.
     Split(Box<Consenting>),
 }
 

@@ -12,13 +12,13 @@ use wire::{Problem, ProblemType};
 use super::session_report;
 use crate::hsm::token::with_remedy;
 
-/// What is signed.
+/// What the holders sign.
 pub(crate) struct Subject {
     pub(crate) purpose: Purpose,
     pub(crate) hash: Hash,
     /// What refusals call the occasion, such as `change of HSMs`.
     pub(crate) occasion: &'static str,
-    /// What they call the hash, such as `proposed manifest`.
+    /// What refusals call the hash, such as `proposed manifest`.
     pub(crate) document: &'static str,
 }
 

@@ -220,7 +220,7 @@ impl Issuer {
     }
 }
 
-/// Every part is wiped when the last reference to it is dropped.
+/// Turns the parts of a streamed reply into HTTP frames. Every part is wiped when the last reference to it is dropped.
 fn frames(receiver: Receiver<Zeroizing<Vec<u8>>>) -> Frames {
     Box::pin(stream::unfold(receiver, |mut receiver| async move {
         let line = receiver.recv().await?;

@@ -51,7 +51,7 @@ pub(crate) struct Arrived<'a> {
     pub(crate) body: &'a [u8],
     /// Unix seconds.
     pub(crate) now: u64,
-    /// The same moment on the monotonic clock, for the rates.
+    /// The arrival time on the monotonic clock, for the rates.
     pub(crate) moment: Instant,
 }
 
@@ -87,7 +87,7 @@ pub(crate) enum Decision {
     Limited(Problem),
     /// An internal failure. Nothing is issued or logged.
     Failed(Problem),
-    /// Send this once its event is durable.
+    /// Send this reply once its event is durable.
     Issue(Issued),
     /// Compute and send these permits chunk by chunk.
     Permits(Box<PermitOrder>),
@@ -581,8 +581,8 @@ impl Credential {
         }
     }
 
-    /// The log's tag for the one request that may be repeated with this ticket. It is keyed, because a plain hash would
-    /// be a hash of the identity in the request.
+    /// The log's tag for the one request that may be repeated with this ticket. The tag is keyed, because a plain hash
+    /// would be a hash of the identity in the request.
     pub(crate) fn ticket_tag(&self, keyring: &Keyring) -> Option<Hash> {
         match self {
             Self::Signature(_) => None,

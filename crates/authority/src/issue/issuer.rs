@@ -70,9 +70,9 @@ const MAX_PROOFS: u32 = 128;
 const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
 /// A permit request with a longer body counts as bulk work.
 const BULK_BODY: usize = 1_024;
-/// The requests of a party with so many in progress wait for each other anyway.
+/// From this many requests in progress on, a party's requests wait for each other anyway.
 const CROWD: u32 = 8;
-/// So their entries may wait this long to share a sync.
+/// How long the log entries of a party with [`CROWD`] requests in progress may wait for a group commit.
 const PATIENCE_IN_A_CROWD: Duration = Duration::from_millis(20);
 
 /// This authority's public details.
@@ -288,7 +288,7 @@ impl Issuer {
             })??;
         self.admit(call, &head)?;
         let arrived = arrived(call, &head, &body);
-        // Before anything is charged.
+        // Take a place in any further queue before the request is charged against a rate limit.
         let further = match call {
             Call::Revoke | Call::Lift | Call::Split => Some(self.enter_changes(&party)?),
             Call::TimePermits if body.len() > BULK_BODY => Some(self.enter_bulk(&party)?),
@@ -312,8 +312,8 @@ impl Issuer {
         self.requests.is_in_use()
     }
 
-    /// Ends a turn. After the last one, the log stops waiting: an earlier entry may have announced one that has come
-    /// already, or never will.
+    /// Ends a turn. After the last turn, the log stops waiting for a group commit: the entry that it waits for may have
+    /// come already, or may never come.
     pub(crate) fn end(&self, turn: Turn<Party>) {
         drop(turn);
         if self.requests.is_idle() {
@@ -462,11 +462,11 @@ impl Issuer {
         match call {
             // Revoking a device must not wait for the HSM or the clock.
             Call::Revoke | Call::Revocations => Ok(()),
-            // What is signed can be read, whatever keeps the log from growing.
+            // Customers can read the signed part of the log even while the log cannot grow.
             Call::Log | Call::LogEntries => Ok(()),
             Call::Authority => match self.status().hindrance() {
-                // Nor must fetching the response key, which a client needs in order to revoke. The `client` crate
-                // fetches it without any headers.
+                // Fetching the response key must not wait for the HSM or the clock either, because a client needs that
+                // key in order to revoke. The `client` crate fetches it without any headers.
                 Some(Hindrance::Unsigned | Hindrance::ClockFault | Hindrance::Stalled)
                     if head.headers.is_empty() || is_signed(head) =>
                 {

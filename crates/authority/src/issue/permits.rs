@@ -30,7 +30,7 @@ pub(crate) struct PermitOrder {
     pub(crate) request: TimePermitRequest,
     /// The numbers of the chunks in this reply.
     pub(crate) chunks: Range<u32>,
-    /// The identity's marks, if the request has only one identity.
+    /// The identity as revocations and the log name it, if the request has only one identity.
     pub(crate) only: Option<Marks>,
     /// The requested master key.
     pub(crate) version: KeyVersion,

@@ -26,7 +26,7 @@ pub(crate) struct Issued {
 pub(crate) struct Issuance<'a> {
     pub(crate) authority_id: &'a AuthorityIdHex,
     pub(crate) master: &'a Master,
-    /// For a request that asks for a proof.
+    /// The version of the proof, if the request asks for one.
     pub(crate) proof_version: ProofVersion,
     pub(crate) logged: LoggedRequest,
     /// What a sealed reply is bound to.

@@ -308,7 +308,8 @@ impl Controller {
         self.serve(registry, master)
     }
 
-    /// Applies a restriction and logs it. It is logged even if a lock came first and left nothing to restrict.
+    /// Applies a restriction and logs it. The restriction is logged even if the authority was locked meanwhile, which
+    /// left nothing to restrict.
     pub(crate) fn restrict(
         &self,
         controller: &mut ControllerState,
@@ -476,7 +477,7 @@ pub(crate) fn master_created(
     }
 }
 
-/// `split` is the one whose finish wiped the key, if no operator did.
+/// The event for a retired master key. `split` is the split whose finish wiped the key, if no operator retired it.
 pub(crate) fn master_retired(
     change: CustomerChange,
     key: &MasterKey,

@@ -36,7 +36,7 @@ pub(crate) struct Order {
     pub(crate) what: What,
     /// The points `A` of the identity under every suite.
     pub(crate) points: [PointMark; 3],
-    /// Their tags in the log, in the same order.
+    /// The tags of `points` in the log, in the same order.
     pub(crate) tags: Vec<IdentityTag>,
     pub(crate) request: SignedRequest,
     pub(crate) not_enforced_against: Vec<Role>,

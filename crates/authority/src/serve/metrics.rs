@@ -175,7 +175,7 @@ impl Monitored for Metrics {
     }
 }
 
-/// When it was stored, in Unix seconds.
+/// When the oldest part of an unfinished split was stored, in Unix seconds.
 fn oldest_unfinished_part(keyring: &Keyring) -> Option<u64> {
     let served = keyring
         .registry()

@@ -21,7 +21,7 @@ use crate::hsm::token::with_remedy;
 use crate::registry::customers::customer_id;
 use crate::unlock::shares::opening_problem;
 
-/// A dealer asks its holders.
+/// The session in which a dealer asks its holders to consent to a split.
 pub(crate) struct Consenting {
     customer: CustomerId,
     split: Hash,
@@ -29,7 +29,7 @@ pub(crate) struct Consenting {
 }
 
 impl Consenting {
-    /// The split, once M holders have signed.
+    /// The split's hash, once M holders have signed it.
     pub(super) fn given(&self) -> Option<Hash> {
         (self.signatures.progress().missing == 0).then_some(self.split)
     }
@@ -43,7 +43,7 @@ impl Consenting {
         }
     }
 
-    /// The refusal of anything else that needs the holders.
+    /// The refusal of any other operation that needs the holders while this session is open.
     pub(crate) fn is_in_the_way(&self) -> Problem {
         let customer = &self.customer;
         let remedy = format!(
@@ -142,7 +142,8 @@ impl Controller {
         Ok(report.into())
     }
 
-    /// Joining again keeps the opening. It opens a new session if the last one has expired, or the names have changed.
+    /// Joins a split. Joining again keeps this member's opening. It opens a new session if the last one has expired, or
+    /// the members' names have changed.
     fn join(
         &self,
         controller: &mut ControllerState,

@@ -30,7 +30,7 @@ pub(crate) use self::order_book::OrderBook;
 pub(crate) use self::rounds::{SplitCall, Wanted};
 
 impl Controller {
-    /// Lets the crate `split` decide by the facts of this moment.
+    /// Gives the crate `split` this D-TA's current keys and state, so that it can decide a request.
     fn as_member<T>(
         &self,
         controller: &mut ControllerState,

@@ -25,7 +25,7 @@ pub(crate) struct SplitCall {
 
 pub(crate) enum Wanted {
     Round(Box<Request>),
-    /// What this D-TA knows of the split behind this part.
+    /// Asks what this D-TA knows of the split that made this part.
     Recall(KeyVersion),
 }
 
@@ -33,7 +33,7 @@ pub(crate) enum Wanted {
 pub(crate) struct Unsigned {
     split: Hash,
     says: Says,
-    /// What a recall adds to the ready.
+    /// For a recall, the order and the old keys that accompany the [`Says::Ready`] answer.
     recalled: Option<(Option<Order>, Vec<OldKey>)>,
 }
 
@@ -133,7 +133,8 @@ impl Controller {
         })
     }
 
-    /// If logging fails, the entry is kept, and no further round is answered until it is logged.
+    /// Logs that this D-TA has dealt its key. If logging fails, the entry is kept, and no further round is answered
+    /// until it is logged.
     fn log_dealing(
         &self,
         controller: &mut ControllerState,
@@ -210,7 +211,7 @@ impl Controller {
     }
 }
 
-/// The cause names paths of this machine, which are not for customers.
+/// The problem that the customer gets. It omits the cause, which names paths of this machine.
 fn for_the_customer(problem: Problem) -> Problem {
     tracing::warn!(%problem, "split: could not sign an answer");
     Problem::new(

@@ -29,7 +29,7 @@ use super::shares::{Collecting, set_of, verdict_problem};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::with_remedy;
 
-/// Unused input is dropped after this time.
+/// An uploaded backup or report that nobody uses is dropped after this time.
 const KEPT: Duration = Duration::from_secs(600);
 /// How many seconds the clock of the machine that ran a drill may be ahead.
 const CLOCK_TOLERANCE: u64 = 120;

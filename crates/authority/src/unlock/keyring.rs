@@ -42,7 +42,7 @@ pub(crate) struct Master {
     pub(crate) info: MasterKeyInfo,
     pub(crate) suite: mpin::Suite,
     pub(crate) secret: MasterSecret,
-    /// If it is a part, how many parties its group needs.
+    /// If the secret is a part, how many parties its group needs.
     pub(crate) threshold: Option<u8>,
 }
 

@@ -115,7 +115,7 @@ impl Controller {
         Ok(self.shared.status.report())
     }
 
-    /// Checks one answer. The M-th share opens everything.
+    /// Checks one holder's answer. The M-th share unlocks the authority.
     pub(crate) fn submit(
         &self,
         controller: &mut ControllerState,
@@ -139,7 +139,7 @@ impl Controller {
         })
     }
 
-    /// Opens everything with the collected shares.
+    /// Derives K from the collected shares and the HSM, opens the keyring, and logs the unlock.
     fn finish(&self, controller: &mut ControllerState) -> Result<(), Problem> {
         let unlocking = controller.phase.unlocking()?;
         let session = unlocking.id();

@@ -9,12 +9,12 @@ use wire::{Problem, ProblemType};
 
 use super::keyring::Keyring;
 
-/// The vault starts sealed.
+/// The keyring while the authority is unlocked, and nothing while it is sealed. A vault starts sealed.
 #[derive(Default)]
 pub(crate) struct Vault(RwLock<Option<Keyring>>);
 
 impl Vault {
-    /// Computes with the open secrets. Must not wait for anything.
+    /// Runs `compute` with the open secrets. `compute` must not wait for anything, because sealing waits for it.
     ///
     /// # Errors
     /// `sealed`.

@@ -141,7 +141,7 @@ impl Extension {
     }
 }
 
-/// What must not outlive the session.
+/// The session key and the shares, which must not outlive the session.
 struct Pending {
     key: SessionKey,
     collector: Collector,
@@ -263,7 +263,7 @@ impl QuorumSession {
         self.pending.as_ref().is_some_and(judged)
     }
 
-    /// Wipes the pending shares if the session has expired at `now`. Returns whether it has.
+    /// Wipes the pending shares if the session has expired at `now`. Returns whether the session has expired.
     pub fn expire(&mut self, now: Instant) -> bool {
         if now >= self.deadline {
             self.pending = None;

@@ -17,9 +17,9 @@ use subtle::Choice;
 use super::blst_ffi as ffi;
 use super::blst_halves::{BETA, halves};
 
-/// The fastest for two to four multiples, counting the time to make the table.
+/// The number of teeth that is fastest for two to four multiples, counting the time to make the table.
 const TEETH: usize = 5;
-/// For the generator, whose table of 6 KiB is made only once.
+/// The number of teeth for the generator, whose table of 6 KiB is made only once.
 const MOST_TEETH: usize = 7;
 
 pub(super) static GENERATOR: LazyLock<Comb> =
@@ -29,7 +29,8 @@ pub(super) static GENERATOR: LazyLock<Comb> =
 pub struct Comb {
     teeth: usize,
     spacing: usize,
-    /// In entry `i`, tooth `j` is positive if `i` has bit `j`. The last tooth always is.
+    /// The point's multiples. In entry `i`, tooth `j` is positive if `i` has bit `j`. The last tooth is always
+    /// positive.
     table: Vec<blst_p1_affine>,
     opposite: blst_p1_affine,
 }
@@ -44,7 +45,7 @@ impl Comb {
         let (mut tooth, mut negative, mut turns) = (*point, blst_p1::default(), Vec::new());
         for _ in 1..teeth {
             negative = ffi::g1_add(&negative, &ffi::g1_neg(&tooth));
-            // Adding a tooth twice turns its sign.
+            // Adding twice a tooth's value flips that tooth's sign from negative to positive.
             ffi::g1_double(&mut tooth);
             turns.push(tooth);
             (1..spacing).for_each(|_| ffi::g1_double(&mut tooth));
@@ -90,13 +91,13 @@ impl Comb {
 
     /// The multiple for the signs of `half | 1` at `column`, `column + spacing`, and so on.
     fn entry(&self, half: &u128, column: usize) -> blst_p1_affine {
-        // The highest power is positive. Every other one is if the next higher bit of the number is set.
+        // The highest power is positive. Any other power is positive if the next higher bit of the number is set.
         let is_positive = |tooth: usize| match column + tooth * self.spacing + 1 {
             next if next == self.teeth * self.spacing => 1,
             next @ ..128 => (half >> next) as u8 & 1,
             _ => 0,
         };
-        // The table has half of the patterns. The others are their opposites.
+        // The table has half of the patterns. The other half are their negations.
         let turned = is_positive(self.teeth - 1) ^ 1;
         let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ turned) << tooth);
         let wanted = bits.fold(0, |index, bit| index | bit);
@@ -116,7 +117,8 @@ impl Comb {
     }
 }
 
-/// From a point's multiple for the high half, to what it adds to the whole.
+/// Multiplies a point by `BASE` through the endomorphism. This scales the high half's multiple to its place in the
+/// scalar.
 fn times_base(point: &blst_p1_affine) -> blst_p1_affine {
     blst_p1_affine {
         x: ffi::fp_mul(&point.x, &BETA),
@@ -124,7 +126,7 @@ fn times_base(point: &blst_p1_affine) -> blst_p1_affine {
     }
 }
 
-/// All ones, or all zeros.
+/// A mask of all ones if `choice` is set, and of all zeros otherwise.
 fn mask_of(choice: Choice) -> limb_t {
     limb_t::from(choice.unwrap_u8()).wrapping_neg()
 }

@@ -40,7 +40,7 @@ pub(super) fn fp_mul(a: &blst_fp, b: &blst_fp) -> blst_fp {
     out
 }
 
-/// No branch depends on `choice`. Zero stays zero.
+/// Negates `a` if `choice` is set. No branch depends on `choice`. Zero stays zero.
 pub(super) fn fp_neg_if(a: &blst_fp, choice: Choice) -> blst_fp {
     let mut out = blst_fp::default();
     // SAFETY: reads one element, writes one.
@@ -151,7 +151,8 @@ pub(super) fn g1_add(a: &blst_p1, b: &blst_p1) -> blst_p1 {
     out
 }
 
-/// Either may be infinity, which is `(0, 0)` in affine coordinates, and they may be equal.
+/// Adds `term` to `sum`. Either point may be infinity, which is `(0, 0)` in affine coordinates, and the two may be
+/// equal.
 pub(super) fn g1_add_affine(sum: &mut blst_p1, term: &blst_p1_affine) {
     let sum = std::ptr::from_mut(sum);
     // SAFETY: reads two points and overwrites the first, as blst's own multiplications do.
@@ -171,7 +172,8 @@ pub(super) fn g1_neg(a: &blst_p1) -> blst_p1 {
     out
 }
 
-/// Right only for a point's part in the subgroup: blst uses the endomorphism here.
+/// `scalar * a`. The result is right only for the point's component in the subgroup, because blst uses the endomorphism
+/// here.
 pub(super) fn g1_mul(a: &blst_p1, scalar: &blst_scalar) -> blst_p1 {
     let mut out = blst_p1::default();
     // SAFETY: reads one point and ceil(255 / 8) = 32 bytes of the scalar.
@@ -179,7 +181,8 @@ pub(super) fn g1_mul(a: &blst_p1, scalar: &blst_scalar) -> blst_p1 {
     out
 }
 
-/// For any point of the curve: below 176 bits blst uses a plain window and no endomorphism.
+/// Multiplies any point of the curve by a 128-bit integer. Below 176 bits, blst uses a plain window and no
+/// endomorphism.
 pub(super) fn g1_mul_128(a: &blst_p1, little_endian: &[u8; 16]) -> blst_p1 {
     let mut out = blst_p1::default();
     // SAFETY: reads one point and 128 / 8 = 16 bytes.
@@ -204,7 +207,7 @@ pub(super) fn g1_to_affine(a: &blst_p1) -> blst_p1_affine {
     out
 }
 
-/// With one inversion for them all, in constant time.
+/// Converts points to affine coordinates with one inversion for them all, in constant time.
 pub(super) fn g1s_to_affine<'a>(points: impl Iterator<Item = &'a blst_p1>) -> Vec<blst_p1_affine> {
     let points = Vec::from_iter(points.map(std::ptr::from_ref));
     let mut out = vec![blst_p1_affine::default(); points.len()];
@@ -251,7 +254,7 @@ pub(super) fn g1_serialize(a: &blst_p1) -> [u8; 96] {
     out
 }
 
-/// The result is on the curve, but may be outside the subgroup.
+/// Decompresses a point. The result is on the curve, but may be outside the subgroup.
 pub(super) fn g1_uncompress_unchecked(bytes: &[u8; 48]) -> Option<blst_p1> {
     let mut affine = blst_p1_affine::default();
     // SAFETY: reads 48 bytes, writes one point.
@@ -310,7 +313,7 @@ pub(super) fn g2_add(a: &blst_p2, b: &blst_p2) -> blst_p2 {
     out
 }
 
-/// For points of the subgroup only, as [`g1_mul`].
+/// `scalar * a`, for points of the subgroup only, as [`g1_mul`].
 pub(super) fn g2_mul(a: &blst_p2, scalar: &blst_scalar) -> blst_p2 {
     let mut out = blst_p2::default();
     // SAFETY: reads one point and ceil(255 / 8) = 32 bytes of the scalar.
@@ -381,7 +384,7 @@ pub(super) fn pairings_equal(
     )
 }
 
-/// None of the points may be infinity.
+/// The product of the pairings of these pairs. None of the points may be infinity.
 pub(super) fn pairing_product<'a>(
     pairs: impl Iterator<Item = (&'a blst_p1, &'a blst_p2)>,
 ) -> blst_fp12 {
@@ -394,7 +397,7 @@ pub(super) fn pairing_product<'a>(
 /// One line for each of the Miller loop's 63 doublings and 5 additions.
 pub(super) type Lines = [blst_fp6; 68];
 
-/// `q` must not be infinity.
+/// The lines of `q`'s Miller loop. `q` must not be infinity.
 pub(super) fn lines_of(q: &blst_p2) -> Box<Lines> {
     let mut lines = Box::new([blst_fp6::default(); 68]);
     // SAFETY: reads one point, writes 68 lines.

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::blst_ffi::{self as ffi, PARAMETER};
 
-/// The square of the curve's parameter. The group's order is below the square of this.
+/// The square of the curve's parameter. The group's order is below the square of `BASE`.
 const BASE: u128 = (PARAMETER as u128).pow(2);
 
 /// The factor by which `x` grows when a point of the subgroup is multiplied by [`BASE`]. `y` only changes its sign.
@@ -18,8 +18,8 @@ pub(super) static BETA: LazyLock<blst_fp> = LazyLock::new(|| {
     ffi::fp_mul(&multiple.x, &ffi::fp_invert(&generator.x))
 });
 
-/// `low` and `high` of `scalar = low + high * BASE`, both below [`BASE`]. It is a long division, bit by bit, because
-/// the time of the processor's division depends on its operands.
+/// `low` and `high` of `scalar = low + high * BASE`, both below [`BASE`]. This function does a long division, bit by
+/// bit, because the time of the processor's division depends on its operands.
 pub(super) fn halves(scalar: &blst_scalar) -> Zeroizing<[u128; 2]> {
     let (words, _) = scalar.b.as_chunks();
     let mut halves = Zeroizing::new([words[1], words[0]].map(u128::from_le_bytes));

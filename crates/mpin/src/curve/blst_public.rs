@@ -1,4 +1,4 @@
-//! Sums of multiples for scalars that everybody may know. The time depends on them.
+//! Sums of multiples by public scalars. The time of a sum depends on its scalars.
 //!
 //! blst uses the curve's endomorphism only for one point, and shares doublings only without it. Doing both saves a third
 //! for two points. For many points, its Pippenger's method is faster.
@@ -15,7 +15,7 @@ const WINDOW: u32 = 5;
 /// A half of a scalar has 128 bits, and a negative digit can carry into one more.
 const DIGITS: usize = 129;
 
-/// Right only for the points' parts in the subgroup.
+/// The sum of `scalar * point`. The result is right only for the points' components in the subgroup.
 pub(super) fn sum_of_multiples(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
     if terms.len() >= MANY {
         return ffi::g1_pippenger(terms);
@@ -56,7 +56,7 @@ fn times_square(point: blst_p1) -> blst_p1 {
     ffi::g1_neg(&blst_p1 { x, ..point })
 }
 
-/// Lowest first. `half` is far enough below 2^128 that adding a digit cannot overflow.
+/// The signed digits of `half`, lowest first. `half` is far enough below 2^128 that adding a digit cannot overflow.
 fn signed_digits(mut half: u128) -> [i8; DIGITS] {
     std::array::from_fn(|_| {
         let digit = match half & 1 {

@@ -115,19 +115,20 @@ pub trait Curve:
     fn g1_mul(a: &Self::G1, scalar: &Self::Scalar) -> Self::G1;
     /// `scalar * G1`, constant time in the scalar.
     fn g1_generator_mul(scalar: &Self::Scalar) -> Self::G1;
-    /// Does the part of a multiplication that depends on `a` alone. It pays from the second multiplication on.
+    /// Precomputes the part of a multiplication that depends on `a` alone. This saves time from the second
+    /// multiplication on.
     fn g1_comb(a: &Self::G1) -> Self::Comb;
-    /// As [`Curve::g1_mul`].
+    /// Multiplies the comb's point by `scalar`, in constant time like [`Curve::g1_mul`].
     fn g1_comb_mul(a: &Self::Comb, scalar: &Self::Scalar) -> Self::G1;
-    /// The sum of `scalar * point`. Its time may depend on the scalars and the points, and it wipes nothing.
+    /// The sum of `scalar * point`. The time may depend on the scalars and the points, and this function wipes nothing.
     fn g1_public_sum(terms: &[(&Self::G1, &Self::Scalar)]) -> Self::G1;
-    /// Lets these points share the inversion that encoding each would take. They stay the same points.
+    /// Normalises these points with one shared inversion, so that encoding them needs none. They stay the same points.
     fn g1_normalise<'a>(points: impl IntoIterator<Item = &'a mut Self::G1>);
     /// Whether `a` is infinity.
     fn g1_is_identity(a: &Self::G1) -> bool;
-    /// 48 bytes.
+    /// The compressed form of a point of G1, 48 bytes.
     fn g1_to_compressed(a: &Self::G1) -> [u8; 48];
-    /// 96 bytes.
+    /// The uncompressed form of a point of G1, 96 bytes.
     fn g1_to_uncompressed(a: &Self::G1) -> [u8; 96];
     /// Decodes with curve and subgroup check. The caller has already refused coordinates that
     /// are not below `p` and the encoding of infinity.
@@ -148,9 +149,9 @@ pub trait Curve:
     fn g2_mul(a: &Self::G2, scalar: &Self::Scalar) -> Self::G2;
     /// Whether `a` is infinity.
     fn g2_is_identity(a: &Self::G2) -> bool;
-    /// 96 bytes.
+    /// The compressed form of a point of G2, 96 bytes.
     fn g2_to_compressed(a: &Self::G2) -> [u8; 96];
-    /// 192 bytes.
+    /// The uncompressed form of a point of G2, 192 bytes.
     fn g2_to_uncompressed(a: &Self::G2) -> [u8; 192];
     /// As [`Curve::g1_from_compressed`], for 96 bytes of G2.
     fn g2_from_compressed(bytes: &[u8; 96]) -> Result<Self::G2, PointFault>;
@@ -161,6 +162,6 @@ pub trait Curve:
     fn pairings_cancel(first: (&Self::G1, &Self::G2), second: (&Self::G1, &Self::G2)) -> bool;
     /// Does the part of a pairing that depends on `a` alone.
     fn prepare(a: &Self::G2) -> Self::Prepared;
-    /// As [`Curve::pairings_cancel`].
+    /// As [`Curve::pairings_cancel`], with prepared points of G2.
     fn prepared_cancel(pairs: [(&Self::G1, &Self::Prepared); 2]) -> bool;
 }

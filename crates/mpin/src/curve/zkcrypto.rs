@@ -56,7 +56,7 @@ impl Curve for Zkcrypto {
     type Scalar = Scalar;
     type G1 = G1;
     type G2 = G2;
-    /// The library's own prepared point cannot be wiped.
+    /// A plain point, because the library's own prepared point cannot be wiped.
     type Prepared = G2;
     type Comb = G1;
 
@@ -163,7 +163,7 @@ impl Curve for Zkcrypto {
         G1(sum)
     }
 
-    /// The library inverts for each encoding anyway.
+    /// Does nothing, because the library inverts for each encoding anyway.
     fn g1_normalise<'a>(_: impl IntoIterator<Item = &'a mut G1>) {}
 
     fn g1_is_identity(a: &G1) -> bool {

@@ -24,7 +24,7 @@ pub enum ProofVersion {
 }
 
 impl ProofVersion {
-    /// Both, the older first.
+    /// Both versions, the older first.
     pub const ALL: [Self; 2] = [Self::V1, Self::V2];
 
     fn context_string(self) -> &'static [u8] {
@@ -34,7 +34,7 @@ impl ProofVersion {
         }
     }
 
-    /// What stands before `c || z`.
+    /// The bytes that precede `c || z` in a proof of this version.
     fn prefix(self) -> &'static [u8] {
         match self {
             Self::V1 => &[],
@@ -104,8 +104,8 @@ pub struct ShareProof<C: Curve = DefaultCurve> {
 }
 
 impl<C: Curve> MasterSecret<C> {
-    /// [`MasterSecret::client_share`] and its proof, bound to `context`. Together they cost less than apart, because
-    /// they multiply the same point.
+    /// [`MasterSecret::client_share`] and its proof, bound to `context`. Computing both together costs less, because
+    /// both multiply the same point.
     pub fn proven_client_share(
         &self,
         identity: &IdentityPoint<C>,
@@ -174,14 +174,14 @@ impl<C: Curve> MasterSecret<C> {
         Ok(self.prove_batch(&batch, None, fresh))
     }
 
-    /// Normalised, because the proof and the reply both encode it.
+    /// `s` times the comb's point. The result is normalised, because the proof and the reply both encode it.
     fn times(&self, comb: &C::Comb) -> C::G1 {
         let mut point = C::g1_comb_mul(comb, &self.scalar);
         C::g1_normalise([&mut point]);
         point
     }
 
-    /// If the batch has one statement, `comb` may be that of its point.
+    /// Proves a batch. If the batch has one statement, `comb` may be the comb of that statement's point.
     fn prove_batch(
         &self,
         batch: &Batch<C>,
@@ -237,7 +237,7 @@ impl<C: Curve> ShareProof<C> {
         Ok(())
     }
 
-    /// The version that it was made in.
+    /// The version that this proof was made in.
     pub fn version(&self) -> ProofVersion {
         self.version
     }
@@ -346,7 +346,7 @@ impl<C: Curve> Batch<C> {
         }
     }
 
-    /// From `M`, `Z`, `T2` and `T3`.
+    /// The challenge `c`, from `M`, `Z`, `T2` and `T3`.
     fn challenge(&self, points: [C::G1; 4]) -> C::Scalar {
         let mut points = Zeroizing::new(points);
         C::g1_normalise(&mut *points);
@@ -359,7 +359,7 @@ impl<C: Curve> Batch<C> {
     }
 }
 
-/// From at most 31 bytes, big endian.
+/// A scalar from at most 31 bytes, big endian.
 fn short_scalar<C: Curve>(short: &[u8]) -> C::Scalar {
     let mut bytes = [0; 32];
     bytes[32 - short.len()..].copy_from_slice(short);

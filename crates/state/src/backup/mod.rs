@@ -123,24 +123,24 @@ impl Backup {
         &self.admin
     }
 
-    /// The node whose key signed it.
+    /// The node whose key signed the backup.
     pub fn node(&self) -> &Name {
         &self.document.node
     }
 
-    /// The key that signed it.
+    /// The node key that signed the backup.
     pub fn node_key(&self) -> &NodeKey {
         let mut keys = self.chain.current().node_keys.iter();
         keys.find(|key| key.node == self.document.node)
             .expect("its signature was verified by a key of its manifest")
     }
 
-    /// When it was made, by the authority's clock.
+    /// When the backup was made, by the authority's clock.
     pub fn created(&self) -> Timestamp {
         self.document.created
     }
 
-    /// The program that made it.
+    /// The program that made the backup.
     pub fn tool(&self) -> &str {
         &self.document.tool
     }
@@ -231,7 +231,8 @@ pub(crate) fn open_masters<E>(
     served.map(open).collect()
 }
 
-/// Version 2 differs only in that a master key is a part. A backup without one stays readable for earlier releases.
+/// The backup's first line, which names its version. Version 2 differs only in that a master key is a part. A backup
+/// without a part has version 1, so that earlier releases can read it.
 fn first_line(document: &[u8]) -> &'static [u8] {
     // Rows are JSON inside JSON strings, and no other row has a member of this name.
     const PART: &[u8] = br#",\"part\":{"#;

@@ -175,7 +175,7 @@ pub struct PermitChunk {
     pub revoked: Vec<RevokedIdentity>,
     /// The master key that issued the permits.
     pub key: KeyVersion,
-    /// That key's commitment.
+    /// The master key's commitment.
     pub commitment: CommitmentHex,
     /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
     #[serde(default, skip_serializing_if = "super::shares::is_false")]

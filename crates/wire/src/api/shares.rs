@@ -61,7 +61,7 @@ pub struct ClientShareReply {
     pub share: ShareHex,
     /// The master key that issued the share.
     pub key: KeyVersion,
-    /// That key's commitment. A client compares it with its pin, and trusts only the pin.
+    /// The master key's commitment. A client compares it with its pin, and trusts only the pin.
     pub commitment: CommitmentHex,
     /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
     #[serde(default, skip_serializing_if = "is_false")]
@@ -132,7 +132,7 @@ pub struct ServerShareReply {
     pub share: ShareHex,
     /// The master key that issued the share.
     pub key: KeyVersion,
-    /// That key's commitment.
+    /// The master key's commitment.
     pub commitment: CommitmentHex,
     /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
     #[serde(default, skip_serializing_if = "is_false")]

@@ -98,7 +98,7 @@ impl Controller {
             open_k_hsm(token.client(), wrap, &context, check).map_err(|error| k_hsm_problem(&error))
         };
         let opened: Vec<_> = wraps.iter().map(open).collect::<Result<_, _>>()?;
-        // They all match the same check value, so they are equal.
+        // Every HSM's `k_hsm` matches the same check value, so they are all equal.
         let k_hsm = opened.first().expect("a manifest names an HSM");
         let k_quorum = successor.secret.k_quorum(&context.set_id);
         SealingKey::derive(k_hsm, &k_quorum, context).map_err(|error| {

@@ -134,7 +134,8 @@ impl Controller {
     }
 }
 
-/// Makes the successor of `old`. It is noted on the token first, so that it is destroyed if the reshare fails.
+/// Makes the seal key that succeeds `old`. The new key is noted on the token first, so that the authority destroys it
+/// if the reshare fails.
 fn make_seal_key(
     token: &Token,
     authority: AuthorityId,

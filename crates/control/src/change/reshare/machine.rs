@@ -32,13 +32,13 @@ pub struct Reshare {
     proposal: SignedProposal,
     node_signature: NodeSignature,
     shares: Vec<Slot>,
-    /// By their holders' signing keys. One serves all of a holder's new shares.
+    /// The one-time keys, by their holders' signing keys. One key serves all of a holder's new shares.
     keys: BTreeMap<HolderKey, OneTimeKey>,
     consents: BTreeMap<ShareIndex, ManifestSignature>,
     confirmed: BTreeMap<ShareIndex, Confirmation>,
     /// The holders of a new domain set who have confirmed.
     escrowed: BTreeMap<ShareIndex, SetConfirmation>,
-    /// Keyed by new slot, then by the old holder who signed.
+    /// The waivers, keyed by new slot, then by the old holder who signed.
     waivers: BTreeMap<ShareIndex, BTreeMap<ShareIndex, Waiver>>,
 }
 
@@ -89,7 +89,7 @@ pub struct Successor {
     pub domain_confirmations: Vec<SetConfirmation>,
     /// The new holders who did not confirm.
     pub waived: Vec<Holder>,
-    /// The old holders' waivers for them, ordered by slot and signer.
+    /// The old holders' waivers for the holders in `waived`, ordered by slot and signer.
     pub waivers: Vec<Waiver>,
 }
 
@@ -181,8 +181,8 @@ impl Reshare {
 
     /// Checks a one-time key without accepting it, so that the caller can log it before a share leaves.
     ///
-    /// The first key stays. If a second could replace it, a thief of the key file could fetch the share beside its
-    /// holder, and nobody would notice.
+    /// A holder's first key stays. If a second key could replace it, a thief of the key file could fetch the share as
+    /// well as its holder, and nobody would notice.
     pub fn check_key(&self, signed: &SignedOneTimeKey) -> Result<Taken, ReshareError> {
         let key = &signed.key;
         self.check_proposal(&key.manifest)?;
@@ -279,7 +279,7 @@ impl Reshare {
         self.session.expire(now)
     }
 
-    /// When its session ends, by the monotonic clock.
+    /// When the reshare's session ends, by the monotonic clock.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         self.session.deadline()

@@ -6,7 +6,7 @@
 //!
 //! 1. The holder's tool makes an X25519 key, seals its secret half to the hardware key, and signs both halves.
 //! 2. The authority seals the share to the public half, and sends it with the sealed secret half.
-//! 3. The holder's tool opens the one with the hardware key and the other with that.
+//! 3. The holder's tool opens the secret half with the hardware key, and the share with the secret half.
 //!
 //! The secret half is never stored in the clear. The tool keeps nothing between steps 1 and 3, so a crash loses nothing.
 //!
@@ -82,7 +82,7 @@ impl OneTimeKey {
 }
 
 impl SignedOneTimeKey {
-    /// Whether the key that it names has signed it.
+    /// Whether the holder whom this one-time key names has signed it.
     #[must_use]
     pub fn is_signed(&self) -> bool {
         let message = json::canonical(&self.key);
