@@ -335,7 +335,8 @@ fn split_anew(chain: &AdminChain, plan: &SetPlan) -> Result<(SetDescription, Vec
     Ok((set, values))
 }
 
-/// For a command that is stopped while it waits for a holder who was said to be here. Other errors stay as they are.
+/// The error for a command that is stopped while it waits for a holder who was said to be here. Other errors stay as
+/// they are.
 fn not_taken(seat: Seat<'_>, error: Error) -> Error {
     if !matches!(error.downcast_ref(), Some(PrompterError::BrokenOff)) {
         return error;

@@ -238,7 +238,7 @@ impl Run<'_> {
         ))
     }
 
-    /// For a failure after the SO PIN of `set` was reconstructed, but before the record was stored.
+    /// The error for a failure after the SO PIN of `set` was reconstructed, but before the record was stored.
     fn not_renewed(&self, set: &SetDescription, error: Error) -> Error {
         let (number, hsms) = (set.epoch().number(), self.serials().join(", "));
         let message = format!(

@@ -89,7 +89,7 @@ impl ShareArgs {
         }
     }
 
-    /// Opens the rest, with the PIN if there is one.
+    /// Finishes opening an unsealed share, with its PIN if it has one.
     pub(crate) fn with_pin(&self, unsealed: Unsealed) -> Result<OpenedShare, AskError> {
         prompts::open_share(unsealed, self.pin_file.as_deref())
     }
@@ -155,7 +155,7 @@ impl Given<'_> {
 /// An opened share that has yet to be checked.
 pub(crate) struct Offered<'a> {
     pub(crate) path: &'a Path,
-    /// The key that opened it.
+    /// The holder's key that opened the share.
     pub(crate) key: &'a HolderSecrets,
     pub(crate) share: &'a OpenedShare,
 }

@@ -35,7 +35,7 @@ pub const OPENED_WITH_THE_HSM: &str =
 pub const NOTHING_CHANGED: &str = "Everything opened has been wiped; nothing has changed.";
 /// Shown when the domain set has opened the backup.
 pub const OPENED_ALONE: &str = "The drill succeeded: these shares open the backup without the HSM.";
-/// Shown next, to confirm that no secret remains.
+/// The message that confirms that no secret remains after a drill.
 pub const WIPED: &str = "Everything opened has been wiped.";
 /// Shown when the authority has accepted a report.
 pub const RECORDED: &str = "recorded: the log shows who held the drill and when";

@@ -25,7 +25,8 @@ pub(crate) const CHECK_MEDIUM: &str =
 pub enum Medium {
     /// `LABEL-SETID-EPOCH-INDEX-COPY.share`
     File,
-    /// The same, but accepts a file left by an earlier attempt if it contains exactly this share.
+    /// A share file, as [`Medium::File`]. A file left by an earlier attempt is accepted if it contains exactly this
+    /// share.
     FileOrExisting,
     /// A page to print, as text and as HTML.
     Paper,

@@ -30,7 +30,7 @@ use crate::terminal::Agreed;
 const FIRST_LINE: &str = "dta holder v1";
 /// scrypt N = 2^18, r = 8: 256 MiB and about a second. This is what age itself chooses on current machines.
 const WORK_FACTOR: u8 = 18;
-/// For tests only.
+/// A work factor for tests only.
 const CHEAP_WORK_FACTOR: u8 = 2;
 /// Files that demand more than N = 2^20 are refused, as an attempt to tie up the machine.
 const MOST_WORK: u8 = 20;

@@ -164,7 +164,7 @@ impl PinCost {
         passes: 16,
         lanes: 16,
     };
-    /// For tests only.
+    /// A cost for tests only.
     pub(super) const CHEAP: Self = Self {
         kib: 16,
         passes: 1,

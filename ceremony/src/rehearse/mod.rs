@@ -43,7 +43,7 @@ pub struct Rehearsal<'a> {
     pub hsm: &'a HsmClient,
     /// A directory that is removed afterwards.
     pub directory: &'a Path,
-    /// That token's security officer.
+    /// The security officer of the throw-away token.
     pub officer: Option<FirstOfficer<'a>>,
     /// The real keys that a script has passed. The other holders get throw-away keys.
     pub keys: Vec<HolderSecrets>,

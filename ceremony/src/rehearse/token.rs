@@ -32,7 +32,7 @@ impl Token {
         Ok(Self { place, directory })
     }
 
-    /// Its `hsm.toml`.
+    /// The path of the token's `hsm.toml`.
     pub(super) fn config(&self) -> PathBuf {
         self.directory.join("hsm.toml")
     }

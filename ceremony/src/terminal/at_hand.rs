@@ -65,19 +65,19 @@ impl<C: Fn() -> Timestamp> KeysAtHand<C> {
         Self { keyboard, ..self }
     }
 
-    /// The same with PINs for some copies; the others have none.
+    /// Adds PINs for some copies. The other copies have none.
     #[must_use]
     pub fn with_pins(self, pins: Vec<PinAtHand>) -> Self {
         Self { pins, ..self }
     }
 
-    /// The same with some copies on paper; the others are files.
+    /// Orders some copies on paper. The other copies are files.
     #[must_use]
     pub fn with_papers(self, papers: OnPaper) -> Self {
         Self { papers, ..self }
     }
 
-    /// The same with a callback for the verdict on each old share.
+    /// Adds a callback for the verdict on each old share.
     #[must_use]
     pub fn telling(self, judged: fn(&Judgement, &HolderName)) -> Self {
         Self { judged, ..self }

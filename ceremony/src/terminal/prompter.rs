@@ -52,7 +52,7 @@ pub trait Prompter {
         Vec::new()
     }
 
-    /// The same for copies requested on paper.
+    /// The copies that were requested on paper, so that a ceremony can reject requests for copies it will not make.
     fn papers_ordered(&self) -> &[CopyName] {
         &[]
     }

@@ -197,7 +197,7 @@ pub fn print_judgement(judgement: &Judgement) {
     }
 }
 
-/// The same for several shares at once. Also names the holder of a refused share.
+/// Prints the verdict on one of several old shares, and names the holder of a refused share.
 pub fn print_judgement_of(judgement: &Judgement, holder: &HolderName) {
     match judgement {
         Judgement::Verdict(verdict) if !verdict.is_accepted() => {

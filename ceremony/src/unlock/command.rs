@@ -136,7 +136,7 @@ impl Giver<'_> {
         self.write_answer_with(key, share).map(drop)
     }
 
-    /// The same with a key and a share that are open already.
+    /// Writes the answer as armoured text, with a key and a share that are open already.
     pub(crate) fn write_answer_with(
         &self,
         key: &HolderSecrets,

@@ -19,7 +19,7 @@ const FILES: Needed = Needed {
     instead: "pass --holder-key, and --share or --paper; or run it on a terminal",
 };
 
-/// Keeps the list to one screen.
+/// The most choices that are offered, which keeps the list to one screen.
 const MOST_OFFERED: usize = 16;
 
 /// Asks for whatever the command line does not name, until a key and its share are open.

@@ -103,7 +103,7 @@ impl Dta {
         Self::with_memory(pins, manner, log, seen_key)
     }
 
-    /// The same D-TA, on a connection of its own, without a memory of its log.
+    /// Another handle to this D-TA, on a connection of its own and without a memory of its log.
     pub(crate) fn without_memory(&self) -> Result<Arc<Dta>, rustls::Error> {
         let manner = Manner {
             timeout: self.timeout,
@@ -189,7 +189,7 @@ impl Dta {
             .map_err(|error| failed(DtaError::Sign(error)))
     }
 
-    /// Its authority id, as pinned.
+    /// The D-TA's authority id, as pinned.
     pub(crate) fn authority_id(&self) -> AuthorityIdHex {
         self.pins.authority
     }

@@ -94,9 +94,9 @@ impl Claim {
 
 pub(crate) struct Judge {
     public: ServerShare,
-    /// Its receivers also hear of each new day.
+    /// Publishes the current peers. Receivers are also woken on each new day.
     peers: watch::Sender<Peers>,
-    /// This machine's.
+    /// This machine's identity.
     identity: Mutex<Option<Identity>>,
     /// The longest genuine pass seen, by identity.
     known: Mutex<HashMap<[u8; 32], Pass>>,

@@ -51,11 +51,11 @@ impl fmt::Display for Name {
     }
 }
 
-/// Not yet checked, and not secret.
+/// A machine's pass, which is not yet checked. A pass is not secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pass {
     pub name: Name,
-    /// In UTC.
+    /// The last day of the pass, in UTC.
     pub last_day: PermitDate,
     /// See [`mpin::pass::Pass`].
     pub point: [u8; 48],

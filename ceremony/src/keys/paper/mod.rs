@@ -252,7 +252,7 @@ impl Page {
         self.data[HEAD_BYTES - 1]
     }
 
-    /// Its lines, eight words each, without their numbers.
+    /// The page's lines, eight words each, without their numbers.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let length = u16::try_from(self.data.len()).expect("a sealed share has some hundred bytes");
