@@ -39,7 +39,7 @@ RECOVERY = "recover recover_terminal ceremony/recover ceremony/recover_log"
 DRILLS = "drill backup_hsms answer ceremony/drill"
 REHEARSALS = "rehearsals rehearsed_changes"
 # These run for every change. They take the manual at its word, and hold it to the code.
-ALWAYS = "docs formats boundaries"
+ALWAYS = "docs formats boundaries audit_scope"
 # These are about a D-TA's servers and libraries, or have only helpers. No area below reaches them.
 ELSEWHERE = """bounds bulk cheap_keys clocks documents evil_proxy hsm_faults http2 independent key_orders lane
     limits milagro monitoring negative openapi pages remote_proxy requests rotate rotate_faults sdk sharing state_faults

@@ -16,6 +16,7 @@ mod audit_log;
 mod audit_older;
 mod audit_reading;
 mod audit_report;
+mod audit_scope;
 mod audit_witness;
 mod availability;
 mod backup;
