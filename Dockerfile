@@ -14,7 +14,8 @@ ARG DTA_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --bin dta \
- && install -D -m 0755 target/release/dta /out/dta
+ && cargo build --release --locked --package authority \
+ && install -D -m 0755 -t /out target/release/dta target/release/dta-authority
 
 FROM debian:12-slim
 RUN apt-get update \
@@ -36,7 +37,7 @@ RUN apt-get update \
  && install -d -o dta-verifier -g dta-verifier /run/dta-login/login \
  && install -d -o dta-authority -g dta -m 0700 /var/lib/dta /var/lib/dta-anchor \
  && install -d -o root -g dta -m 1771 /run/dta
-COPY --from=build /out/dta /usr/bin/dta
+COPY --from=build /out/dta /out/dta-authority /usr/bin/
 COPY packaging/healthcheck /usr/lib/dta/healthcheck
 USER 10001:10001
 # A sealed authority counts as healthy, because a restart would not unlock it.

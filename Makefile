@@ -11,9 +11,10 @@ CHECKED := --release --config .cargo/checked.toml --workspace --locked
 help: ## what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-release: ## build target/release/dta as the package has it
+release: ## build dta and dta-authority in target/release, as the package has them
 	@packaging/scripts/prerequisites.sh
 	cargo build --release --locked
+	cargo build --release --locked --package authority
 
 # The same without link-time optimisation, so that the tests can use its compiled dependencies. The command line and
 # the console compile in a third of the time at level 1. `make release` must not do that, because its link-time
@@ -77,6 +78,7 @@ test-long: test-tools program ## every test with 1,000 or more repetitions, plus
 	@packaging/scripts/hsms.sh
 	@packaging/scripts/relying-parties.sh
 	@packaging/scripts/logs.sh
+	@packaging/scripts/authority.sh same
 	@packaging/build.sh
 	@tests/package/run.sh
 	@tests/package/processors.sh
@@ -100,6 +102,8 @@ lint-clients:
 
 clippy:
 	cargo clippy $(CHECKED) --all-targets -- -D warnings
+	@# With the fewer features that a release gives it.
+	cargo clippy $(filter-out --workspace,$(CHECKED)) --package authority -- -D warnings
 
 docs: ## the API documentation, warnings denied
 	RUSTDOCFLAGS="-D warnings" cargo doc $(CHECKED) --no-deps --document-private-items

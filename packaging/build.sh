@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds target/deb/dta_VERSION_ARCHITECTURE.deb, and beside it SHA256SUMS with the hashes of package and program.
+# Builds target/deb/dta_VERSION_ARCHITECTURE.deb, and beside it SHA256SUMS with the hashes of package and programs.
 # The build is reproducible in any directory, with the same commit and the same versions of Rust, Debian and mdBook.
-#   build.sh           compiles the program
-#   build.sh PROGRAM   packs a ready program, with little compression. That is for trials, and the version ends in ~trial
+#   build.sh           compiles the programs
+#   build.sh PROGRAM   packs a ready dta and the dta-authority beside it, as a trial whose version ends in ~trial
 set -euo pipefail
 program=${1:+$(realpath -e "$1")}
 cd -P "$(dirname "$0")/.."
@@ -23,12 +23,15 @@ else
     RUSTFLAGS+=" --remap-path-prefix=$crates=/crates" CFLAGS+=" -ffile-prefix-map=$crates=/crates"
   done
   cargo build --release --locked --bin dta --target-dir target/reproducible
+  # Alone, because Cargo unites the features of all that it builds at once.
+  cargo build --release --locked --package authority --target-dir target/reproducible
 fi
 
 out=target/deb root=target/deb/root
 doc=$root/usr/share/doc/dta
 rm -rf "$out"
 install -D "$program" "$root/usr/bin/dta"
+install "$program-authority" "$root/usr/bin/dta-authority"
 install -Dt "$root/usr/lib/dta" packaging/{chore,certbot-hook}
 install -Dt "$root/DEBIAN" packaging/{postinst,prerm}
 install -Dm644 -t "$root/lib/systemd/system" systemd/*.{service,socket,target,timer}
@@ -48,10 +51,14 @@ install -Dm644 LICENSE "$doc/copyright"
 "$root/usr/bin/dta" manual --out "$root/usr/share"
 gzip -9n "$root"/usr/share/man/man1/*
 
-sha256=$(sha256sum <"$root/usr/bin/dta" | cut -d' ' -f1)
-linked=$(cargo tree --locked --package dta --edges normal --prefix none | cut -d' ' -f1,2)
-cargo metadata --locked --format-version 1 |
-  jq --arg linked "$linked" --arg sha256 "$sha256" -f packaging/parts.jq >"$root/usr/share/dta/dta.cdx.json"
+hash() { sha256sum <"$root/usr/bin/$1" | cut -d' ' -f1; }
+components() {
+  linked=$(cargo tree --locked --package "$1" --edges normal --prefix none | cut -d' ' -f1,2)
+  cargo metadata --locked --format-version 1 |
+    jq --arg name "$1" --arg linked "$linked" --arg sha256 "$(hash "$2")" -f packaging/parts.jq >"$root/usr/share/dta/$2.cdx.json"
+}
+components dta dta
+components authority dta-authority
 
 version=$("$root/usr/bin/dta" --version | cut -d' ' -f2)+$(date -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)$suffix
 architecture=$(dpkg --print-architecture)
@@ -62,4 +69,4 @@ sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/"
 find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 package=dta_${version}_$architecture.deb
 dpkg-deb --root-owner-group "${compression[@]}" --build "$root" "$out/$package"
-(cd "$out" && sha256sum "$package" && echo "$sha256  /usr/bin/dta") | tee "$out/SHA256SUMS"
+(cd "$out" && sha256sum "$package" && sha256sum root/usr/bin/* | sed 's, root/, /,') | tee "$out/SHA256SUMS"

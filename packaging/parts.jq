@@ -10,8 +10,8 @@ def component(kind): {type: kind, "bom-ref": purl, name, version, licenses: [{ex
     bomFormat: "CycloneDX",
     specVersion: "1.5",
     version: 1,
-    metadata: {component: ($parts[] | select(.name == "dta") | component("application") + {hashes: [{alg: "SHA-256", content: $sha256}]})},
-    components: ([$parts[] | select(.name != "dta") | component("library")] | sort_by(."bom-ref")),
+    metadata: {component: ($parts[] | select(.name == $name) | component("application") + {hashes: [{alg: "SHA-256", content: $sha256}]})},
+    components: ([$parts[] | select(.name != $name) | component("library")] | sort_by(."bom-ref")),
     dependencies: ([.resolve.nodes[] | select($refs[.id])
       | {ref: $refs[.id], dependsOn: ([.deps[] | select(any(.dep_kinds[]; .kind == null)) | $refs[.pkg] // empty] | unique)}] | sort_by(.ref))
   }

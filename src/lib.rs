@@ -53,7 +53,7 @@ enum Command {
     Certificate(install::CertificateCommand),
     /// Run the process that loads the PKCS#11 module.
     Hsm(HsmArgs),
-    /// Run the private authority process.
+    /// Run the private authority process. The program dta-authority has it alone.
     #[command(after_help = "Example: dta authority --config /etc/dta/authority.toml")]
     Authority {
         /// The configuration file.
@@ -170,17 +170,20 @@ pub fn main() -> ExitCode {
     service::process::allow_huge_pages(false);
     let cli = read_command_line();
     service::monitor::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
+    service::monitor::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
     ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();
     if cli.non_interactive {
         ceremony::terminal::console::never_ask();
     }
     if cli.command.serves() {
+        let has_vendor_code = matches!(cli.command, Command::Hsm(_));
         let error = run(cli.command).err();
-        let code = error
-            .as_ref()
-            .map_or(ExitCode::SUCCESS, |error| error.exit().into());
+        let code = error.as_ref().map_or(0, |error| error.exit() as u8);
         service::logs::finish(move || error.iter().for_each(term::print));
-        code
+        if has_vendor_code {
+            service::process::exit_without_handlers(code);
+        }
+        code.into()
     } else {
         term::finish_for_a_reader(|| run(cli.command))
     }

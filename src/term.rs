@@ -1,7 +1,6 @@
 //! Prints the error that a command returns, and exits with its code. Nothing else in the program exits.
 
 use std::any::Any;
-use std::error::Error as _;
 use std::io::IsTerminal;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
@@ -12,18 +11,10 @@ use rustix::io::Errno;
 
 /// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
 pub(crate) fn print(error: &Error) {
-    let mut printed = error.to_string();
-    print_error(&printed);
-    for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
-        let text = cause.to_string();
-        // A transparent wrapper repeats its source, so skip the duplicate.
-        if text != printed {
-            console::print_complaint("caused by: ", &text);
-        }
-        printed = text;
-    }
-    if let Some(remedy) = error.remedy() {
-        console::print_complaint("try: ", remedy);
+    let lines = error.lines();
+    print_error(&lines[0].1);
+    for (label, text) in &lines[1..] {
+        console::print_complaint(label, text);
     }
 }
 

@@ -50,3 +50,6 @@ mod testing;
 pub mod unlock;
 pub mod verify;
 pub mod words;
+
+/// How transcripts name this program. Those that the authority writes have its own version.
+const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));

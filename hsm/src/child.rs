@@ -14,10 +14,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::PinSource;
-use crate::client::HsmClient;
 use crate::config::Config;
-use crate::error::HsmError;
-use crate::types::LastTry;
+use hsm_client::HsmClient;
+use hsm_client::HsmError;
+use hsm_client::types::LastTry;
 
 /// If this variable is `stdin`, `dta hsm` exits when its standard input is closed.
 pub(crate) const LIFETIME_VARIABLE: &str = "DTA_HSM_LIFETIME";

@@ -10,9 +10,9 @@ use base::User;
 use base::config::Mistake;
 use serde::Deserialize;
 
-use crate::error::HsmError;
 use crate::pin::PinSource;
-use crate::types::{LastTry, plain_name};
+use hsm_client::HsmError;
+use hsm_client::types::{LastTry, plain_name};
 
 const LABEL_BYTES: usize = 32;
 

@@ -23,12 +23,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use crate::child;
-use crate::client::HsmClient;
 use crate::config::Config;
-use crate::error::HsmError;
 use crate::officer::Officer;
 use crate::pin::{Pin, PinSource};
-use crate::types::{LastTry, TokenId, random};
+use hsm_client::HsmClient;
+use hsm_client::HsmError;
+use hsm_client::types::{LastTry, TokenId, random};
 
 /// The test that [`crate::enable_test_server!`] declares.
 const SERVER_TEST: &str = "dta_hsm_test_server";

@@ -13,38 +13,30 @@
 //! | the binary | [`run_process`] for `dta hsm --config FILE` |
 //! | tests, the demo, rehearsals | [`harness`] (cargo feature `harness`): private SoftHSM2 tokens |
 //!
+//! The crate `hsm-client` has the client's side, which this crate exports again.
+//!
 //! This crate never overwrites a key, uses a key that could leave the token, chooses between two objects with the same
 //! label, or retries a refused PIN. It distinguishes a damaged ciphertext from an HSM failure.
 #![deny(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod child;
-mod client;
 mod config;
-mod error;
-pub mod fitness;
 #[cfg(feature = "harness")]
 pub mod harness;
 mod new_token;
-mod oaep;
 mod officer;
 mod pin;
-pub mod protocol;
-mod seal_key;
 pub mod server;
 mod token;
-mod types;
 
 pub use child::HsmChild;
-pub use client::{HsmClient, Timeouts};
 pub use config::Config;
-pub use error::HsmError;
+pub use hsm_client::{
+    HsmClient, HsmError, KeyLabel, LastTry, NodeKey, NodeKeyAlg, OfficerInfo, PinState, SealKey,
+    Sealed, Timeouts, TokenId, TokenInfo, fitness, plain_name, protocol,
+};
 pub use new_token::make_software_token;
 pub use officer::{Officer, OfficerSession};
 pub use pin::{Pin, PinSource};
-pub use seal_key::SealKey;
 pub use server::run_process;
-pub use types::{
-    KeyLabel, LastTry, NodeKey, NodeKeyAlg, OfficerInfo, PinState, Sealed, TokenId, TokenInfo,
-    plain_name,
-};

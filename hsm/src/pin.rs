@@ -13,7 +13,7 @@ use cryptoki::types::AuthPin;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use crate::error::HsmError;
+use hsm_client::HsmError;
 
 const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
 const MAX_PIN_BYTES: u64 = 1_024;
@@ -155,6 +155,9 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
         return Err(refuse(format!(
             "has mode {mode:04o}, expected 0600 or 0400"
         )));
+    }
+    if let Err(error) = base::files::check_secret(path) {
+        tracing::warn!(remedy = error.remedy(), "{error}");
     }
     if facts.len() > MAX_PIN_BYTES {
         return Err(refuse(format!(

@@ -25,11 +25,11 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use self::connection::Connections;
 use crate::child::LIFETIME_VARIABLE;
 use crate::config::Config;
-use crate::error::HsmError;
 use crate::new_token;
 use crate::officer::{self, ROLE, ROLE_VARIABLE};
 use crate::token::Token;
-use crate::types::LastTry;
+use hsm_client::HsmError;
+use hsm_client::types::LastTry;
 
 /// The limit on concurrent connections. Each costs a thread.
 pub const MAX_CONNECTIONS: usize = 64;
@@ -101,7 +101,7 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     if !connections.drain(DRAIN_WITHIN) {
         tracing::warn!("requests were still in progress when dta hsm stopped");
     }
-    // Libraries crash if the process ends during a call.
+    // A login that is cut off may count as a wrong try.
     let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
     // Somebody asked for this stop, so the next start may offer the PIN.
     if outcome.is_ok() {

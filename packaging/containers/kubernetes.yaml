@@ -78,7 +78,9 @@ spec:
           ports:
             - { name: verifier-health, containerPort: 9466 }
           resources:
-            requests: { cpu: 250m, memory: 192Mi }
+            # Kubernetes gives no swap to a container whose memory request equals its limit.
+            requests: { cpu: 250m, memory: 1Gi }
+            limits: { memory: 1Gi }
           # A restart mends a process that hangs, but no database or D-TA that is away. So these two do not ask /health.
           startupProbe:
             exec: { command: [dta, ping, verifier] }
@@ -112,7 +114,8 @@ spec:
             - { name: http, containerPort: 8080 }
             - { name: portal-health, containerPort: 9467 }
           resources:
-            requests: { cpu: 100m, memory: 64Mi }
+            requests: { cpu: 100m, memory: 512Mi }
+            limits: { memory: 512Mi }
           # The portal is ready only while its verifier lets people in.
           readinessProbe:
             httpGet: { path: /health, port: 9467 }

@@ -205,6 +205,13 @@ groups:
           summary: "The audit log of a D-TA contradicts what that D-TA has shown before."
           remedy: "Run dta user status, and call that D-TA's operators and auditors."
 
+      - alert: DtaLoginLogCrowdedOut
+        expr: dta_login_log_crowded_out == 1
+        labels: {severity: page}
+        annotations:
+          summary: "A D-TA has too many requests to show its log to the login. A copy of the signing key could hide so."
+          remedy: "Run dta user status. Ask that D-TA's operators to search the log for requests under the login's key."
+
       - alert: DtaLoginLogUnchecked
         expr: dta_login_log_unchecked_seconds > 3600 and dta_login_log_refused == 0
         labels: {severity: ticket}

@@ -31,6 +31,7 @@ tests:
       - {series: 'dta_login_dta_up', values: '1x39 0x80'}
       - {series: 'dta_login_unknown_requests', values: '0x39 1x80'}
       - {series: 'dta_login_log_refused{name="one"}', values: '0x39 1x80'}
+      - {series: 'dta_login_log_crowded_out{name="one"}', values: '0x39 1x80'}
       - {series: 'dta_login_log_unchecked_seconds{name="one"}', values: '0x39 4000x80'}
       - {series: 'dta_login_log_refused{name="two"}', values: '0x119'}
       - {series: 'dta_login_log_unchecked_seconds{name="two"}', values: '3000x39 4000x80'}
@@ -71,6 +72,7 @@ tests:
           - {labels: '{alertname="DtaLoginDown"}', value: 1}
           - {labels: '{alertname="DtaLoginUnknownRequest"}', value: 1}
           - {labels: '{alertname="DtaLoginLogRefused"}', value: 1}
+          - {labels: '{alertname="DtaLoginLogCrowdedOut"}', value: 1}
           - {labels: '{alertname="DtaLoginLogUnchecked"}', value: 1}
           - {labels: '{alertname="DtaLoginPermitsLow"}', value: 1}
           - {labels: '{alertname="DtaLoginAuthorityAway"}', value: 1}

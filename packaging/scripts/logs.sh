@@ -2,14 +2,10 @@
 # The checks of the audit log that the gate leaves out: a real witness, and processes of 0.4.0. Arguments go to the test binary.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-release=429f07e target=$PWD/target
+target=$PWD/target
 export PATH=$target/torchwood:$PATH no_proxy="localhost,127.0.0.1,${no_proxy:-}"
 
 command -v litewitness >/dev/null || GOBIN=$target/torchwood go install filippo.io/torchwood/cmd/{litewitness,witnessctl}@v0.6.1 ||
   { printf 'error: litewitness is missing\ntry: put it and witnessctl, or a current Go, on the PATH\n' >&2; exit 1; }
-if [ ! -e "$target/release-0.4.0/release/dta" ]; then
-  sources=$(mktemp -d); trap 'rm -rf "$sources"' EXIT
-  git archive --prefix=dta/ "$release" | tar -x -C "$sources"
-  cargo build --manifest-path "$sources/dta/Cargo.toml" --target-dir "$target/release-0.4.0" --release --locked
-fi
+packaging/scripts/last-release.sh
 cargo test --release --config .cargo/checked.toml --workspace --locked --test system checked_log:: -- --ignored "$@"

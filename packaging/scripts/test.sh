@@ -31,8 +31,9 @@ export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}
 
 checked=(--release --config .cargo/checked.toml --workspace --locked)
 targets=(--lib --tests)
+export DTA_TEST_AUTHORITY=$PWD/target/checked/release/dta-authority
 case $* in
-  login) targets=(--test system --lib) ;;
+  login) targets=(--test system --test program --lib) ;;
   login-core) targets=(--lib) ;;
 esac
 log=target/test.log summary=target/schemathesis/summary.txt

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use audit::{ArchiveError, Archived, Clock, Progress, SHARD_STAYS_DAYS, SystemClock, Timestamp};
+use audit::{Clock, Progress, SHARD_STAYS_DAYS, SystemClock, Timestamp};
+use auditor::{ArchiveError, Archived};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::GiveBack;
@@ -40,7 +41,7 @@ pub(super) fn archive(args: ArchiveArgs) -> Result {
     let before = args.remove.then_some(before);
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
-    let outcome = audit::archive(&args.log, &key, &args.out, before, Some(&mut progress));
+    let outcome = auditor::archive(&args.log, &key, &args.out, before, Some(&mut progress));
     bar.clear();
     let mut shards = outcome.map_err(refusal)?;
     for shard in &shards {

@@ -3,7 +3,8 @@
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
-use audit::{Entry, Outcome};
+use audit::Entry;
+use auditor::Outcome;
 use base::Result;
 use base::files::{self, Draft, Privacy};
 use serde_json::{Map, Value, json};
@@ -97,7 +98,7 @@ pub(super) fn export(args: ExportArgs) -> Result {
 fn row(entry: &Entry<'_>) -> String {
     let mut fields: Map<String, Value> = entry.fields();
     let outcome = Outcome::of(&fields).name();
-    let holders = audit::holders(&fields).join(" ");
+    let holders = auditor::holders(&fields).join(" ");
     for own in ["v", "index", "time", "event"] {
         fields.remove(own);
     }

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use audit::{LogKey, LogKeyFile, MAX_LOG_KEY_FILE, Origin};
+use audit::{LogKey, Origin};
+use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use ceremony::cli::socket::SocketArgs;

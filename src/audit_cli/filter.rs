@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use audit::{Event, Filter, Outcome, Timestamp};
+use audit::{Event, Timestamp};
+use auditor::{Filter, Outcome};
 use base::{Error, Exit, Result};
 
 /// The log's location and the entry filters.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use audit::{Entry, Event, IdentityTag, LogKey, LogKeyFile, MAX_LOG_KEY_FILE};
+use audit::{Entry, Event, IdentityTag, LogKey};
+use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
 use base::{Error, Exit, Hex, Result};
 use ceremony::terminal::{Needed, console};
 use mpin::{Identity, IdentityPoint, Suite};

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, ConsistencyProof, Timestamp, VerifierKey, WitnessKey};
+use audit::{Checkpoint, Timestamp, VerifierKey};
+use auditor::{ConsistencyProof, WitnessKey};
 use base::error::{causes, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::time::unix_seconds;

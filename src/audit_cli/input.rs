@@ -4,7 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, MAX_PROOF_BYTES, ReadCheckpointError, VerifierKey};
+use audit::{Checkpoint, ReadCheckpointError, VerifierKey};
+use auditor::MAX_PROOF_BYTES;
 use base::files::raw::read_regular;
 use base::text::{self, Text};
 use base::{Error, Exit, Result, files};
@@ -107,7 +108,7 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> Result {
     for shard in shards {
         log(shard)?;
         // An unreadable journal is reported later, when it is read.
-        if let (Ok(own), Ok(other)) = (audit::origin_of(directory), audit::origin_of(shard))
+        if let (Ok(own), Ok(other)) = (auditor::origin_of(directory), auditor::origin_of(shard))
             && own != other
         {
             let what = format!(

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, ConsistencyProof, InclusionProof, ProofError, ProveError};
+use audit::Checkpoint;
+use auditor::{ConsistencyProof, InclusionProof, ProofError, ProveError};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;

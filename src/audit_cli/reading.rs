@@ -2,10 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{
-    Checkpoint, Entry, Outdated, Progress, SHARD_STAYS_DAYS, SignedEntries, VerifierKey,
-    VerifyError,
-};
+use audit::{Checkpoint, Entry, Progress, SHARD_STAYS_DAYS, VerifierKey};
+use auditor::{Outdated, SignedEntries, VerifyError};
 use base::{Error, Exit, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
@@ -18,7 +16,7 @@ use super::words::{self, entries};
 const PROGRESS_FROM_BYTES: u64 = 64 << 20;
 
 /// Describes what is missing if the log's earlier shards are absent, and the remedy.
-pub(super) fn missing(report: &audit::VerifyReport) -> [String; 2] {
+pub(super) fn missing(report: &auditor::VerifyReport) -> [String; 2] {
     let young = format!("earlier shards, closed less than {SHARD_STAYS_DAYS} days before the end");
     [
         match report.begin >= report.signed {

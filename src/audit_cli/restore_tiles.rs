@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use audit::{OpenError, Progress, RestoreTilesError};
+use audit::{OpenError, Progress};
+use auditor::RestoreTilesError;
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::refuse_root_in;
@@ -35,7 +36,7 @@ pub(super) fn restore_tiles(args: RestoreTilesArgs) -> Result {
     refuse_root_in(&args.log)?;
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
-    let outcome = audit::restore_tiles(&args.log, &key, &args.shard, Some(&mut progress));
+    let outcome = auditor::restore_tiles(&args.log, &key, &args.shard, Some(&mut progress));
     bar.clear();
     let entries = outcome.map_err(refusal)?;
     if args.json {

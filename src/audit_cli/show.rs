@@ -7,7 +7,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use audit::{Entries, Entry, Filter, Outdated, Timestamp, VerifiedEntries, VerifyError};
+use audit::{Entry, Timestamp};
+use auditor::{Entries, Filter, Outdated, VerifiedEntries, VerifyError};
 use base::{Error, Exit, Result};
 use ceremony::terminal::console;
 use serde_json::{Map, Value};

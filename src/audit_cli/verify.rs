@@ -2,10 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{
-    Checkpoint, CosignatureError, Impossible, Progress, Timestamp, VerifyError, VerifyOptions,
-    WitnessKey,
-};
+use audit::{Checkpoint, Progress, Timestamp};
+use auditor::{CosignatureError, Impossible, VerifyError, VerifyOptions, WitnessKey};
 use base::{Error, Exit, Result};
 use serde_json::{Value, json};
 
@@ -69,7 +67,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         shards: args.shard.clone(),
         progress: Some(&mut progress),
     };
-    let outcome = audit::verify(&args.log, &key, options);
+    let outcome = auditor::verify(&args.log, &key, options);
     bar.clear();
     let mut report = match outcome {
         Ok(report) => report,

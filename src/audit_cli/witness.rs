@@ -8,10 +8,8 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use audit::{
-    Checkpoint, Clock, ConsistencyProof, Origin, SystemClock, VerifierKey, WitnessKey,
-    WitnessSecret,
-};
+use audit::{Checkpoint, Clock, Origin, SystemClock, VerifierKey};
+use auditor::{ConsistencyProof, WitnessKey, WitnessSecret};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;

@@ -247,6 +247,7 @@ mod tests {
             owed: Vec::new(),
             clock_difference: None,
             last_backup: None,
+            binary: None,
             version: "0.1.0".into(),
         }
     }

@@ -1,5 +1,6 @@
 //! Measures how a flood affects another customer's latency. One run alternates between no flood, a customer's flood, a
-//! strangers' flood and a customer's statements, and also reports the disk's latency.
+//! strangers' flood and a customer's statements, and also reports the disk's latency. It then measures how
+//! occasional requests affect the flooding customer's rate. Run it under `taskset -c 0` for one core.
 //!
 //! The measured customer sends a request every few milliseconds, over one TLS connection from its own address. The
 //! floods use many connections and send as fast as they are answered. They run at the lowest priority, so that their
@@ -90,6 +91,50 @@ fn main() {
     }
     disk[0].print("fdatasync, while nobody else asks");
     disk[1].print("fdatasync, while a customer floods");
+    busy_rates(&dta, &flood, &one, rounds);
+}
+
+/// The rate of a `busy` customer: alone, beside a stranger, and beside an `other` customer.
+fn busy_rates(dta: &Dta, busy: &Customer, other: &Customer, rounds: usize) {
+    const LASTS: Duration = Duration::from_secs(3);
+    let mut rows = [
+        ("alone", 0, 0),
+        ("beside a stranger's 2 a second", 2, 0),
+        ("beside a customer's 10 a second", 10, 0),
+    ];
+    for _ in 0..rounds {
+        for (_, rate, answered) in &mut rows {
+            *answered += Kind::Customer.during(dta, busy, || {
+                let (began, mut connection) = (
+                    Instant::now(),
+                    Connection::open(&dta.ca_pem, dta.port).unwrap(),
+                );
+                let count = *rate * LASTS.as_secs() as u32;
+                for number in 0..count {
+                    std::thread::sleep((LASTS * number / count).saturating_sub(began.elapsed()));
+                    let (draft, fields) = match rate {
+                        2 => (Draft::get(dta, "/v1/authority", ""), Vec::new()),
+                        _ => {
+                            let draft = draft(dta, other);
+                            let fields = other.sign(&draft);
+                            (draft, fields)
+                        }
+                    };
+                    let answer = connection.exchange(&head(&draft, &fields), &draft.body);
+                    assert_eq!(answer.unwrap().status, 200);
+                }
+                std::thread::sleep(LASTS.saturating_sub(began.elapsed()));
+            });
+        }
+    }
+    println!("\na busy customer's shares a second");
+    for (name, _, answered) in rows {
+        let rate = answered as f64 / LASTS.as_secs_f64() / rounds as f64;
+        println!(
+            "  {name:<38} {rate:>8.0} {:>8} %",
+            100 * answered / rows[0].2
+        );
+    }
 }
 
 #[derive(Clone, Copy)]

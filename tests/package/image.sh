@@ -49,7 +49,7 @@ base() { sed -n "s/^FROM \($1:[^ ]*\).*/\1/p" Dockerfile; }
 quietly debootstrap --variant=minbase bookworm "$work/debian"
 quietly import "$(base debian)"
 if [ -n "$program" ]; then
-  install -D "$program" "$work/built/out/dta"
+  install -Dt "$work/built/out" "$program" "$program-authority"
 else
   # Like the official image, it has Rust and a C compiler. It reaches the crates the way this machine does.
   [[ $(base rust) == rust:$(rustc --version | grep -om1 '[0-9]*\.[0-9]*' | head -n 1)-* ]] ||

@@ -69,8 +69,13 @@ systemctl start dta-follow@east.service
 dta audit verify --log /var/lib/dta/east/audit --vkey /etc/dta/east/authority.vkey --seen /var/lib/dta-follow/east
 ok "a customer's timer checks the log, and an outsider's follows it"
 
-says "$(sha256sum </usr/bin/dta | cut -d' ' -f1)" dta audit show --log /var/lib/dta/east/audit --event start --json
-ok "the log names the SHA-256 of the packaged program: $(dta --version)"
+says "$(sha256sum </usr/bin/dta-authority | cut -d' ' -f1)" dta audit show --log /var/lib/dta/east/audit --event start --json
+ok "the log names the SHA-256 of the packaged program: $(dta-authority --version)"
+
+systemctl reload dta-authority@east
+says "needs no restart" dpkg --install /root/dta_*.deb
+says "needs no restart" dta doctor
+ok "a package with the same authority says that it needs no restart"
 
 says "runuser -u dta-authority" dta authority --config /etc/dta/east/authority.toml
 [ -z "$(find /var/lib/dta{,-anchor,-hsm}/east -user root)" ]

@@ -13,6 +13,8 @@ if [ "${1:-install}" = install ]; then
   cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"
   tests/package/tutorial.sh "$work/debian"
   tests/package/year.sh "$work/debian"
+  packaging/scripts/last-release.sh
+  tests/package/upgrade.sh "$work/debian" target/release-0.4.0/dta.deb
   cat >"$work/debian/etc/systemd/system/inside.service" <<UNIT
 [Unit]
 SuccessAction=exit

@@ -7,7 +7,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use audit::{Event, Log, LogKey, LogKeyFile, Options, Request};
+use audit::{Event, Log, LogKey, Options, Request};
+use auditor::LogKeyFile;
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::Value;
 use tempfile::TempDir;

@@ -46,11 +46,14 @@ fn no_process_reaches_what_it_must_not_even_through_another_crate() {
     for (name, forbidden) in [
         // `clap` and `rpassword` talk to people; `argon2` and `bip39` open holders' shares.
         ("control", "ceremony clap rpassword argon2 bip39"),
-        ("service", "state hsm audit client login"),
-        ("authority", "ceremony client login page clap rpassword"),
-        ("proxy", "state hsm quorum control mpin"),
-        ("login-server", "state hsm ceremony control"),
-        ("login-console", "state hsm ceremony control"),
+        ("service", "state hsm hsm-client audit client login"),
+        (
+            "authority",
+            "ceremony client login page clap rpassword hsm cryptoki auditor listener",
+        ),
+        ("proxy", "state hsm hsm-client quorum control mpin"),
+        ("login-server", "state hsm hsm-client ceremony control"),
+        ("login-console", "state hsm hsm-client ceremony control"),
     ] {
         let reached = workspace.reach(name);
         assert!(reached.contains("base"), "{name}: {reached:?}");

@@ -29,9 +29,11 @@ fn the_type_of_every_problem_leads_to_a_page_that_says_what_to_do_though_sealed(
             text.contains(&format!("HTTP status {}", kind.status())),
             "{text}"
         );
-        let first_fix = kind.explanation().fixes[0];
+        let (_, fixes) = text.split_once("What to do\n").unwrap();
+        let first_fix = fixes.lines().next().unwrap();
         assert!(
-            text.contains(&format!("What to do\n- {first_fix}")),
+            first_fix.starts_with("- ")
+                && include_str!("../../docs/problems.md").contains(first_fix),
             "{text}"
         );
 

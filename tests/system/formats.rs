@@ -28,7 +28,7 @@ fn every_hsm_operation_is_listed() {
     assert_listed(
         SOCKETS,
         "`hsm.sock`",
-        &variants("hsm/src/protocol.rs", "Request"),
+        &variants("crates/hsm-client/src/protocol.rs", "Request"),
     );
     let officer = variants("hsm/src/officer/protocol.rs", "Request");
     assert_listed(SOCKETS, "The security officer's process", &officer);

@@ -88,6 +88,7 @@ mod several_hsms;
 mod share_objects;
 mod sharing;
 mod splits;
+mod start_reads;
 mod state_faults;
 mod stays_up;
 mod terminal;

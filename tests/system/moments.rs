@@ -178,7 +178,7 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
     authority.terminate();
     let log = dta.path("state/audit");
     let mut suspended = Vec::new();
-    audit::show(&log, &audit::Filter::default(), |entry| {
+    auditor::show(&log, &auditor::Filter::default(), |entry| {
         if entry.event == "customer-suspended" {
             suspended.push(entry.fields()["customer"].clone());
         }

@@ -59,7 +59,8 @@ fn logs_in_mistypes_and_is_locked(customer: &Customer, servers: [(&Dta, &str); 2
     };
     mistype(2);
     assert_eq!(log_in("pin").ok(), "accepted\n");
-    mistype(3);
+    // A success takes back only its own try.
+    mistype(1);
     let refused = log_in("pin").failed(4);
     assert!(
         refused.contains("refused: this device is locked"),

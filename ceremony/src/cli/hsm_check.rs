@@ -227,8 +227,8 @@ impl<'a> Trial<'a> {
 
     pub(crate) fn as_officer(&self, fitness: &mut Fitness, so_pin: Option<&Pin>) {
         match spawn_officer(self.config, &self.info.id(), Vec::new()) {
-            Ok(mut officer) => fitness.admin_set(
-                &mut officer,
+            Ok(mut officer) => officer.check_for_admin_set(
+                fitness,
                 SoPin::LENGTH,
                 so_pin.map(|pin| (pin, self.last_try)),
             ),

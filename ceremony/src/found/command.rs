@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use base::Result;
 use control::plan::Plan;
-use control::transcript::TOOL;
 use hsm::{HsmClient, Pin, PinSource};
 use quorum::SetKind;
 use serde_json::json;
@@ -88,7 +87,7 @@ pub(crate) fn run(args: RunArgs) -> Result {
         hsm: &hsm,
         state_dir: &args.state_dir,
         out_dir: &args.out,
-        tool: TOOL,
+        tool: crate::TOOL,
         officer: officer.map(|(hsm, pin)| FirstOfficer { hsm, pin, last_try }),
     };
     let report = found::run(order, prompter.as_mut())

@@ -273,7 +273,9 @@ impl HolderSecrets {
             OwnIdentity::X25519(identity) => identity.to_string(),
             OwnIdentity::Plugin(plugin) => plugin.to_lines().into(),
         };
-        let seed = Zeroizing::new(hex::encode(self.signing.seed().as_slice()));
+        let mut digits = Zeroizing::new([0; 64]);
+        let seed = base16ct::lower::encode_str(self.signing.seed().as_slice(), digits.as_mut())
+            .expect("a seed has 32 bytes");
         for part in [
             FIRST_LINE,
             "\nname ",
@@ -281,7 +283,7 @@ impl HolderSecrets {
             "\nage ",
             identity.expose_secret(),
             "\ned25519 ",
-            &seed,
+            seed,
             "\n",
         ] {
             text.push_str(part);
@@ -417,8 +419,9 @@ fn parse(text: &str) -> Result<HolderSecrets, &'static str> {
         }
     };
     let mut seed = Zeroizing::new([0; 32]);
-    hex::decode_to_slice(seed_hex, seed.as_mut())
-        .map_err(|_| "the Ed25519 seed is not 64 hex digits")?;
+    if seed_hex.len() != 64 || base16ct::mixed::decode(seed_hex, seed.as_mut()).is_err() {
+        return Err("the Ed25519 seed is not 64 hex digits");
+    }
     Ok(HolderSecrets::from_parts(
         name,
         identity,

@@ -289,8 +289,11 @@ impl PinnedShare {
 
 fn key(pin: &str, cost: PinCost, salt: &[u8]) -> Result<LessSafeKey, PinError> {
     let mut key = Zeroizing::new([0; 32]);
-    Argon2::new(Algorithm::Argon2id, Version::V0x13, cost.params()?)
-        .hash_password_into(pin.as_bytes(), salt, key.as_mut())
+    let params = cost.params()?;
+    // The key can be derived from the last blocks, and `argon2` would not wipe its own.
+    let mut memory = Zeroizing::new(vec![argon2::Block::default(); params.block_count()]);
+    Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
+        .hash_password_into_with_memory(pin.as_bytes(), salt, key.as_mut(), &mut memory[..])
         .map_err(|_| PinError::System("too little memory to derive a key from the PIN"))?;
     let key = UnboundKey::new(&AES_256_GCM, key.as_ref());
     Ok(LessSafeKey::new(

@@ -8,7 +8,6 @@ use base::{Error, Result, files};
 use control::change::reshare::SetChange;
 use control::holder::HolderName;
 use control::plan::Plan;
-use control::transcript::TOOL;
 use quorum::{AuthorityId, Manifest};
 use serde_json::json;
 use service::owner::GiveBack;
@@ -110,7 +109,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
         hsm: &hsm,
         state_dir: &args.state_dir,
         out_dir: &args.out,
-        tool: TOOL,
+        tool: crate::TOOL,
     };
     let recovered = recover::run(order, prompter.as_mut())
         .map_err(|failure| again::say_aftermath(failure, [&args.state_dir, &args.out]))?;

@@ -5,7 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, VerifierKey, VerifyOptions};
+use audit::{Checkpoint, VerifierKey};
+use auditor::VerifyOptions;
 use base::error::{Context, refused};
 use base::{Exit, Result, files};
 use control::logbook::verifier_of_all;
@@ -124,7 +125,7 @@ fn read_copy(
         "the copy of the lost log in {} is damaged or does not match the known checkpoints",
         copy.display()
     );
-    audit::verify(copy, verifier, options)
+    auditor::verify(copy, verifier, options)
         .context(damaged)
         .with_exit(Exit::Refused)?;
     let note = files::read(&copy.join("checkpoint"), LONGEST_NOTE)?;

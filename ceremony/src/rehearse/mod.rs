@@ -19,7 +19,7 @@ use base::{Error, Result};
 use control::approval::Approved;
 use control::plan::{Plan, PlannedHolder};
 use control::steps::{Step, Steps};
-use control::transcript::{StepRecord, TOOL};
+use control::transcript::StepRecord;
 use hsm::{HsmClient, LastTry};
 use quorum::{Collector, ManifestChain, QuorumSecret, SetId, SetKind, ShareIndex, Timestamp};
 use state::{SealContext, SealingKey, StateDir};
@@ -110,7 +110,7 @@ impl Founding<'_> {
             keys: self.keys,
             papers: self.papers,
             practice: self.practice,
-            tool: TOOL,
+            tool: crate::TOOL,
             interrupt,
             screen: screen(self.json),
         })

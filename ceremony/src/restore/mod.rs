@@ -13,9 +13,9 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use audit::{
-    AppendError, Checkpoint, CheckpointError, Event, Filter, Log, OpenError, Options, TreeHead,
-    VerifierKey, VerifyOptions, anchored_checkpoint, copy_log,
+    AppendError, Checkpoint, CheckpointError, Event, Log, OpenError, Options, TreeHead, VerifierKey,
 };
+use auditor::{Filter, VerifyOptions, anchored_checkpoint, copy_log};
 use base::error::{Context, conflict, failed, refused};
 use base::{Error, Hex, Result};
 use control::change::hsms::node_on;
@@ -236,7 +236,7 @@ impl Run<'_> {
             ..VerifyOptions::default()
         };
         let since = options.known[0].1.head().size;
-        let report = audit::verify(to, &own.verifier, options).context(NOT_VERIFIED)?;
+        let report = auditor::verify(to, &own.verifier, options).context(NOT_VERIFIED)?;
         // Without those entries, anything revoked since the backup would be served again.
         if report.begin > since {
             let message = format!(
@@ -430,7 +430,7 @@ fn refuse_used(directory: &Path) -> Result {
 /// `since` entries.
 fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>> {
     let (mut changes, mut renumbered) = (Vec::new(), false);
-    audit::show(log, &Filter::default(), |entry| {
+    auditor::show(log, &Filter::default(), |entry| {
         renumbered |= entry.event == "restored" && entry.index >= since;
         let change = ![
             "start",

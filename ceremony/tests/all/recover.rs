@@ -52,7 +52,7 @@ fn after_a_recovery_the_new_holders_open_the_same_secrets_with_the_new_token() {
         Some(state.generation().unwrap())
     );
     let mut entries = Vec::new();
-    audit::show(&log, &audit::Filter::default(), |entry| {
+    auditor::show(&log, &auditor::Filter::default(), |entry| {
         entries.push(entry.fields().clone());
         std::ops::ControlFlow::Continue(())
     })

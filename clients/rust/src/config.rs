@@ -29,7 +29,6 @@ mod error;
 mod file;
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -194,11 +193,7 @@ pub fn read_signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
         path: path.to_owned(),
         source,
     })?;
-    let forbidden = |owner| if owner == 0 { 0o037 } else { 0o077 };
-    if path
-        .metadata()
-        .is_ok_and(|facts| facts.mode() & forbidden(facts.uid()) != 0)
-    {
+    if base::files::check_secret(path).is_err() {
         return Err(ConfigError::OpenKeyFile {
             path: path.to_owned(),
         });

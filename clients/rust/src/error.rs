@@ -146,9 +146,18 @@ impl ClientError {
         matches!(self, ClientError::Dta { source, .. } if matches!(&**source, DtaError::Log(error) if error.is_a_contradiction()))
     }
 
+    /// Whether the D-TA has too many requests under this customer's keys, or in all. A thief could cause that.
+    pub fn is_crowded_out(&self) -> bool {
+        use wire::ProblemType::{Overloaded, RateLimited};
+        (self.problem()).is_some_and(|problem| matches!(problem.kind(), RateLimited | Overloaded))
+    }
+
     /// Why a D-TA's log could not be read, without the D-TA's name.
     pub fn why_unread(&self) -> String {
         match self {
+            ClientError::Dta { source, .. } if self.is_crowded_out() => format!(
+                "{source}; if your own programs do not send that many requests, somebody else has your signing key"
+            ),
             ClientError::Dta { source, .. } => crate::seen::why_missing(source),
             other => base::error::causes(other),
         }

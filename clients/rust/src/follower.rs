@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use audit::{Checkpoint, ConsistencyProof, TreeHead, VerifierKey};
+use audit::{Checkpoint, TreeHead, VerifierKey};
+use auditor::ConsistencyProof;
 use base::time::unix_seconds;
 use wire::api::{LogProofs, ProofQuery};
 

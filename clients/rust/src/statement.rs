@@ -148,6 +148,7 @@ impl Client {
     }
 
     /// Adds the checkpoints in another machine's `seen_dir` to those that a D-TA must prove. Changes nothing there.
+    /// Returns `false`, and adds none, if that directory has not yet accepted a new log that this client has.
     ///
     /// # Errors
     /// If they cannot be read or kept.
@@ -155,7 +156,7 @@ impl Client {
         &self,
         name: &str,
         seen_dir: &std::path::Path,
-    ) -> Result<(), ClientError> {
+    ) -> Result<bool, ClientError> {
         let dta = &self.select(Source::One(name))?[0];
         dta.log()
             .adopt(seen_dir)

@@ -12,7 +12,8 @@ use std::io::{BufWriter, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use audit::{Checkpoint, InclusionProof, Log, Timestamp, VerifyOptions, verify};
+use audit::{Checkpoint, Log, Timestamp};
+use auditor::{InclusionProof, VerifyOptions, verify};
 use aws_lc_rs::digest::{Context, SHA256};
 use common::{Node, event, options};
 

@@ -72,7 +72,7 @@ impl Checkpoint {
     }
 
     /// This checkpoint with one more signature line.
-    pub(crate) fn with_signature(&self, line: &str) -> Self {
+    pub fn with_signature(&self, line: &str) -> Self {
         Self {
             head: self.head,
             note: format!("{}{line}", self.note),
@@ -91,7 +91,7 @@ impl Checkpoint {
 }
 
 /// The text to sign: origin, size and base64 root, one per line.
-pub(crate) fn body(origin: &Origin, head: &TreeHead) -> String {
+pub fn body(origin: &Origin, head: &TreeHead) -> String {
     format!(
         "{origin}\n{}\n{}\n",
         head.size,
@@ -100,7 +100,7 @@ pub(crate) fn body(origin: &Origin, head: &TreeHead) -> String {
 }
 
 /// The tree head in a note, without checking the signature.
-pub(crate) fn unchecked_head(note: &str) -> Option<TreeHead> {
+pub fn unchecked_head(note: &str) -> Option<TreeHead> {
     let (text, _) = note.split_once("\n\n")?;
     parse_body(text)
 }

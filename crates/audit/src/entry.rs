@@ -27,7 +27,7 @@ pub struct Entry<'a> {
     pub event: &'a str,
     /// The entry's bytes: the leaf of the tree.
     pub bytes: &'a [u8],
-    pub(crate) envelope: Envelope<'a>,
+    pub envelope: Envelope<'a>,
 }
 
 /// The permits that one entry records.
@@ -139,7 +139,7 @@ impl<'a> Entry<'a> {
 }
 
 /// An entry's bytes as a typed event.
-pub(crate) fn event(bytes: &[u8]) -> Result<Event, serde_json::Error> {
+pub fn event(bytes: &[u8]) -> Result<Event, serde_json::Error> {
     let mut fields: Map<String, Value> = serde_json::from_slice(bytes)?;
     for own in ["v", "index", "time"] {
         fields.remove(own);
@@ -229,16 +229,16 @@ const TO_MEMORY: &str = "writing to memory does not fail";
 
 /// The fields that every entry has.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Head<'a> {
-    pub(crate) index: u64,
-    pub(crate) time: Timestamp,
-    pub(crate) event: &'a str,
-    pub(crate) envelope: Envelope<'a>,
+pub struct Head<'a> {
+    pub index: u64,
+    pub time: Timestamp,
+    pub event: &'a str,
+    pub envelope: Envelope<'a>,
 }
 
 impl<'a> Head<'a> {
     /// The entry whose record starts at `offset` in the journal.
-    pub(crate) fn at(self, offset: u64) -> Entry<'a> {
+    pub fn at(self, offset: u64) -> Entry<'a> {
         Entry {
             index: self.index,
             offset,
@@ -286,7 +286,7 @@ impl Detached {
 }
 
 /// Checks the form of an entry's bytes and reads the fields that every entry has.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Head<'_>, EntryFault> {
+pub fn decode(bytes: &[u8]) -> Result<Head<'_>, EntryFault> {
     head(canonical::check(bytes)?)
 }
 
@@ -351,7 +351,7 @@ pub enum EntryFault {
 
 /// The top-level fields that the log itself reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Field {
+pub enum Field {
     Version,
     Index,
     Time,
@@ -373,7 +373,7 @@ pub(crate) enum Field {
 
 impl Field {
     /// Returns `None` for a field that the log does not read.
-    pub(crate) fn named(key: &str) -> Option<Self> {
+    pub fn named(key: &str) -> Option<Self> {
         Some(match key {
             "v" => Self::Version,
             "index" => Self::Index,
@@ -402,7 +402,7 @@ type Spans = [(u32, u32); 17];
 
 /// An entry's text, and where these fields are in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Envelope<'a> {
+pub struct Envelope<'a> {
     text: &'a str,
     spans: Spans,
 }
@@ -414,7 +414,7 @@ impl<'a> Envelope<'a> {
     }
 
     /// The raw JSON text of a field's value.
-    pub(crate) fn get(&self, field: Field) -> Option<&'a str> {
+    pub fn get(&self, field: Field) -> Option<&'a str> {
         let (start, end) = self.spans[field as usize];
         (end > 0).then(|| &self.text[start as usize..end as usize])
     }

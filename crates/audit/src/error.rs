@@ -251,7 +251,7 @@ pub enum OpenError {
 }
 
 /// What to do about a folder in `shards` that does not hold the shard it is named after.
-pub(crate) const MISNAMED_REMEDY: &str = "a shard's folder must be named after the index of its first entry, in 12 \
+pub const MISNAMED_REMEDY: &str = "a shard's folder must be named after the index of its first entry, in 12 \
  digits; move any other copy out of `shards`, and compare it with the one that remains";
 
 base::into_error!(OpenError => OpenError::exit);
@@ -312,14 +312,14 @@ impl OpenError {
         }
     }
 
-    pub(crate) fn io(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
+    pub fn io(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io {
             path: path.into(),
             source,
         }
     }
 
-    pub(crate) fn read(path: impl Into<PathBuf>) -> impl FnOnce(ReadError) -> Self {
+    pub fn read(path: impl Into<PathBuf>) -> impl FnOnce(ReadError) -> Self {
         move |error| match error {
             ReadError::Io(source) => Self::Io {
                 path: path.into(),
@@ -349,7 +349,7 @@ impl OpenError {
 }
 
 impl OpenError {
-    pub(crate) fn at((path, error): PathError) -> Self {
+    pub fn at((path, error): PathError) -> Self {
         Self::read(path)(error)
     }
 }

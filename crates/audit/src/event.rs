@@ -87,6 +87,13 @@ pub enum Event {
         /// The reason shown to the operator.
         reason: String,
     },
+    /// The authority read its changed configuration after a SIGHUP.
+    ConfigReloaded {
+        /// SHA-256 of the file.
+        config: Hash,
+        /// The changed keys that take effect only at the next start.
+        waiting: Vec<String>,
+    },
     /// The authority shut down cleanly.
     Stop {
         /// Why: `signal`.
@@ -736,6 +743,7 @@ impl Event {
             Self::Start { .. }
             | Self::UnsignedFound { .. }
             | Self::StartRefused { .. }
+            | Self::ConfigReloaded { .. }
             | Self::Stop { .. }
             | Self::SessionOpened { .. }
             | Self::SessionExtended { .. }

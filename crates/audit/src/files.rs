@@ -11,16 +11,16 @@ use crate::note::MAX_NOTE_BYTES;
 use crate::{Checkpoint, CheckpointError, Origin};
 
 /// The journal's name in the log's directory.
-pub(crate) const JOURNAL: &str = "journal";
+pub const JOURNAL: &str = "journal";
 /// The copy of a journal that was deleted while its writer had it open.
 pub(crate) const RESCUED: &str = "journal.rescued";
 /// The latest checkpoint's name in the log's directory.
-pub(crate) const CHECKPOINT: &str = "checkpoint";
+pub const CHECKPOINT: &str = "checkpoint";
 /// The file that reserves space for the last entries on a full disk.
-pub(crate) const RESERVE: &str = "reserve";
+pub const RESERVE: &str = "reserve";
 
 /// The path of a log's checkpoint in an anchor directory. Several logs may share the directory.
-pub(crate) fn anchor_path(directory: &Path, origin: &Origin) -> PathBuf {
+pub fn anchor_path(directory: &Path, origin: &Origin) -> PathBuf {
     directory.join(format!("{}.checkpoint", origin.as_str().replace('/', "-")))
 }
 
@@ -30,12 +30,12 @@ pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Writes a file that can be regenerated. After a power cut it may be old, new or damaged.
-pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     raw::rewrite_unsynced(path, content, Owner::OfDirectory)
 }
 
 /// Makes an untrusted path safe to print. On a terminal, some characters could rewrite the message.
-pub(crate) fn shown(path: &Path) -> String {
+pub fn shown(path: &Path) -> String {
     let is_plain = |c: char| {
         !c.is_control() && !matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
@@ -50,7 +50,7 @@ pub(crate) fn shown(path: &Path) -> String {
 }
 
 /// Reads a small text file, or returns `None` if it does not exist.
-pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
+pub fn read_if_there(path: &Path) -> io::Result<Option<String>> {
     match raw::read_regular(path, MAX_NOTE_BYTES as u64) {
         Ok(bytes) => String::from_utf8(bytes)
             .map(Some)
@@ -61,7 +61,7 @@ pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
 }
 
 /// Whether one file is a prefix of another.
-pub(crate) fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
+pub fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
     let (mut part, mut whole) = (
         BufReader::new(part),
         BufReader::new(raw::open_regular(whole)?),

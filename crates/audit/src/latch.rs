@@ -17,7 +17,7 @@ use crate::files;
 use crate::{Event, Log, OpenError, Options, Timestamp, VerifierKey};
 
 /// The latch's name in the log's directory.
-pub(crate) const BLOCKED: &str = "blocked";
+pub const BLOCKED: &str = "blocked";
 
 /// How long unblocking waits for the log's tiles. The next start derives any that are still missing.
 const TILES_WAIT: Duration = Duration::from_secs(60);
@@ -66,7 +66,7 @@ impl Latch {
     }
 
     /// Writes the latch to every path that works. If none does, the journal's disk will still fail the next write.
-    pub(crate) fn set(&self, paths: &[PathBuf]) {
+    pub fn set(&self, paths: &[PathBuf]) {
         let json = serde_json::to_string(self).expect("strings and numbers");
         let text = format!("{json}\n");
         for path in paths {

@@ -10,15 +10,15 @@ use rustix::fs::{FlockOperation, OFlags};
 use crate::OpenError;
 
 /// The locked journal. Dropping it releases the lock, unless it is [kept](Self::keep).
-pub(crate) struct Locked(Option<File>);
+pub struct Locked(Option<File>);
 
 impl Locked {
-    pub(crate) fn file(&self) -> &File {
+    pub fn file(&self) -> &File {
         self.0.as_ref().expect("it is there until it is kept")
     }
 
     /// Returns the file, which stays locked.
-    pub(crate) fn keep(mut self) -> File {
+    pub fn keep(mut self) -> File {
         self.0.take().expect("it is kept once")
     }
 }
@@ -34,7 +34,7 @@ impl Drop for Locked {
 }
 
 /// Locks the journal at `path`, which must exist.
-pub(crate) fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
+pub fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true);
     let journal = match options

@@ -174,7 +174,7 @@ pub struct Log {
     pub(crate) tiler: Tiler,
     pub(crate) directory: PathBuf,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) policy: ShardPolicy,
+    pub(crate) policy: Mutex<ShardPolicy>,
     pub(crate) key: VerifierKey,
     pub(crate) max_wait: Duration,
     pub(crate) checkpoint_every: Duration,
@@ -628,8 +628,16 @@ impl Log {
         drop(committed);
         // Use the wall clock, because the log's time may be frozen in a future month.
         let now = self.clock.now().wall;
-        self.policy
-            .is_due(first, bytes, first.map_or(now, |first| first.max(now)))
+        base::sync::lock(&self.policy).is_due(
+            first,
+            bytes,
+            first.map_or(now, |first| first.max(now)),
+        )
+    }
+
+    /// Replaces [`Options::shards`](crate::Options::shards).
+    pub fn set_shard_policy(&self, policy: ShardPolicy) {
+        *base::sync::lock(&self.policy) = policy;
     }
 
     /// Closes the current shard and starts the next. Blocks on the signer and on the disk. Appends wait for at most a

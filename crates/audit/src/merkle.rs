@@ -5,11 +5,7 @@ use crate::tree::node_hash;
 use crate::{Hash, TreeHead};
 
 /// The hashes that lead from the leaf of entry `index` to the root over `size` entries, from the leaf up.
-pub(crate) fn inclusion(
-    tiles: &mut TileReader,
-    index: u64,
-    size: u64,
-) -> Result<Vec<Hash>, TileError> {
+pub fn inclusion(tiles: &mut TileReader, index: u64, size: u64) -> Result<Vec<Hash>, TileError> {
     let mut proof = Vec::new();
     let (mut from, mut to) = (0, size);
     while to - from > 1 {
@@ -30,11 +26,7 @@ pub(crate) fn inclusion(
 }
 
 /// The hashes that prove that the tree of size `new` extends the tree of size `old`. Requires `old <= new`.
-pub(crate) fn consistency(
-    tiles: &mut TileReader,
-    old: u64,
-    new: u64,
-) -> Result<Vec<Hash>, TileError> {
+pub fn consistency(tiles: &mut TileReader, old: u64, new: u64) -> Result<Vec<Hash>, TileError> {
     let mut proof = Vec::new();
     if old == 0 || old == new {
         return Ok(proof);
@@ -62,12 +54,7 @@ pub(crate) fn consistency(
 }
 
 /// The root that an inclusion proof leads to (RFC 9162 section 2.1.3.2), or `None` if the proof is malformed.
-pub(crate) fn root_of_inclusion(
-    leaf: [u8; 32],
-    index: u64,
-    size: u64,
-    proof: &[Hash],
-) -> Option<Hash> {
+pub fn root_of_inclusion(leaf: [u8; 32], index: u64, size: u64, proof: &[Hash]) -> Option<Hash> {
     if index >= size {
         return None;
     }
@@ -89,7 +76,7 @@ pub(crate) fn root_of_inclusion(
 
 /// Whether a proof shows that the tree `new` begins with the tree `old` (RFC 9162 section 2.1.4.2). Every tree begins with the
 /// empty one.
-pub(crate) fn is_consistent(old: TreeHead, new: TreeHead, proof: &[Hash]) -> bool {
+pub fn is_consistent(old: TreeHead, new: TreeHead, proof: &[Hash]) -> bool {
     if old.size == 0 || old.size == new.size {
         let empty = TreeHead::of_nothing();
         return proof.is_empty() && (old == new || old == empty);

@@ -10,13 +10,13 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use crate::Origin;
 
 /// The maximum size of a signed note, in bytes. It leaves room for many witnesses.
-pub(crate) const MAX_NOTE_BYTES: usize = 65_536;
+pub const MAX_NOTE_BYTES: usize = 65_536;
 
 /// A signature line's name, key id and signature.
 pub(crate) type SignatureLine<'a> = (&'a str, [u8; 4], Vec<u8>);
 
 /// Splits a note into its text, including the final line feed, and its unverified signature lines.
-pub(crate) fn parts(note: &str) -> Result<(&str, Vec<SignatureLine<'_>>), NoteError> {
+pub fn parts(note: &str) -> Result<(&str, Vec<SignatureLine<'_>>), NoteError> {
     if note.len() > MAX_NOTE_BYTES || note.chars().any(|c| c < ' ' && c != '\n') {
         return Err(NoteError::Form);
     }

@@ -416,7 +416,7 @@ fn start(
         tiler,
         directory: directory.to_owned(),
         clock: Arc::clone(&options.clock),
-        policy: options.shards,
+        policy: Mutex::new(options.shards),
         key: key.clone(),
         max_wait: options.max_wait,
         checkpoint_every: options.checkpoint_every,

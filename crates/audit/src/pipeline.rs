@@ -19,28 +19,28 @@ use crate::reader::{Block, Fault, Step, check_entry};
 use crate::shape::Shapes;
 use crate::shards::{LogReader, PathError};
 use crate::tree::{leaf_hash, leaf_hash_behind};
-use crate::{BadEntry, Entry, Progress, Timestamp};
+use crate::{BadEntry, Entry, Timestamp};
 
 /// The result of reading to the end.
 #[derive(Default)]
-pub(crate) struct Read {
+pub struct Read {
     /// The time of the first entry.
-    pub(crate) first: Option<Timestamp>,
+    pub first: Option<Timestamp>,
     /// Where the last entry's batch begins in its journal.
     pub(crate) last_batch: Option<u64>,
-    pub(crate) torn: Option<BadEntry>,
+    pub torn: Option<BadEntry>,
 }
 
 /// A good entry, with its leaf hash.
-pub(crate) struct Leaf<'a> {
-    pub(crate) entry: Entry<'a>,
-    pub(crate) journal: &'a Path,
-    pub(crate) hash: [u8; 32],
+pub struct Leaf<'a> {
+    pub entry: Entry<'a>,
+    pub journal: &'a Path,
+    pub hash: [u8; 32],
 }
 
 impl Leaf<'_> {
     /// Attributes a fault to this entry.
-    pub(crate) fn bad(&self, fault: Fault) -> BadEntry {
+    pub fn bad(&self, fault: Fault) -> BadEntry {
         BadEntry {
             path: self.journal.to_owned(),
             index: self.entry.index,
@@ -51,7 +51,7 @@ impl Leaf<'_> {
 }
 
 /// The error type of a caller.
-pub(crate) trait Unreadable {
+pub trait Unreadable {
     fn unreadable(error: PathError) -> Self;
 }
 
@@ -59,7 +59,7 @@ pub(crate) trait Unreadable {
 const MOST_THREADS: usize = 8;
 
 /// Reads the entries and passes each to `take`, in order.
-pub(crate) fn each<E: Unreadable>(
+pub fn each<E: Unreadable>(
     reader: &mut LogReader,
     mut take: impl FnMut(&Leaf<'_>) -> Result<(), E>,
 ) -> Result<Read, E> {
@@ -67,7 +67,7 @@ pub(crate) fn each<E: Unreadable>(
 }
 
 /// As [`each`], with progress. `prepare` runs on any core, in any order, and `take` gets its result.
-pub(crate) fn run<T: Send, E: Unreadable>(
+pub fn run<T: Send, E: Unreadable>(
     reader: &mut LogReader,
     watch: Watch<'_>,
     prepare: impl Fn(&Entry<'_>) -> T + Sync,
@@ -315,15 +315,24 @@ fn send<T>(jobs: &mpsc::Sender<Job<T>>, block: Block, reader: &LogReader) -> Ahe
     }
 }
 
+/// The progress of a verification, in journal bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// Bytes read.
+    pub done: u64,
+    /// Bytes to read.
+    pub total: u64,
+}
+
 /// Tells the caller about progress, once every mebibyte.
-pub(crate) struct Watch<'a> {
+pub struct Watch<'a> {
     call: Option<&'a mut dyn FnMut(Progress)>,
     total: u64,
     next: u64,
 }
 
 impl<'a> Watch<'a> {
-    pub(crate) fn new(call: Option<&'a mut dyn FnMut(Progress)>, total: u64) -> Self {
+    pub fn new(call: Option<&'a mut dyn FnMut(Progress)>, total: u64) -> Self {
         Self {
             call,
             total,

@@ -54,7 +54,7 @@ pub struct BadEntry {
 
 /// A journal cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReadError {
+pub enum ReadError {
     #[error("cannot read the journal")]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -103,14 +103,14 @@ pub(crate) fn check_entry<'a>(
 
 /// Complete consecutive records, as stored in a journal.
 #[derive(Debug, Default)]
-pub(crate) struct Block {
+pub struct Block {
     /// The index of the first one.
-    pub(crate) first: u64,
+    pub first: u64,
     /// Where it starts in the journal.
-    pub(crate) offset: u64,
+    pub offset: u64,
     /// The records. Bytes after `end` are meaningless.
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) end: usize,
+    pub bytes: Vec<u8>,
+    pub end: usize,
 }
 
 /// How many bytes of a journal to read at once. Larger than the longest record.
@@ -118,7 +118,7 @@ const BLOCK_BYTES: usize = 1 << 20;
 
 /// What comes next in a journal.
 #[derive(Debug)]
-pub(crate) enum Step<'a> {
+pub enum Step<'a> {
     /// A good entry.
     Entry(Entry<'a>),
     /// Trailing bytes with no good entry after them: left by a crash, or a record that is still being written.
@@ -129,7 +129,7 @@ pub(crate) enum Step<'a> {
 
 /// A journal, read forward.
 #[derive(Debug)]
-pub(crate) struct JournalReader {
+pub struct JournalReader {
     path: PathBuf,
     file: BufReader<File>,
     origin: String,
@@ -146,7 +146,7 @@ pub(crate) struct JournalReader {
 impl JournalReader {
     /// Reads the header and notes the file's current length, where reading stops even if the journal grows. `path` is
     /// for error messages.
-    pub(crate) fn new(path: PathBuf, mut file: File) -> Result<Self, ReadError> {
+    pub fn new(path: PathBuf, mut file: File) -> Result<Self, ReadError> {
         let length = file.seek(SeekFrom::End(0))?;
         file.seek(SeekFrom::Start(0))?;
         let mut head = Vec::new();
@@ -171,22 +171,22 @@ impl JournalReader {
     }
 
     /// The log's origin, from the header.
-    pub(crate) fn origin(&self) -> &str {
+    pub fn origin(&self) -> &str {
         &self.origin
     }
 
     /// The tree over the entries of the shards before this one.
-    pub(crate) fn before(&self) -> &Tree {
+    pub fn before(&self) -> &Tree {
         &self.before
     }
 
     /// The index of the next entry.
-    pub(crate) fn index(&self) -> u64 {
+    pub fn index(&self) -> u64 {
         self.index
     }
 
     /// Whether all of the file was read.
-    pub(crate) fn is_at_end(&self) -> bool {
+    pub fn is_at_end(&self) -> bool {
         self.offset == self.length
     }
 
@@ -209,24 +209,24 @@ impl JournalReader {
     }
 
     /// Refreshes the file's length, to read on in a journal that has grown.
-    pub(crate) fn look_again(&mut self) -> Result<(), io::Error> {
+    pub fn look_again(&mut self) -> Result<(), io::Error> {
         self.length = self.file.seek(SeekFrom::End(0))?;
         self.file.seek(SeekFrom::Start(self.offset))?;
         Ok(())
     }
 
     /// Where the next record starts; after [`Step::End`] or [`Step::Torn`], the length of the good part.
-    pub(crate) fn offset(&self) -> u64 {
+    pub fn offset(&self) -> u64 {
         self.offset
     }
 
     /// Where the last good record's batch begins. Everything before that point was on disk when the record was written.
-    pub(crate) fn synced(&self) -> u64 {
+    pub fn synced(&self) -> u64 {
         self.synced
     }
 
     /// The file's length when it was opened.
-    pub(crate) fn length(&self) -> u64 {
+    pub fn length(&self) -> u64 {
         self.length
     }
 
@@ -237,12 +237,12 @@ impl JournalReader {
     }
 
     /// The time of the last good entry; 1970 when there is none.
-    pub(crate) fn last_time(&self) -> Timestamp {
+    pub fn last_time(&self) -> Timestamp {
         self.last
     }
 
     /// Reads and checks the next record.
-    pub(crate) fn step(&mut self) -> Result<Step<'_>, ReadError> {
+    pub fn step(&mut self) -> Result<Step<'_>, ReadError> {
         if self.is_at_end() {
             return Ok(Step::End);
         }
@@ -277,7 +277,7 @@ impl JournalReader {
 
     /// Skips to entry `index`, reading only record lengths. Stops early at the end or at an invalid record, which
     /// [`JournalReader::step`] then reports.
-    pub(crate) fn skip_to(&mut self, index: u64) -> Result<(), ReadError> {
+    pub fn skip_to(&mut self, index: u64) -> Result<(), ReadError> {
         while self.index < index && self.length - self.offset >= RECORD_HEAD as u64 {
             let mut head = [0; RECORD_HEAD];
             self.file.read_exact(&mut head)?;
@@ -296,7 +296,7 @@ impl JournalReader {
 
     /// Fills the block with the next records, checking only their lengths. The block stays empty at the end or before
     /// an incomplete record; [`JournalReader::step`] reports which.
-    pub(crate) fn fill(&mut self, block: &mut Block) -> Result<(), io::Error> {
+    pub fn fill(&mut self, block: &mut Block) -> Result<(), io::Error> {
         block.first = self.index;
         block.offset = self.offset;
         let wanted = (self.length - self.offset).min(BLOCK_BYTES as u64) as usize;
@@ -321,7 +321,7 @@ impl JournalReader {
 
     /// Moves back to a record that [`JournalReader::fill`] has passed, or stays in place. `last` is the time of the
     /// preceding entry.
-    pub(crate) fn go_to(&mut self, index: u64, offset: u64, last: Timestamp) -> io::Result<()> {
+    pub fn go_to(&mut self, index: u64, offset: u64, last: Timestamp) -> io::Result<()> {
         (self.index, self.offset, self.last) = (index, offset, last);
         self.file.seek(SeekFrom::Start(offset)).map(|_| ())
     }

@@ -15,30 +15,30 @@ use crate::files::{self, JOURNAL};
 use crate::reader::{Block, JournalReader, ReadError, Step};
 use crate::tree::Tree;
 use crate::weight::Outline;
-use crate::{Event, Fault, Timestamp, VerifyError, entry, frame};
+use crate::{Event, Fault, Timestamp, entry, frame};
 
 /// The folder of the closed shards in the log's directory.
-pub(crate) const SHARDS: &str = "shards";
+pub const SHARDS: &str = "shards";
 
 /// One journal.
 #[derive(Debug)]
-pub(crate) struct Shard {
+pub struct Shard {
     /// The index of its first entry.
-    pub(crate) first: u64,
+    pub first: u64,
     /// The tree over the entries before it.
-    pub(crate) before: Tree,
+    pub before: Tree,
     /// The log that it claims to belong to.
-    origin: String,
+    pub origin: String,
     /// The directory that holds the journal and its checkpoint.
-    pub(crate) directory: PathBuf,
-    pub(crate) file: File,
+    pub directory: PathBuf,
+    pub file: File,
 }
 
 /// A read error, with the journal's path.
-pub(crate) type PathError = (PathBuf, ReadError);
+pub type PathError = (PathBuf, ReadError);
 
 impl Shard {
-    pub(crate) fn open(directory: &Path) -> Result<Self, PathError> {
+    pub fn open(directory: &Path) -> Result<Self, PathError> {
         let path = directory.join(JOURNAL);
         let failed = |error: ReadError| (path.clone(), error);
         let mut file = raw::open_regular(&path).map_err(|error| failed(error.into()))?;
@@ -57,7 +57,7 @@ impl Shard {
         })
     }
 
-    pub(crate) fn path(&self) -> PathBuf {
+    pub fn path(&self) -> PathBuf {
         self.directory.join(JOURNAL)
     }
 
@@ -73,7 +73,7 @@ impl Shard {
     }
 
     /// The time of its first entry; 1970 when it has none yet.
-    pub(crate) fn first_time(&self) -> Result<Timestamp, PathError> {
+    pub fn first_time(&self) -> Result<Timestamp, PathError> {
         let mut reader = Self::open(&self.directory)?.read()?;
         match reader.step().map_err(|error| (self.path(), error))? {
             Step::Entry(entry) => Ok(entry.time),
@@ -82,36 +82,36 @@ impl Shard {
     }
 
     /// Makes a quick first pass over the journal's records.
-    pub(crate) fn outline(self) -> Result<Outline, PathError> {
+    pub fn outline(self) -> Result<Outline, PathError> {
         let path = self.path();
         let mut reader = self.read()?;
         Outline::read(|block| reader.fill(block)).map_err(|error| (path, error.into()))
     }
 
-    pub(crate) fn read(self) -> Result<JournalReader, PathError> {
+    pub fn read(self) -> Result<JournalReader, PathError> {
         let path = self.path();
         JournalReader::new(path.clone(), self.file).map_err(|error| (path, error))
     }
 }
 
-/// The log name that the journal in this directory claims.
-///
-/// # Errors
-/// When there is no journal.
-pub fn origin_of(directory: &Path) -> Result<String, VerifyError> {
-    let shard = Shard::open(directory).map_err(VerifyError::at)?;
-    Ok(shard.origin)
+/// The time and the event of the log's very first entry. `None` once its shard has been archived.
+pub fn first_entry(directory: &Path) -> Option<(Timestamp, Event)> {
+    let mut reader = find(directory, &[]).ok()?.into_iter().next()?.read().ok()?;
+    match reader.step().ok()? {
+        Step::Entry(entry) if entry.index == 0 => Some((entry.time, entry.event().ok()?)),
+        _ => None,
+    }
 }
 
 /// Where the shard that begins with entry `first` is kept once it is closed.
-pub(crate) fn shard_directory(log: &Path, first: u64) -> PathBuf {
+pub fn shard_directory(log: &Path, first: u64) -> PathBuf {
     log.join(SHARDS).join(format!("{first:012}"))
 }
 
 /// Lists the journals in `directory` and `elsewhere`, oldest first. The last is the current one. The caller must check
 /// that they are contiguous. A shard from `elsewhere` is never ignored: it is listed, is a copy of a listed one, or is
 /// refused.
-pub(crate) fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathError> {
+pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathError> {
     // Open the current journal first. If its shard is closed meanwhile, the code below finds it again and skips it.
     let journal = Shard::open(directory)?;
     let mut shards: Vec<Shard> = Vec::new();
@@ -168,7 +168,7 @@ fn folders(directory: &Path) -> Result<Vec<PathBuf>, PathError> {
 }
 
 /// The total size of these journals.
-pub(crate) fn total_bytes(shards: &[Shard]) -> Result<u64, PathError> {
+pub fn total_bytes(shards: &[Shard]) -> Result<u64, PathError> {
     let length = |shard: &Shard| match shard.file.metadata() {
         Ok(found) => Ok(found.len()),
         Err(error) => Err((shard.path(), error.into())),
@@ -178,7 +178,7 @@ pub(crate) fn total_bytes(shards: &[Shard]) -> Result<u64, PathError> {
 
 /// Reads a log's entries across all its shards.
 #[derive(Debug)]
-pub(crate) struct LogReader {
+pub struct LogReader {
     current: JournalReader,
     path: PathBuf,
     /// The remaining shards, in reverse order.
@@ -189,7 +189,7 @@ pub(crate) struct LogReader {
 
 impl LogReader {
     /// Reads these journals, one after another.
-    pub(crate) fn of(mut shards: Vec<Shard>) -> Result<Self, PathError> {
+    pub fn of(mut shards: Vec<Shard>) -> Result<Self, PathError> {
         shards.reverse();
         let first = shards.pop().expect("a log has a journal");
         Ok(Self {
@@ -206,17 +206,17 @@ impl LogReader {
     }
 
     /// The journal that is being read.
-    pub(crate) fn journal(&self) -> &JournalReader {
+    pub fn journal(&self) -> &JournalReader {
         &self.current
     }
 
     /// How many bytes were read.
-    pub(crate) fn done(&self) -> u64 {
+    pub fn done(&self) -> u64 {
         self.before + self.current.offset()
     }
 
     /// Checks whether the journal has grown. Returns `true` if there is still nothing more to read.
-    pub(crate) fn look_again(&mut self) -> Result<bool, PathError> {
+    pub fn look_again(&mut self) -> Result<bool, PathError> {
         if !self.rest.is_empty() {
             return Ok(false);
         }
@@ -231,7 +231,7 @@ impl LogReader {
     }
 
     /// Continues with the journals in `found` that follow the finished one.
-    pub(crate) fn go_on_with(&mut self, found: Vec<Shard>) {
+    pub fn go_on_with(&mut self, found: Vec<Shard>) {
         let (first, next) = (self.current.before().size(), self.current.index());
         // An empty journal would be its own successor.
         if next == first || !found.iter().any(|shard| shard.first == next) {
@@ -243,36 +243,31 @@ impl LogReader {
     }
 
     /// Whether the journal has grown since it was opened, or was closed and replaced by another file.
-    pub(crate) fn has_grown(&self) -> bool {
+    pub fn has_grown(&self) -> bool {
         fs::metadata(&self.path)
             .is_ok_and(|found| found.len() > self.current.length() || !self.current.is_file(&found))
     }
 
     /// Skips the entries before `index` without checking them.
-    pub(crate) fn skip_to(&mut self, index: u64) -> Result<(), PathError> {
+    pub fn skip_to(&mut self, index: u64) -> Result<(), PathError> {
         let skipped = self.current.skip_to(index);
         skipped.map_err(|error| (self.path.clone(), error))
     }
 
     /// The path of the journal being read.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Fills the block with the next records, as [`JournalReader::fill`].
-    pub(crate) fn fill(&mut self, block: &mut Block) -> Result<(), PathError> {
+    pub fn fill(&mut self, block: &mut Block) -> Result<(), PathError> {
         self.next_journal()?;
         let filled = self.current.fill(block);
         filled.map_err(|error| (self.path.clone(), error.into()))
     }
 
     /// Goes back to a record of the journal that is being read, as [`JournalReader::go_to`].
-    pub(crate) fn go_to(
-        &mut self,
-        index: u64,
-        offset: u64,
-        last: Timestamp,
-    ) -> Result<(), PathError> {
+    pub fn go_to(&mut self, index: u64, offset: u64, last: Timestamp) -> Result<(), PathError> {
         let gone = self.current.go_to(index, offset, last);
         gone.map_err(|error| (self.path.clone(), error.into()))
     }
@@ -295,7 +290,7 @@ impl LogReader {
     }
 
     /// Reads and checks the next entry.
-    pub(crate) fn step(&mut self) -> Result<Step<'_>, PathError> {
+    pub fn step(&mut self) -> Result<Step<'_>, PathError> {
         self.next_journal()?;
         let (path, is_last) = (&self.path, self.rest.is_empty());
         match self.current.step() {
@@ -308,7 +303,7 @@ impl LogReader {
 
 /// Checks that a shard's first entry continues the tree `before`. The first shard may begin with any entry. Returns the
 /// note that closed the previous shard.
-pub(crate) fn check_first(entry: &[u8], before: &Tree) -> Result<Option<String>, Fault> {
+pub fn check_first(entry: &[u8], before: &Tree) -> Result<Option<String>, Fault> {
     if before.size() == 0 {
         return Ok(None);
     }

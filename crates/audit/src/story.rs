@@ -7,7 +7,7 @@ use crate::Fault;
 
 /// Where an event may appear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub enum Place {
     /// Only while an authority runs.
     Running,
     /// Also between two runs.
@@ -22,7 +22,7 @@ pub(crate) enum Place {
 
 impl Place {
     /// Where the event with this name may appear. An unknown event may appear anywhere: nothing acts on it.
-    pub(crate) fn of(event: &str) -> Self {
+    pub fn of(event: &str) -> Self {
         match event {
             // Nearly all entries of a log.
             "client-share" | "time-permits" | "server-share" | "refused" => Self::Running,
@@ -41,13 +41,13 @@ impl Place {
 
 /// Follows the entries of a log, in order.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Story {
+pub struct Story {
     stopped: bool,
 }
 
 impl Story {
     /// Processes the next entry. `begins` is true for the first entry of a later shard.
-    pub(crate) fn next(&mut self, place: Place, begins: bool) -> Result<(), Fault> {
+    pub fn next(&mut self, place: Place, begins: bool) -> Result<(), Fault> {
         match place {
             Place::ShardStart if !begins => return Err(Fault::ShardWithin),
             Place::Running if self.stopped => return Err(Fault::AfterStop),

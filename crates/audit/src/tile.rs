@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use crate::MAX_ENTRY_BYTES;
 
 /// The number of hashes in a full tile, and of entries in a full bundle.
-pub(crate) const WIDTH: u64 = 256;
+pub const WIDTH: u64 = 256;
 
 /// The maximum size of a tile or bundle: a full bundle of the longest entries, each with its length prefix.
 pub(crate) const MAX_TILE_BYTES: u64 = WIDTH * (2 + MAX_ENTRY_BYTES as u64);
 
 /// The folder of all tiles in the log's directory.
-pub(crate) const TILES: &str = "tile";
+pub const TILES: &str = "tile";
 
 /// What a tile holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Content {
+pub enum Content {
     /// Hashes of this level, 0 to 7: level 7 covers more entries than there can be.
     Hashes(u8),
     /// Entries, each prefixed with its 16-bit big-endian length.
@@ -29,12 +29,12 @@ pub(crate) enum Content {
 
 /// One file of the tree: a tile or an entry bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Tile {
-    pub(crate) content: Content,
+pub struct Tile {
+    pub content: Content,
     /// Its index within its level.
-    pub(crate) index: u64,
+    pub index: u64,
     /// How many hashes or entries it holds, 1 to 256.
-    pub(crate) width: u64,
+    pub width: u64,
 }
 
 /// The highest level that is read.
@@ -50,7 +50,7 @@ impl Tile {
     }
 
     /// The entries covered by this tile's hash or entry number `at`.
-    pub(crate) fn covers(self, at: u64) -> Range<u64> {
+    pub fn covers(self, at: u64) -> Range<u64> {
         let before = Self { width: at, ..self }.needs();
         before..Self {
             width: at + 1,
@@ -60,7 +60,7 @@ impl Tile {
     }
 
     /// How many entries a log needs for this tile to exist.
-    pub(crate) fn needs(self) -> u64 {
+    pub fn needs(self) -> u64 {
         let level = match self.content {
             Content::Hashes(level) => level,
             Content::Entries => 0,
@@ -70,17 +70,17 @@ impl Tile {
     }
 
     /// The folder of its partial tiles, relative to the log's directory.
-    pub(crate) fn partials(self) -> PathBuf {
+    pub fn partials(self) -> PathBuf {
         format!("{}.p", self.full()).into()
     }
 
     /// Its path, relative to the log's directory.
-    pub(crate) fn path(self) -> PathBuf {
+    pub fn path(self) -> PathBuf {
         self.to_string().into()
     }
 
     /// The tile at a path relative to the log's directory, or `None` if no tile has that path.
-    pub(crate) fn at(path: &Path) -> Option<Self> {
+    pub fn at(path: &Path) -> Option<Self> {
         let text = path.to_str()?;
         let (content, rest) = text
             .strip_prefix(TILES)?

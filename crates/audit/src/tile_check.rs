@@ -15,7 +15,7 @@ pub(crate) const LOOKS: usize = 3;
 
 /// The expected right edge of the tiles.
 #[derive(Debug)]
-pub(crate) struct TileCheck {
+pub struct TileCheck {
     directory: PathBuf,
     /// The tiles for a log of this size must exist. Tiles for a larger log may exist too.
     signed: u64,
@@ -31,20 +31,20 @@ pub(crate) struct TileCheck {
 
 /// The report on a log's tiles when none is wrong.
 #[derive(Debug, Default)]
-pub(crate) struct Tiles {
+pub struct Tiles {
     /// How many files were compared with the entries.
-    pub(crate) checked: u64,
+    pub checked: u64,
     /// The first missing tile that the authority can derive from the journals at startup.
-    pub(crate) underived: Option<PathBuf>,
+    pub underived: Option<PathBuf>,
     /// The tile that implies the largest log, and that log's size.
-    pub(crate) largest: Option<(PathBuf, u64)>,
+    pub largest: Option<(PathBuf, u64)>,
     /// Files whose names are not tile names.
-    pub(crate) strays: Vec<PathBuf>,
+    pub strays: Vec<PathBuf>,
 }
 
 impl TileCheck {
     /// Starts at the first entry of the log in `directory`. Returns `None` if the log has no tiles.
-    pub(crate) fn new(directory: &Path, signed: u64, bundles_from: u64) -> Option<Self> {
+    pub fn new(directory: &Path, signed: u64, bundles_from: u64) -> Option<Self> {
         directory.join(TILES).is_dir().then(|| Self {
             directory: directory.to_owned(),
             signed,
@@ -59,7 +59,7 @@ impl TileCheck {
 
     /// Adds the next leaf, with its entry if known, and checks the tiles that it completes. `whole` is what
     /// [`Tree::push_leaf`](crate::tree::Tree::push_leaf) returned for the leaf.
-    pub(crate) fn push(
+    pub fn push(
         &mut self,
         leaf: [u8; 32],
         entry: Option<&[u8]>,
@@ -92,7 +92,7 @@ impl TileCheck {
 
     /// Compares the final partial tiles, then checks for files that a log of `size` entries should not have. A log that
     /// has grown meanwhile has more files.
-    pub(crate) fn finish(
+    pub fn finish(
         mut self,
         size: u64,
         has_grown: impl FnOnce() -> bool,

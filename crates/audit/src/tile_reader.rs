@@ -16,7 +16,7 @@ use crate::tree::{Tree, leaf_hash, node_hash, subtree_hash};
 
 /// The tiles of a tree of a certain size.
 #[derive(Debug)]
-pub(crate) struct TileReader {
+pub struct TileReader {
     directory: PathBuf,
     size: u64,
     known: HashMap<Tile, Vec<[u8; 32]>>,
@@ -74,7 +74,7 @@ impl TileError {
 
 impl TileReader {
     /// The tiles in the log's directory, for a tree of `size` entries.
-    pub(crate) fn new(directory: &Path, size: u64) -> Self {
+    pub fn new(directory: &Path, size: u64) -> Self {
         Self {
             directory: directory.to_owned(),
             size,
@@ -83,7 +83,7 @@ impl TileReader {
     }
 
     /// Compares the tiles with a tree of this reader's size.
-    pub(crate) fn check(&mut self, tree: &Tree) -> Result<(), TileError> {
+    pub fn check(&mut self, tree: &Tree) -> Result<(), TileError> {
         let mut at = 0;
         for peak in tree.peaks() {
             let height = (self.size - at).ilog2();
@@ -99,7 +99,7 @@ impl TileReader {
     }
 
     /// The leaf hash of an entry.
-    pub(crate) fn leaf(&mut self, index: u64) -> Result<[u8; 32], TileError> {
+    pub fn leaf(&mut self, index: u64) -> Result<[u8; 32], TileError> {
         // Leaves are read in order, so keep only one tile in memory.
         if index.is_multiple_of(WIDTH) {
             self.known.clear();
@@ -108,13 +108,13 @@ impl TileReader {
     }
 
     /// The file that holds an entry's leaf hash.
-    pub(crate) fn leaf_path(&self, index: u64) -> Result<PathBuf, TileError> {
+    pub fn leaf_path(&self, index: u64) -> Result<PathBuf, TileError> {
         let tile = self.tile(Content::Hashes(0), index / WIDTH);
         self.file(tile).map(|file| file.path)
     }
 
     /// The root over the entries from `from` up to `to`, which must form an RFC 6962 subtree.
-    pub(crate) fn root(&mut self, from: u64, to: u64) -> Result<[u8; 32], TileError> {
+    pub fn root(&mut self, from: u64, to: u64) -> Result<[u8; 32], TileError> {
         let count = to - from;
         if count.is_power_of_two() {
             let height = count.ilog2();
@@ -147,7 +147,7 @@ impl TileReader {
     }
 
     /// Reads an entry from its bundle and checks it against its hash in the tree.
-    pub(crate) fn entry(&mut self, index: u64) -> Result<Vec<u8>, TileError> {
+    pub fn entry(&mut self, index: u64) -> Result<Vec<u8>, TileError> {
         let tile = self.tile(Content::Entries, index / WIDTH);
         let File { path, bytes, .. } = self.file(tile)?;
         let damaged = || TileError::Damaged { path: path.clone() };
@@ -161,7 +161,7 @@ impl TileReader {
     }
 
     /// The file of the bundle that holds an entry, and its unchecked bytes.
-    pub(crate) fn bundle(&self, index: u64) -> Result<(PathBuf, Vec<u8>), TileError> {
+    pub fn bundle(&self, index: u64) -> Result<(PathBuf, Vec<u8>), TileError> {
         let File { path, bytes, .. } = self.file(self.tile(Content::Entries, index / WIDTH))?;
         Ok((path, bytes))
     }
@@ -235,7 +235,7 @@ struct File {
 }
 
 /// The entries of a bundle. The last item is `None` if the bundle ends in the middle of an entry.
-pub(crate) fn entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+pub fn entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let mut rest = bundle;
     std::iter::from_fn(move || {
         if rest.is_empty() {
@@ -252,6 +252,6 @@ pub(crate) fn entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
 }
 
 /// Where RFC 6962 splits a tree of `count` entries, 2 or more: the largest power of two below it.
-pub(crate) fn split(count: u64) -> u64 {
+pub fn split(count: u64) -> u64 {
     1 << (count - 1).ilog2()
 }

@@ -16,7 +16,7 @@ use crate::tree::{Tree, leaf_hash, subtree_hash};
 
 /// The right edge of the tiles, and the folder they are written to.
 #[derive(Debug)]
-pub(crate) struct TileWriter {
+pub struct TileWriter {
     directory: PathBuf,
     size: u64,
     /// The hashes of the last tile of each level, fewer than 256 each.
@@ -33,7 +33,7 @@ pub(crate) struct TileWriter {
 
 impl TileWriter {
     /// Starts at the first entry of the log in `directory`.
-    pub(crate) fn new(directory: &Path) -> Self {
+    pub fn new(directory: &Path) -> Self {
         Self {
             directory: directory.to_owned(),
             size: 0,
@@ -46,7 +46,7 @@ impl TileWriter {
     }
 
     /// Skips the bundles that hold only entries before `first`.
-    pub(crate) fn without_bundles_before(mut self, first: u64) -> Self {
+    pub fn without_bundles_before(mut self, first: u64) -> Self {
         self.bundles_from = first;
         self
     }
@@ -73,12 +73,12 @@ impl TileWriter {
     }
 
     /// How many entries the tiles cover.
-    pub(crate) fn size(&self) -> u64 {
+    pub fn size(&self) -> u64 {
         self.size
     }
 
     /// Adds the next entry and writes the tiles that it completes. Do not use the writer after an error.
-    pub(crate) fn push(&mut self, entry: &[u8]) -> io::Result<()> {
+    pub fn push(&mut self, entry: &[u8]) -> io::Result<()> {
         let (index, mut hash) = (self.size, leaf_hash(entry));
         self.push_to_bundle(entry);
         self.size += 1;
@@ -107,7 +107,7 @@ impl TileWriter {
 
     /// Writes the partial tiles of the latest checkpoint. Its `size` must not exceed the entries covered so far. The
     /// first call also repairs existing partial tiles.
-    pub(crate) fn finish(&mut self, size: u64) -> io::Result<()> {
+    pub fn finish(&mut self, size: u64) -> io::Result<()> {
         if !std::mem::replace(&mut self.mended, true) {
             self.mend_partials()?;
         }
@@ -135,7 +135,7 @@ impl TileWriter {
     }
 
     /// Writes the partial tiles for a checkpoint of `size` entries. A tile that is full by now needs none.
-    pub(crate) fn write_partials(&mut self, size: u64) -> io::Result<()> {
+    pub fn write_partials(&mut self, size: u64) -> io::Result<()> {
         let (mut hashes, mut known) = (size, self.size);
         for level in 0..self.levels.len() {
             let (index, width) = (hashes / WIDTH, hashes % WIDTH);

@@ -28,7 +28,7 @@ impl TreeHead {
 /// The roots of the perfect subtrees that cover the entries so far, largest first. There is one for each set bit of the
 /// size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tree {
+pub struct Tree {
     size: u64,
     peaks: Vec<[u8; 32]>,
 }
@@ -41,7 +41,7 @@ impl Tree {
     }
 
     /// How many leaves were pushed.
-    pub(crate) fn size(&self) -> u64 {
+    pub fn size(&self) -> u64 {
         self.size
     }
 
@@ -51,13 +51,13 @@ impl Tree {
     }
 
     /// Adds the next entry.
-    pub(crate) fn push(&mut self, entry: &[u8]) -> Vec<[u8; 32]> {
+    pub fn push(&mut self, entry: &[u8]) -> Vec<[u8; 32]> {
         self.push_leaf(leaf_hash(entry))
     }
 
     /// Adds the next entry by its leaf hash. Returns the roots of the subtrees of 256, 256^2, ... entries that it
     /// completes. These are the hashes in the higher tile levels.
-    pub(crate) fn push_leaf(&mut self, leaf: [u8; 32]) -> Vec<[u8; 32]> {
+    pub fn push_leaf(&mut self, leaf: [u8; 32]) -> Vec<[u8; 32]> {
         let mut hash = leaf;
         let mut whole = Vec::new();
         for height in 1..=self.size.trailing_ones() {
@@ -76,7 +76,7 @@ impl Tree {
     }
 
     /// The tree's head. The empty tree's root is the SHA-256 of the empty string.
-    pub(crate) fn head(&self) -> TreeHead {
+    pub fn head(&self) -> TreeHead {
         let root = self
             .peaks
             .iter()
@@ -92,7 +92,7 @@ impl Tree {
 }
 
 /// RFC 6962 section 2.1: `SHA-256(0x00 || entry)`.
-pub(crate) fn leaf_hash(entry: &[u8]) -> [u8; 32] {
+pub fn leaf_hash(entry: &[u8]) -> [u8; 32] {
     let mut hash = Context::new(&SHA256);
     hash.update(&[0]);
     hash.update(entry);

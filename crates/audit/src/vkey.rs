@@ -206,7 +206,7 @@ impl VerifierKey {
     }
 
     /// Checks a signed note and returns its text.
-    pub(crate) fn open<'a>(&self, note: &'a str) -> Result<&'a str, NoteError> {
+    pub fn open<'a>(&self, note: &'a str) -> Result<&'a str, NoteError> {
         let (text, signatures) = parts(note)?;
         let mut signed = false;
         for (name, id, signature) in signatures {

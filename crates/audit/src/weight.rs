@@ -32,16 +32,16 @@ impl Weight {
 
 /// The result of a quick first pass over a journal.
 #[derive(Debug, Default)]
-pub(crate) struct Outline {
+pub struct Outline {
     /// The position of each entry that reports unsigned entries, with the first one it reports.
     starts: Vec<(u64, u64)>,
     /// The last checkpoint of a lost log that this one replaced, according to the first entry.
-    pub(crate) lost: Option<TreeHead>,
+    pub lost: Option<TreeHead>,
 }
 
 impl Outline {
     /// Reads records until `fill` has no more. Checks only their framing.
-    pub(crate) fn read<E>(mut fill: impl FnMut(&mut Block) -> Result<(), E>) -> Result<Self, E> {
+    pub fn read<E>(mut fill: impl FnMut(&mut Block) -> Result<(), E>) -> Result<Self, E> {
         let (mut outline, mut block) = (Self::default(), Block::default());
         loop {
             fill(&mut block)?;
@@ -66,7 +66,7 @@ impl Outline {
     }
 
     /// Canonical JSON sorts its members, so the first member is enough to rule out most entries.
-    pub(crate) fn note(&mut self, index: u64, bytes: &[u8]) {
+    pub fn note(&mut self, index: u64, bytes: &[u8]) {
         const MATTERS: [&[u8]; 2] = [br#"{"binary":"#, br#"{"event":"unsigned-found","#];
         if index > 0 && !MATTERS.iter().any(|begin| bytes.starts_with(begin)) {
             return;
@@ -88,7 +88,7 @@ impl Outline {
     }
 
     /// The weight of each entry, given that checkpoints cover the first `signed`.
-    pub(crate) fn weights(&self, signed: u64) -> Weights {
+    pub fn weights(&self, signed: u64) -> Weights {
         let (mut end, mut unsigned) = (signed, Vec::new());
         for (start, first) in self.starts.iter().rev().copied() {
             if start < end && first < start {
@@ -103,15 +103,15 @@ impl Outline {
 
 /// The weight of every entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Weights {
+pub struct Weights {
     /// How many entries checkpoints cover.
     signed: u64,
     /// The covered entries that a start found unsigned, in order.
-    pub(crate) unsigned: Vec<Range<u64>>,
+    pub unsigned: Vec<Range<u64>>,
 }
 
 impl Weights {
-    pub(crate) fn of(&self, index: u64) -> Weight {
+    pub fn of(&self, index: u64) -> Weight {
         let next = self.unsigned.partition_point(|range| range.end <= index);
         let found = self.unsigned.get(next);
         match index < self.signed && found.is_none_or(|range| index < range.start) {

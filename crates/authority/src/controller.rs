@@ -53,8 +53,8 @@ pub(crate) struct Shared {
     pub(crate) snapshots: watch::Sender<Arc<Snapshot>>,
     pub(crate) acks: Arc<ProxyAcks>,
     pub(crate) public_authority: String,
-    pub(crate) session_time: Duration,
-    pub(crate) digests: Digests,
+    pub(crate) session_time: Mutex<Duration>,
+    pub(crate) digests: Mutex<Digests>,
 }
 
 /// How long an operator waits for a change to reach the proxies, so that the very next request sees it.

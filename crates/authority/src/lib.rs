@@ -1,4 +1,4 @@
-//! The process `dta authority`: holds the master secrets while unlocked, and issues shares and permits.
+//! The authority, as `dta-authority` or `dta authority`: holds the master secrets while unlocked, and issues shares and permits.
 //!
 //! | module | what |
 //! |---|---|
@@ -10,6 +10,7 @@
 //! | `registry` | customers, their keys, policies and revocations; backups |
 //! | `change` | a reshare, or a change of HSMs |
 //! | `hsm` | the tokens, and the checkpoints that they sign |
+//! | `reload` | the settings that a SIGHUP reads again |
 //! | `status` | whether the authority issues, and why not |
 //!
 //! The authority talks only to local operators and to proxies, and loads no vendor code. It writes secrets only to the
@@ -24,6 +25,7 @@ mod hsm;
 mod issue;
 mod problems;
 mod registry;
+mod reload;
 mod serve;
 mod splits;
 mod start;
@@ -60,6 +62,7 @@ use self::hsm::token::Token;
 use self::issue::decide::Names;
 use self::issue::issuer::{Identification, Issuer, Setup};
 use self::registry::proxy_acks::ProxyAcks;
+use self::reload::Reloader;
 use self::serve::link::Proxies;
 use self::serve::metrics::Metrics;
 use self::serve::operator::OperatorSocket;
@@ -70,12 +73,14 @@ use self::unlock::vault::Vault;
 
 pub use self::config::Config;
 pub use self::serve::metrics::NEEDED_FILES;
+pub use self::start::sha256_of;
 
 /// Runs the process until it is asked to stop.
 pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
-    process::begin(process::carry_on)?;
-    let config: Config = service::config::load(&file)?;
+    let (hangup, hangups) = watch::channel(());
+    process::begin(move || hangup.send_replace(()))?;
+    let (config, table): (Config, _) = service::config::load_with_table(&file)?;
     refuse_root_in(&config.state_dir)?;
     process::check_file_limit(NEEDED_FILES);
     state::try_locking(1).map_err(|error| {
@@ -84,8 +89,9 @@ pub fn run(file: PathBuf) -> Result {
     })?;
     let remote = serve::remote::Setup::configured(&config)?;
     let found = start::open(&config, start::digests(&file)?)?;
+    let reloader = Reloader::new(file, (table, found.digests.config), hangups);
     let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
-    let served = runtime.block_on(serve(config, remote, found, inherited));
+    let served = runtime.block_on(serve(config, remote, found, inherited, reloader));
     // A thread may still be waiting for a hanging disk.
     runtime.shutdown_timeout(Duration::from_secs(5));
     served
@@ -103,6 +109,7 @@ async fn serve(
     remote: Option<serve::remote::Setup>,
     found: Found,
     inherited: Inherited,
+    reloader: Reloader,
 ) -> Result {
     let shutdown = Shutdown::on_signals().map_err(|error| Error::new(Exit::Failed, error))?;
     // A monitoring user is not in the authority's group. The kernel identifies the caller in either case.
@@ -124,7 +131,9 @@ async fn serve(
         Arc::clone(&parts.issuer),
         &parts.controller.shared.node,
         link,
+        Arc::clone(&reloader.has_failed),
     );
+    tokio::spawn(reloader.run(Arc::clone(&parts.controller)));
     tokio::spawn(monitor::serve(
         inherited,
         config.monitor_listen.map(Loopback::get),
@@ -206,7 +215,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         Arc::clone(&log),
         config.unsigned_time(),
     );
-    let status = Arc::new(status.with_books(drills, keys));
+    let status = Arc::new(status.with_start(drills, keys, base::Hex(digests.binary)));
     status.note_backup(last_backup);
     let sealed = Snapshot {
         authority_id: authority_id.clone(),
@@ -250,8 +259,8 @@ fn assemble(config: &Config, found: Found) -> Parts {
             snapshots: sender,
             acks: Arc::clone(&acks),
             public_authority: config.public_authority.as_str().to_owned(),
-            session_time: config.session_time(),
-            digests,
+            session_time: config.session_time().into(),
+            digests: digests.into(),
         },
         state,
         unlogged,

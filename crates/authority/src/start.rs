@@ -13,7 +13,7 @@ use audit::{Entry, Event, Log, Options, Recovered};
 use base::time::unix_seconds;
 use base::{Error, Exit, Hash, Hex};
 use control::logbook::{AUDIT_DIR, verifier_of_all};
-use hsm::HsmError;
+use hsm_client::HsmError;
 use quorum::{ManifestChain, Name};
 use service::process;
 use sha2::{Digest, Sha256};
@@ -31,6 +31,7 @@ use crate::registry::key_names::KeyNames;
 use crate::registry::restored_revocations::RevocationBook;
 use crate::splits::{BackupBook, OrderBook};
 use crate::unlock::drill_book::DrillBook;
+use crate::unlock::keyring::warn_of_unlocked_memory;
 
 /// The state that passed the startup checks.
 pub(crate) struct Found {
@@ -169,6 +170,9 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     }
     let unlogged = agreed?;
     state.pass_over(names.keep()?);
+    if let Err(error) = state::reserve_for_secrets(state.count_master_keys()?) {
+        warn_of_unlocked_memory(&error);
+    }
     let generation = state.generation()?;
     log.append_start(|unsigned| Event::Start {
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -326,20 +330,22 @@ fn refuse_destroyed(
 
 /// SHA-256 of this program and of its configuration file.
 pub(crate) fn digests(config_path: &Path) -> Result<Digests, StartError> {
-    let binary = PathBuf::from("/proc/self/exe");
-    let digest = |path: &Path| {
-        let mut hash = Sha256::new();
-        let read = File::open(path).and_then(|mut file| std::io::copy(&mut file, &mut hash));
-        read.map(|_| hash.finalize().into())
-            .map_err(|source| StartError::Read {
-                path: path.to_owned(),
-                source,
-            })
-    };
     Ok(Digests {
-        binary: digest(&binary)?,
+        binary: digest(Path::new("/proc/self/exe"))?,
         config: digest(config_path)?,
     })
+}
+
+pub(crate) fn digest(path: &Path) -> Result<[u8; 32], StartError> {
+    let path = path.to_owned();
+    sha256_of(&path).map_err(|source| StartError::Read { path, source })
+}
+
+/// The SHA-256 by which the log, the status and the holders know a program or a configuration.
+pub fn sha256_of(path: &Path) -> std::io::Result<[u8; 32]> {
+    let mut hash = Sha256::new();
+    std::io::copy(&mut File::open(path)?, &mut hash)?;
+    Ok(hash.finalize().into())
 }
 
 /// Why an authority does not start. Nothing was changed.

@@ -42,7 +42,8 @@ pub(crate) struct StatusSource {
     pub(crate) hsm: Probe,
     log: Arc<Log>,
     /// How long entries may go without a checkpoint before issuing stops.
-    max_unsigned: Duration,
+    max_unsigned: Mutex<Duration>,
+    binary: Option<base::Hash>,
     board: Mutex<Board>,
     drills: Mutex<DrillBook>,
     drilling: Mutex<Option<Session>>,
@@ -109,7 +110,8 @@ impl StatusSource {
             last_backup: Mutex::default(),
             clock_difference: Mutex::default(),
             log,
-            max_unsigned,
+            max_unsigned: Mutex::new(max_unsigned),
+            binary: None,
             board,
             drills: Mutex::default(),
             drilling: Mutex::default(),
@@ -117,13 +119,20 @@ impl StatusSource {
         }
     }
 
-    /// Adds the drills and the destroyed seal keys recorded in the log.
-    pub(crate) fn with_books(self, drills: DrillBook, keys: KeyBook) -> Self {
+    /// Adds the drills and the destroyed seal keys recorded in the log, and the program's hash.
+    pub(crate) fn with_start(self, drills: DrillBook, keys: KeyBook, binary: base::Hash) -> Self {
         Self {
+            binary: Some(binary),
             drills: Mutex::new(drills),
             keys: Mutex::new(keys),
             ..self
         }
+    }
+
+    /// Puts reloaded settings in force.
+    pub(crate) fn set_limits(&self, max_unsigned: Duration, drill_days: u16) {
+        *lock(&self.max_unsigned) = max_unsigned;
+        lock(&self.drills).days = drill_days;
     }
 
     /// Records a newly logged event about HSMs or their keys.
@@ -177,7 +186,7 @@ impl StatusSource {
             _ if self.state_displaced.load(Ordering::Relaxed) => Hindrance::StateDisplaced,
             LogState::DiskFull => Hindrance::DiskFull,
             LogState::ClockFault => Hindrance::ClockFault,
-            _ if self.log.unsigned_for() > self.max_unsigned => Hindrance::Unsigned,
+            _ if self.log.unsigned_for() > *lock(&self.max_unsigned) => Hindrance::Unsigned,
             LogState::Stalled => Hindrance::Stalled,
             LogState::Good if lock(&self.board).state != AuthorityState::Unlocked => {
                 Hindrance::Sealed
@@ -269,6 +278,7 @@ impl StatusSource {
             drilling: drilling.map(|(accepted, session)| OpenDrill { session, accepted }),
             owed: lock(&self.keys).report(&chain),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            binary: self.binary,
         }
     }
 

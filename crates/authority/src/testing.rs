@@ -197,11 +197,12 @@ impl World {
             snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
             acks: Arc::default(),
             public_authority: self.names.public_authority.clone(),
-            session_time: Duration::from_secs(600),
+            session_time: Duration::from_secs(600).into(),
             digests: Digests {
                 binary: [0; 32],
                 config: [0; 32],
-            },
+            }
+            .into(),
         };
         let controller = Arc::new(Controller::new(shared, self.state, None));
         controller.occupy().phase = Phase::Unlocked(Unlocked { key: self.key });
@@ -252,7 +253,7 @@ impl Office {
     pub(crate) fn logged(&self) -> Vec<String> {
         let mut names = Vec::new();
         let directory = self.directory.path().join("audit");
-        audit::show(&directory, &audit::Filter::default(), |entry| {
+        auditor::show(&directory, &auditor::Filter::default(), |entry| {
             names.push(entry.event.to_owned());
             std::ops::ControlFlow::Continue(())
         })
@@ -400,7 +401,7 @@ fn found(path: &std::path::Path) -> (StateDir, SealingKey) {
     let context = SealContext::of_genesis(&manifest);
     let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context).unwrap();
     let signature = manifest.sign(&manifest.unlock, &holder_key).unwrap();
-    let sealed = hsm::Sealed {
+    let sealed = hsm_client::Sealed {
         iv: vec![1; 12],
         ciphertext: vec![2; 48],
     };

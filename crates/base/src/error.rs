@@ -100,6 +100,17 @@ impl Error {
         self.remedy.as_deref()
     }
 
+    /// What people are shown: a line `error: `, a line `caused by: ` for each cause, and a line `try: ` for the remedy.
+    pub fn lines(&self) -> Vec<(&'static str, String)> {
+        let causes = std::iter::successors(self.source(), |&cause| cause.source());
+        let mut lines = vec![("error: ", self.to_string())];
+        lines.extend(causes.map(|cause| ("caused by: ", cause.to_string())));
+        // A transparent wrapper repeats its source.
+        lines.dedup_by(|(_, next), (_, last)| next == last);
+        lines.extend(self.remedy().map(|remedy| ("try: ", remedy.to_owned())));
+        lines
+    }
+
     /// The error that was wrapped, if it is of this type. Causes do not count.
     pub fn downcast_ref<T: StdError + 'static>(&self) -> Option<&T> {
         self.inner.downcast_ref()

@@ -12,6 +12,7 @@ use base::{Hex, json};
 use quorum::{HolderKey, HolderSignature, HolderSigningKey, Name, Purpose, Timestamp, Version1};
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "texts")]
 use crate::armour::{ArmourError, Armoured};
 use crate::holder::HolderName;
 use crate::plan::{Approvable, ApprovalPlan, Approver, Plan, PlanHash};
@@ -66,6 +67,7 @@ impl CannotApprove {
 }
 
 /// Why a file is not a valid approval.
+#[cfg(feature = "texts")]
 #[derive(Debug, thiserror::Error)]
 pub enum BadApproval {
     #[error("not an approval file")]
@@ -215,6 +217,7 @@ impl SignedApproval {
     }
 
     /// Parses an approval file. [`Approved::check`] decides whether it counts.
+    #[cfg(feature = "texts")]
     pub fn parse(bytes: &[u8]) -> Result<Self, BadApproval> {
         Ok(serde_json::from_slice(
             &Armoured::Approval.read_or_bare(bytes)?,
@@ -223,6 +226,7 @@ impl SignedApproval {
 
     /// The file's contents.
     #[must_use]
+    #[cfg(feature = "texts")]
     pub fn to_bytes(&self) -> Vec<u8> {
         Armoured::Approval
             .write(&json::canonical(self))

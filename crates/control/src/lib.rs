@@ -16,9 +16,12 @@
 //! State machines take their clock and randomness from the caller. Tests that need both ends, with real key files, are
 //! in `ceremony`.
 #![forbid(unsafe_code)]
+// Some helpers serve only the texts.
+#![cfg_attr(not(feature = "texts"), allow(dead_code))]
 
 pub mod apart;
 pub mod approval;
+#[cfg(feature = "texts")]
 pub mod armour;
 pub mod change;
 pub mod confirmation;
@@ -28,6 +31,7 @@ mod exits;
 pub mod held_by;
 pub mod holder;
 pub mod logbook;
+#[cfg(feature = "texts")]
 mod mail;
 pub mod operator;
 #[cfg(test)]

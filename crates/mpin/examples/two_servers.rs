@@ -110,7 +110,7 @@ fn decide(
     let (confirming, mac) = counted.confirm(&other.exchange(point)?)?;
     let verdict = confirming.finish(&other.exchange(mac)?);
     if verdict == Login::Accepted {
-        tries.clear()?;
+        tries.take_back_one()?;
     }
     Ok(verdict)
 }
@@ -130,7 +130,7 @@ fn bytes(member: &Value) -> Result<Vec<u8>> {
     Ok(hex::decode(member.as_str().ok_or("a member is missing")?)?)
 }
 
-/// A device's wrong tries in a row, as a file with one byte for each.
+/// A device's wrong tries, as a file with one byte for each.
 struct Tries(PathBuf);
 
 impl Tries {
@@ -144,8 +144,11 @@ impl Tries {
         Ok(File::open(self.0.with_file_name("."))?.sync_all()?)
     }
 
-    fn clear(&self) -> Result {
-        Ok(fs::remove_file(&self.0)?)
+    /// Only the try of this login. Otherwise each login of the owner would give a thief new guesses.
+    fn take_back_one(&self) -> Result {
+        let file = File::options().write(true).open(&self.0)?;
+        file.set_len(file.metadata()?.len().saturating_sub(1))?;
+        Ok(file.sync_all()?)
     }
 }
 

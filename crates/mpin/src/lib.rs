@@ -24,25 +24,33 @@
 //! Every type that holds a point or a scalar takes the backend as a type parameter. The default is [`Blst`], or
 //! [`Zkcrypto`] without the feature `blst`.
 #![warn(missing_docs)]
+// Some helpers serve only the login's modules.
+#![cfg_attr(not(feature = "login"), allow(dead_code, unused_imports))]
 
 mod commitment;
 mod curve;
+#[cfg(feature = "login")]
 pub mod device;
 mod encoding;
 pub mod group;
 mod identity;
+#[cfg(feature = "login")]
 mod login;
 mod master;
+#[cfg(feature = "login")]
 pub mod pass;
+#[cfg(feature = "login")]
 mod pin;
 mod point;
 mod proof;
 mod random;
+#[cfg(feature = "login")]
 pub mod server;
 mod share;
 mod suite;
-#[cfg(feature = "blst")]
+#[cfg(all(feature = "blst", feature = "login"))]
 pub mod two_servers;
+#[cfg(feature = "login")]
 mod unchecked;
 
 pub use commitment::Commitment;
@@ -51,8 +59,10 @@ pub use curve::Blst;
 pub use curve::{Curve, DefaultCurve, PointFault, Zkcrypto};
 pub use encoding::{DecodeError, Encoding, UnknownEncoding};
 pub use identity::{Day, Identity, IdentityError};
+#[cfg(feature = "login")]
 pub use login::{Challenge, Claim, LoginPoint, OnePassLogin, ScalarError};
 pub use master::{MasterSecret, MasterSecretError};
+#[cfg(feature = "login")]
 pub use pin::{Pin, PinError, Token, TokenError};
 pub use point::{IdentityPoint, PermitPoint};
 pub use proof::{
@@ -62,4 +72,5 @@ pub use proof::{
 pub use random::RandomError;
 pub use share::{ClientShare, CombineError, ServerShare, ShareMismatch, TimePermit};
 pub use suite::{Suite, UnknownSuite};
+#[cfg(feature = "login")]
 pub use unchecked::UncheckedPermit;

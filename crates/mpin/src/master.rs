@@ -54,6 +54,14 @@ impl<C: Curve> MasterSecret<C> {
         })
     }
 
+    /// Saves computing the commitment, for a secret that was read again. With another secret's commitment, no proof
+    /// verifies.
+    #[must_use]
+    pub fn with_commitment(self, commitment: Commitment<C>) -> Self {
+        let _ = self.commitment.set(commitment);
+        self
+    }
+
     /// `s * A`. Deterministic: asking again gives the same share.
     pub fn client_share(&self, identity: &IdentityPoint<C>) -> ClientShare<C> {
         ClientShare::new(C::g1_mul(&identity.point, &self.scalar))

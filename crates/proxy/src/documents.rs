@@ -3,6 +3,8 @@
 //!
 //! They are the same for every caller. They are informational and not signed.
 
+use crate::openapi::{OPENAPI, OPENAPI_PATH};
+use crate::problem_page;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{
@@ -12,9 +14,8 @@ use hyper::header::{
 };
 use hyper::{Method, Response, StatusCode};
 use service::http::Reply;
-use service::openapi::{OPENAPI, OPENAPI_PATH};
 use sha2::{Digest, Sha256};
-use wire::{Problem, ProblemType, problem_page};
+use wire::{Problem, ProblemType};
 
 /// How long a cached copy stays fresh, in seconds.
 const MAX_AGE: &str = "public, max-age=300";

@@ -21,14 +21,14 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode, Version};
+use listener::party::Party;
+use listener::{Host, MAX_HEADER_BYTES, Visitor};
 use service::fair::{Fair, Limits, NoPlace, Place};
 use service::http::{
     REQUEST_ID, discard_body, is_signed, problem_reply, read_body, request_parts, request_span,
     without_body,
 };
-use service::listener::{Host, MAX_HEADER_BYTES, Visitor};
 use service::monitor::RequestMeters;
-use service::party::Party;
 use service::refusals::RefusalCounter;
 use service::routes::{Call, Claim};
 use tokio::sync::watch;

@@ -10,9 +10,9 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use service::activity::Activity;
+use listener::activity::Activity;
+use listener::party::Party;
 use service::fair::Place;
-use service::party::Party;
 
 /// The largest piece, in bytes.
 const PIECE: usize = 2 * 1024;

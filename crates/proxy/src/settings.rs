@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use base::Result;
+use listener::Terms;
+use listener::party::Party;
 use service::certificates::{Certificate, Renewed};
 use service::fair::Fair;
-use service::listener::{self, Terms};
-use service::party::Party;
 use service::tls::PublicServer;
 
 use crate::config::Config;

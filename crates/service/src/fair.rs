@@ -4,22 +4,21 @@
 //! half and two get a third each, which leaves room for newcomers.
 //!
 //! A party needs a **turn** to use a core. Each party has its own queue, and only the head of each joins the common
-//! queue. Turns therefore rotate, and a party that floods the service delays only itself.
+//! queue, where the party that has used least goes first. A party that floods the service therefore delays only itself.
 //!
 //! Callers decide who a party is and what it may do.
 
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use rustix::time::{ClockId, clock_gettime};
 use thiserror::Error;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::pace::{Lately, Pace};
+use crate::lull::Lull;
+use crate::turns::{Permit, Turns};
 
 thread_local! {
     /// Whether this worker has run out of tasks since its last turn.
@@ -38,8 +37,8 @@ pub struct Fair<P> {
     /// Whether a turn takes up a core.
     cores: bool,
     book: Mutex<Book<P>>,
-    /// First come, first served, with at most one waiter per party.
-    turns: Arc<Semaphore>,
+    /// At most one request of each party waits here.
+    turns: Arc<Turns>,
     /// How many have a turn or wait in the common queue.
     active: AtomicUsize,
 }
@@ -63,7 +62,7 @@ pub struct NoPlace;
 #[derive(Debug)]
 struct Book<P> {
     taken: u32,
-    lately: Lately<P>,
+    lull: Option<Lull<P>>,
     /// The parties that hold places.
     parties: HashMap<P, Party>,
 }
@@ -71,9 +70,16 @@ struct Book<P> {
 #[derive(Debug)]
 struct Party {
     held: u32,
-    pace: Pace,
-    /// One permit, for the head of the party's queue.
-    line: Arc<Semaphore>,
+    line: Arc<Line>,
+}
+
+/// A party's own queue.
+#[derive(Debug, Default)]
+struct Line {
+    /// Locked by the head of the queue. Holds the virtual time up to which the party has had turns.
+    head: tokio::sync::Mutex<u64>,
+    /// The microseconds of the party's last turn on a core. The next turn is charged that much in advance.
+    cost: AtomicU64,
 }
 
 impl<P: Clone + Eq + Hash> Fair<P> {
@@ -82,7 +88,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         Self::with(limits, false)
     }
 
-    /// Like `new`, for turns that each use a core. A party pauses between turns while others are active (`Pace`).
+    /// Like `new`, for turns that each use a core. They count by their length, and cause short pauses (`Lull`).
     pub fn of_cores(limits: Limits) -> Arc<Self> {
         Self::with(limits, true)
     }
@@ -93,10 +99,10 @@ impl<P: Clone + Eq + Hash> Fair<P> {
             cores,
             book: Mutex::new(Book {
                 taken: 0,
-                lately: Lately::nobody(),
+                lull: None,
                 parties: HashMap::new(),
             }),
-            turns: Arc::new(Semaphore::new(limits.turns)),
+            turns: Turns::new(limits.turns),
             active: AtomicUsize::new(0),
         })
     }
@@ -119,8 +125,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         book.taken += size;
         let entry = book.parties.entry(party.clone()).or_insert_with(|| Party {
             held: 0,
-            pace: Pace::from(Instant::now()),
-            line: Arc::new(Semaphore::new(1)),
+            line: Arc::default(),
         });
         entry.held += size;
         let line = Arc::clone(&entry.line);
@@ -164,10 +169,11 @@ pub struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 pub struct Turn<P: Clone + Eq + Hash> {
     // Dropped first, so that the place is free when the next turn starts.
     place: Active<P>,
-    /// The thread's CPU time at the start of a core's turn, if other parties are active. Such a turn ends before the
-    /// next `await`.
-    began: Option<Duration>,
-    _permit: OwnedSemaphorePermit,
+    /// When a core's turn began. Such a turn ends before the next `await`.
+    began: Option<Instant>,
+    /// Whether it waited behind another request of its party.
+    is_backlog: bool,
+    _permit: Permit,
 }
 
 /// A place that counts in [`Fair::active`] until it is dropped.
@@ -192,7 +198,7 @@ struct Taken<P: Clone + Eq + Hash> {
     fair: Arc<Fair<P>>,
     party: P,
     size: u32,
-    line: Arc<Semaphore>,
+    line: Arc<Line>,
 }
 
 impl<P: Clone + Eq + Hash> Place<P> {
@@ -211,14 +217,17 @@ impl<P: Clone + Eq + Hash> Place<P> {
 
     /// Waits for this party's turn. A cancelled wait leaves nothing in the queues.
     pub async fn turn(&self) -> Turn<P> {
-        const OPEN: &str = "the semaphores of lines and turns are never closed";
         let taken = &self.0;
-        let head = taken.line.acquire().await.expect(OPEN);
-        if let Some(end) = taken.pause() {
+        let (mut head, is_backlog) = match taken.line.head.try_lock() {
+            Ok(head) => (head, false),
+            Err(_) => (taken.line.head.lock().await, true),
+        };
+        if is_backlog && let Some(end) = taken.pause() {
             tokio::time::sleep_until(end.into()).await;
         }
-        let (place, turns) = (Active::new(taken), Arc::clone(&taken.fair.turns));
-        let permit = turns.acquire_owned().await.expect(OPEN);
+        let place = Active::new(taken);
+        let (permit, start) = taken.fair.turns.take(*head).await;
+        *head = start + taken.line.cost.load(Ordering::Relaxed).max(1);
         drop(head);
         if taken.fair.cores && !taken.is_alone() {
             // Let this thread's ready tasks, and new input, go first. So the next in line can take another core, and new
@@ -230,22 +239,17 @@ impl<P: Clone + Eq + Hash> Place<P> {
         Turn {
             _permit: permit,
             place,
-            began: taken.is_charged().then(computed),
+            began: taken.fair.cores.then(Instant::now),
+            is_backlog,
         }
     }
-}
-
-/// This thread's CPU time, which excludes time spent waiting for a core. Reading it takes a system call.
-fn computed() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::try_from(time).unwrap_or_default()
 }
 
 impl<P: Clone + Eq + Hash> Taken<P> {
     /// The time until which this party leaves the cores to others.
     fn pause(&self) -> Option<Instant> {
         let book = self.fair.book();
-        book.parties.get(&self.party)?.pace.pause(Instant::now())
+        book.lull.as_ref()?.end_for(&self.party, Instant::now())
     }
 
     /// Whether this is the only place, and this thread's first turn since it woke. Requests that have not run yet hold
@@ -253,29 +257,25 @@ impl<P: Clone + Eq + Hash> Taken<P> {
     fn is_alone(&self) -> bool {
         HAS_RESTED.replace(false) && self.fair.book().taken == self.size
     }
-
-    /// Whether a turn that begins now counts against the party's pace.
-    fn is_charged(&self) -> bool {
-        let others_are_here = || self.fair.book().lately.besides(&self.party, Instant::now());
-        self.fair.cores && others_are_here()
-    }
 }
 
 impl<P: Clone + Eq + Hash> Drop for Turn<P> {
     fn drop(&mut self) {
-        let Taken { fair, party, .. } = &*self.place.0;
-        if !fair.cores {
+        let Some(began) = self.began else { return };
+        let Taken {
+            fair, party, line, ..
+        } = &*self.place.0;
+        let now = Instant::now();
+        let took = now - began;
+        let cost = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
+        line.cost.store(cost.into(), Ordering::Relaxed);
+        if self.is_backlog || line.head.try_lock().is_err() {
             return;
         }
-        let now = Instant::now();
-        let mut book = fair.book();
-        book.lately.note(party, now);
-        if let Some(began) = self.began
-            && let Some(party) = book.parties.get_mut(party)
-        {
-            let turns = u32::try_from(fair.limits.turns).unwrap_or(u32::MAX);
-            let took = computed().saturating_sub(began);
-            party.pace.charge(took, now, turns);
+        let lull = &mut fair.book().lull;
+        if lull.as_ref().is_none_or(|lull| lull.may_be_followed(now)) {
+            let cores = u32::try_from(fair.limits.turns).unwrap_or(u32::MAX);
+            *lull = Some(Lull::after(party.clone(), took, now, cores));
         }
     }
 }

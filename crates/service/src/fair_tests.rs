@@ -154,25 +154,57 @@ async fn a_turn_yields_unless_it_has_the_only_place_and_its_thread_has_just_woke
 }
 
 #[tokio::test]
-async fn a_turn_is_charged_only_if_another_party_has_just_had_one() {
-    let fair = Fair::of_cores(limits(10, 1));
-    let start = Instant::now();
-    let one = fair.enter("one", 1).unwrap();
-    let next_turn = || fair.book().parties["one"].pace.pause(start);
-    let at_first = next_turn();
-    for _ in 0..2 {
-        drop(one.turn().await);
+async fn a_party_with_cheap_turns_gets_more_of_them() {
+    let fair = fair(100, 1);
+    let before = fair.enter("before", 1).unwrap();
+    let turn = before.turn().await;
+    let mut places = Vec::new();
+    for (party, cost) in [("dear", 30), ("cheap", 10)] {
+        places.extend([(); 6].map(|()| fair.enter(party, 1).unwrap()));
+        fair.book().parties[party]
+            .line
+            .cost
+            .store(cost, Ordering::Relaxed);
     }
-    assert_eq!(next_turn(), at_first);
-    assert!(fair.book().lately.besides(&"two", start));
-
-    // However slow this machine is, the other's turn is recent.
-    let later = start + Duration::from_secs(3_600);
-    fair.book().lately.note(&"two", later);
-    let turn = one.turn().await;
-    while Some(computed()) == turn.began {}
+    let turns = places
+        .iter()
+        .map(|place| place.turn().map(move |turn| (*place.party(), turn)));
+    let mut waiting = FuturesUnordered::from_iter(turns);
+    assert!(waiting.next().now_or_never().is_none());
     drop(turn);
-    assert!(next_turn() > at_first);
+    let mut order = Vec::new();
+    for _ in 0..8 {
+        order.push(&waiting.next().await.unwrap().0[..1]);
+    }
+    assert_eq!(order.concat(), "dcccdccc");
+}
+
+#[tokio::test]
+async fn a_turn_that_nobody_collects_is_passed_on() {
+    let fair = fair(10, 1);
+    let [one, two, three] = ["one", "two", "three"].map(|party| fair.enter(party, 1).unwrap());
+    let turn = one.turn().await;
+    let (mut gives_up, mut waits) = (Box::pin(two.turn()), Box::pin(three.turn()));
+    assert!(gives_up.as_mut().now_or_never().is_none());
+    assert!(waits.as_mut().now_or_never().is_none());
+    drop(turn);
+    assert!(waits.as_mut().now_or_never().is_none());
+    drop(gives_up);
+    assert!(waits.now_or_never().is_some());
+}
+
+#[tokio::test]
+async fn only_a_party_without_a_backlog_causes_a_pause() {
+    let fair = Fair::of_cores(limits(10, 1));
+    let place = fair.enter("one", 1).unwrap();
+    let turn = place.turn().await;
+    let mut waiting = FuturesUnordered::from_iter([place.turn(), place.turn()]);
+    assert!(waiting.next().now_or_never().is_none());
+    drop(turn);
+    assert!(fair.book().lull.is_none());
+    drop(waiting);
+    drop(place.turn().await);
+    assert!(fair.book().lull.is_some());
 }
 
 #[tokio::test]
@@ -188,7 +220,7 @@ async fn a_newcomer_overtakes_a_flood_that_reached_the_only_thread_before_it() {
         })
     }));
     futures_util::future::try_join_all(requests).await.unwrap();
-    assert_eq!(order.lock().unwrap()[..3], ["flood", "flood", "other"]);
+    assert_eq!(order.lock().unwrap()[..3], ["flood", "other", "flood"]);
 }
 
 proptest! {

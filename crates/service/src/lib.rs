@@ -4,26 +4,22 @@
 //! Nothing here handles secrets, customers or shares.
 #![forbid(unsafe_code)]
 
-pub mod activity;
 pub mod backups;
 pub mod certificates;
 pub mod config;
-mod eager;
 pub mod fair;
 pub mod http;
 pub mod lane;
 pub mod link;
 pub mod listen;
-pub mod listener;
 pub mod logs;
+mod lull;
 pub mod monitor;
-pub mod openapi;
 pub mod owner;
-mod pace;
-pub mod party;
 pub mod process;
 pub mod refusals;
 pub mod routes;
 pub mod seldom;
 pub mod tls;
+mod turns;
 pub mod unix;

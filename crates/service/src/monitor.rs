@@ -29,7 +29,10 @@ use crate::seldom::Seldom;
 use crate::{logs, process};
 
 /// The commit that the program is built from. The program sets it, so that a new commit does not rebuild the servers.
+/// `dta-authority` has none.
 pub static COMMIT: OnceLock<&str> = OnceLock::new();
+/// The version of `dta`. This crate's own is that of `dta-authority`.
+pub static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// A field of the reply to `/health`: the seconds since `/metrics` was last read, unless it never was.
 pub const SCRAPED: &str = "dta-scraped";
@@ -192,7 +195,10 @@ impl Scrape {
             gauges: HashMap::new(),
         };
         let build = [
-            ("version", env!("CARGO_PKG_VERSION")),
+            (
+                "version",
+                *VERSION.get().unwrap_or(&env!("CARGO_PKG_VERSION")),
+            ),
             ("commit", COMMIT.get().copied().unwrap_or("unknown commit")),
         ];
         this.labelled("dta_build_info", "The running program.", &build, 1);

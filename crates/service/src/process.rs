@@ -88,6 +88,13 @@ pub fn forbid_core_dumps() -> io::Result<()> {
     Ok(())
 }
 
+/// Ends the process without running exit handlers. Those of a vendor's library would free its memory under a thread that
+/// is still in one of its calls.
+pub fn exit_without_handlers(code: u8) -> ! {
+    let _ = io::Write::flush(&mut io::stdout());
+    signal_hook::low_level::exit(code.into())
+}
+
 /// Whether the allocator may have huge pages. They save CPU time in a process with many busy threads, but double its
 /// memory. This replaces what the process has inherited, and its children inherit it. The kernel can still forbid them.
 pub fn allow_huge_pages(allow: bool) {

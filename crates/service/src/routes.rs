@@ -62,7 +62,7 @@ impl Call {
         }
     }
 
-    pub(super) const ALL: [Call; 10] = [
+    pub const ALL: [Call; 10] = [
         Call::ClientShare,
         Call::ServerShare,
         Call::TimePermits,

@@ -1,10 +1,10 @@
 //! TLS 1.3, preferring the post-quantum hybrid X25519MLKEM768. Only a portal can allow 1.2. Pairs a chain with its key,
 //! and explains handshake failures.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::files::{FileError, check_secret};
 use base::{Error, Exit};
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -112,13 +112,10 @@ impl Identity {
     /// If a file cannot be read, the key is world-readable, or it belongs to no certificate.
     pub fn read(chain: Pem<'_>, private_key: Pem<'_>) -> Result<Self, TlsError> {
         let identity = Self::read_to_copy(chain, private_key)?;
-        let mode = private_key
-            .path
-            .metadata()
-            .map_or(0, |it| it.mode() & 0o777);
-        if mode & 0o007 != 0 {
-            let path = private_key.path.to_owned();
-            return Err(TlsError::Exposed { path, mode });
+        match check_secret(private_key.path) {
+            Err(FileError::Exposed { path, mode }) => return Err(TlsError::Exposed { path, mode }),
+            Err(error) => tracing::warn!(remedy = error.remedy(), "{error}"),
+            Ok(()) => {}
         }
         Ok(identity)
     }

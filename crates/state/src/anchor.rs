@@ -1,6 +1,6 @@
 //! The anchor on the token, which reveals a rolled-back disk: authority, manifest hash and epoch.
 
-use hsm::{HsmClient, HsmError, KeyLabel};
+use hsm_client::{HsmClient, HsmError, KeyLabel};
 use quorum::{AuthorityId, Epoch, HsmKey, ManifestChain, ManifestHash, Version1};
 use serde::{Deserialize, Serialize};
 

@@ -226,6 +226,7 @@ impl StateDir {
             transaction
                 .execute(&sql, params![row_key, row.body, row.mac])
                 .map_err(failed)?;
+            crate::db::raise_version_for(&transaction, &row.body).map_err(failed)?;
             rows.put(table, row_key, row);
         }
         let after = macs.store(&transaction, generation, &rows)?;

@@ -14,6 +14,9 @@ use crate::error::StateError;
 
 /// The version of the schema below. Version 4 has the tables of version 3, but a master key may be a part.
 pub(crate) const SCHEMA_VERSION: i64 = 4;
+/// In version 5, a part may have its order. Only [`raise_version_for`] sets it, so that earlier releases open all that
+/// they can read, and call the rest newer and not damaged.
+pub(crate) const NEWEST_VERSION: i64 = 5;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 
@@ -119,14 +122,23 @@ fn check_versions(db: &Connection) -> Result<i64, StateError> {
         });
     }
     match read("user_version")? {
-        found @ 1..=SCHEMA_VERSION => Ok(found),
-        found if found > SCHEMA_VERSION => Err(StateError::NewerSchema {
+        found @ 1..=NEWEST_VERSION => Ok(found),
+        found if found > NEWEST_VERSION => Err(StateError::NewerSchema {
             found,
-            known: SCHEMA_VERSION,
+            known: NEWEST_VERSION,
         }),
         found => Err(StateError::NotState {
             detail: format!("its schema version is {found}, expected {SCHEMA_VERSION}"),
         }),
+    }
+}
+
+/// Call this in the transaction that writes a row with this `body`.
+pub(crate) fn raise_version_for(db: &Connection, body: &str) -> rusqlite::Result<()> {
+    // Inside a JSON string the quotes would be escaped, and no other row has a member of this name.
+    match body.contains(r#","order":{"#) {
+        true => db.pragma_update(None, "user_version", NEWEST_VERSION),
+        false => Ok(()),
     }
 }
 

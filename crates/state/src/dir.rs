@@ -146,6 +146,16 @@ impl StateDir {
         mac::read_generation(&self.db)
     }
 
+    /// How many master keys there are, retired ones included. Nothing vouches for that before an unlock.
+    pub fn count_master_keys(&self) -> Result<usize, StateError> {
+        let count = self
+            .db
+            .query_row("SELECT count(*) FROM master_key", [], |row| {
+                row.get::<_, u32>(0)
+            });
+        Ok(count.map_err(|e| StateError::database("reading the registry", e))? as usize)
+    }
+
     /// Checks the MACs of the whole registry and returns it. Creates a backup key if there never was one. An existing
     /// backup key must open, so that a swapped key or escrow is detected now rather than at the next backup.
     ///
@@ -417,7 +427,7 @@ fn read_wraps(db: &Connection, chain: &ManifestChain) -> Result<Vec<Wrap>, State
                 token_label: name(row, 1)?,
                 key_label: name(row, 2)?,
             },
-            sealed: hsm::Sealed {
+            sealed: hsm_client::Sealed {
                 iv: row.get(3)?,
                 ciphertext: row.get(4)?,
             },

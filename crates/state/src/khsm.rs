@@ -8,7 +8,7 @@
 use std::fmt;
 
 use hmac::{Hmac, Mac};
-use hsm::{HsmClient, HsmError, SealKey, Sealed};
+use hsm_client::{HsmClient, HsmError, SealKey, Sealed};
 use quorum::{CheckValue, Epoch, HsmKey, SetId};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;

@@ -28,6 +28,7 @@ mod khsm;
 #[cfg(test)]
 mod kill_tests;
 mod locked;
+mod locked_secrets;
 mod mac;
 mod mac_rows;
 mod names;
@@ -58,6 +59,7 @@ pub use error::{ChangeError, StateError};
 pub use escrow::{EscrowedSecret, open_escrow};
 pub use khsm::{KHsm, OpenKHsmError, Wrap, open_k_hsm, seal_key, wrap_k_hsm};
 pub use locked::{LockMemoryError, try_locking};
+pub use locked_secrets::{LockedSecret, reserve_for_secrets};
 pub use names::{
     CustomerId, CustomerIdError, KeyId, KeyIdError, KeyVersion, KeyVersionError, UnknownName,
 };

@@ -58,7 +58,7 @@ pub fn try_locking(keys: usize) -> Result<(), LockMemoryError> {
 /// The system does not let this process lock memory.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot lock memory for the sealing key: {0}")]
-pub struct LockMemoryError(String);
+pub struct LockMemoryError(pub(crate) String);
 
 impl From<LockMemoryError> for base::Error {
     fn from(error: LockMemoryError) -> Self {
@@ -69,7 +69,7 @@ impl From<LockMemoryError> for base::Error {
 
 impl LockMemoryError {
     pub fn remedy(&self) -> &'static str {
-        "raise the locked-memory limit (LimitMEMLOCK=1M in the systemd unit, ulimit -l in a shell)"
+        "raise the locked-memory limit (LimitMEMLOCK=64M in the systemd unit, ulimit -l in a shell)"
     }
 }
 

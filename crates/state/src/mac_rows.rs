@@ -156,6 +156,7 @@ impl Stored {
             for (key, row) in self.rows.table(table) {
                 db.execute(&sql, params![key, row.body, row.mac])
                     .map_err(failed)?;
+                crate::db::raise_version_for(db, &row.body).map_err(failed)?;
             }
         }
         let macs = self.tables.iter().map(|(table, (_, mac))| (*table, *mac));

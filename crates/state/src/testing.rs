@@ -227,7 +227,7 @@ impl World {
 
     pub(crate) fn wraps(&self) -> Vec<Wrap> {
         let key = self.manifest.manifest.hsm_keys[0].clone();
-        let sealed = hsm::Sealed {
+        let sealed = hsm_client::Sealed {
             iv: vec![1; 12],
             ciphertext: vec![2; 48],
         };

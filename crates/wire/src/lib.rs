@@ -4,7 +4,6 @@
 //! | module | what |
 //! |---|---|
 //! | [`problem`] | the closed list of problem types, RFC 9457 `application/problem+json` |
-//! | [`problem_page`] | the help page behind each problem type's URI |
 //! | [`address`] | the URL of a D-TA, address ranges and web origins |
 //! | [`api`] | bodies of `/v1`, parsed strictly, every error naming its field |
 //! | [`keys`] | customers' and nodes' signature keys: Ed25519 and ECDSA P-256 |
@@ -27,7 +26,6 @@ pub mod key_order;
 pub mod keys;
 mod openssh;
 pub mod problem;
-pub mod problem_page;
 mod problem_type;
 pub mod sealed;
 pub mod signature;

@@ -8,6 +8,7 @@
 //! accepts the risk. It never tries the same wrong PIN twice, repeats a request, or chooses a token by label alone. If
 //! a request is lost, the error says that the outcome is unknown.
 
+mod fitness;
 mod protocol;
 mod serve;
 
@@ -20,10 +21,10 @@ use std::time::{Duration, Instant};
 
 use self::protocol::{Reply, Request};
 use crate::child::{drain_errors, errors_of, like_the_service, stop};
-use crate::error::HsmError;
 use crate::pin::Pin;
-use crate::protocol::{Broken, receive, send};
-use crate::types::{LastTry, OfficerInfo, TokenId};
+use hsm_client::HsmError;
+use hsm_client::protocol::{Broken, receive, send};
+use hsm_client::types::{LastTry, OfficerInfo, TokenId};
 
 pub(crate) use self::serve::serve;
 

@@ -1,10 +1,10 @@
-//! The requests that an [`super::Officer`] sends to its process, framed as in [`crate::protocol`]. PINs travel only in
+//! The requests that an [`super::Officer`] sends to its process, framed as in [`hsm_client::protocol`]. PINs travel only in
 //! bodies.
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::HsmError;
-use crate::types::{KeyLabel, LastTry, OfficerInfo, TokenId};
+use hsm_client::HsmError;
+use hsm_client::types::{KeyLabel, LastTry, OfficerInfo, TokenId};
 
 /// A request. Only the variants that mention a body have one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 use crate::config::Config;
-use crate::error::HsmError;
 use crate::pin::Pin;
-use crate::protocol::{Body, Broken, receive, send, wait_for_input};
 use crate::token::officer::OfficerToken;
+use hsm_client::HsmError;
+use hsm_client::protocol::{Body, Broken, receive, send, wait_for_input};
 
 use super::protocol::{Reply, Request};
 

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 use crate::config::Config;
-use crate::error::HsmError;
-use crate::protocol::{self, Body, Broken, Frame, Reply, Request};
 use crate::token::Token;
-use crate::types::Sealed;
+use hsm_client::HsmError;
+use hsm_client::protocol::{self, Body, Broken, Frame, Reply, Request};
+use hsm_client::types::Sealed;
 
 use super::{MAX_CONNECTIONS, peer};
 

@@ -3,7 +3,7 @@
 use base::socket::{BindError, Listener};
 
 use crate::config::Config;
-use crate::error::HsmError;
+use hsm_client::HsmError;
 
 /// Binds `config.socket` with mode 0600, or 0660 if other users are allowed. In that case the socket's group, which is
 /// the process's own, decides who can connect, and `allow_users` decides who is served.

@@ -14,8 +14,8 @@ use cryptoki::session::Session;
 
 use super::fault::{Fault, answer, is_unsupported};
 use super::keys::refuse_taken_but;
-use crate::error::HsmError;
-use crate::types::KeyLabel;
+use hsm_client::HsmError;
+use hsm_client::types::KeyLabel;
 
 /// Who may read and write an object (`CKA_PRIVATE`).
 #[derive(Clone, Copy, PartialEq, Eq)]

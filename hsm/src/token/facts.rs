@@ -1,6 +1,6 @@
 //! Converts a token's description of itself to this crate's types.
 
-use crate::types::{OfficerInfo, PinState, TokenId, plain_name};
+use hsm_client::types::{OfficerInfo, PinState, TokenId, plain_name};
 
 pub(super) struct TokenFacts(pub(super) cryptoki::slot::TokenInfo);
 

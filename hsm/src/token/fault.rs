@@ -3,8 +3,8 @@
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
 
-use crate::error::HsmError;
-use crate::types::TokenId;
+use hsm_client::HsmError;
+use hsm_client::types::TokenId;
 
 /// Why an operation on the token failed.
 #[derive(Debug)]

@@ -10,8 +10,8 @@ use cryptoki::session::Session;
 
 use super::fault::{Fault, is_unsupported};
 use super::login::Login;
-use crate::error::HsmError;
-use crate::types::{KeyLabel, NodeKeyAlg};
+use hsm_client::HsmError;
+use hsm_client::types::{KeyLabel, NodeKeyAlg};
 
 /// The size of an AES-256 key.
 const SEAL_KEY_BYTES: u64 = 32;

@@ -17,9 +17,9 @@ use super::fault::{Fault, answer, to_error};
 use super::keys::CheckedKeys;
 use super::module::Module;
 use super::sealing::GcmCalls;
-use crate::error::HsmError;
 use crate::pin::{Pin, PinMark};
-use crate::types::{LastTry, PinState, TokenId};
+use hsm_client::HsmError;
+use hsm_client::types::{LastTry, PinState, TokenId};
 
 /// The results of the PINs that this process has offered to the token.
 #[derive(Default)]

@@ -35,10 +35,10 @@ use self::login::{Login, Offers};
 use self::module::{Module, node_key_algs};
 use self::queue::{Held, Queue};
 use crate::config::Config;
-use crate::error::HsmError;
-use crate::oaep::OaepHash;
-use crate::protocol::{MAX_RANDOM_BYTES, has_left};
-use crate::types::{KeyLabel, NodeKey, NodeKeyAlg, Sealed, TokenId, TokenInfo};
+use hsm_client::HsmError;
+use hsm_client::oaep::OaepHash;
+use hsm_client::protocol::{MAX_RANDOM_BYTES, has_left};
+use hsm_client::types::{KeyLabel, NodeKey, NodeKeyAlg, Sealed, TokenId, TokenInfo};
 
 /// How long a caller waits for another caller's PKCS#11 call to return.
 const QUEUE_WITHIN: Duration = Duration::from_secs(15);

@@ -10,8 +10,8 @@ use cryptoki::slot::Slot;
 use super::facts::TokenFacts;
 use super::fault::{Fault, to_error};
 use super::rawinfo;
-use crate::error::HsmError;
-use crate::types::{NodeKeyAlg, OfficerInfo, PinState, TokenId, TokenInfo};
+use hsm_client::HsmError;
+use hsm_client::types::{NodeKeyAlg, OfficerInfo, PinState, TokenId, TokenInfo};
 
 /// A loaded library. It stays loaded until the process exits, because some libraries crash when unloaded.
 pub(super) struct Module {

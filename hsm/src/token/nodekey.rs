@@ -14,9 +14,9 @@ use sha2::{Digest, Sha256};
 use super::fault::{Fault, is_unsupported};
 use super::keys::{Expected, check_flags, find_one, generate_pair, needs};
 use super::login::Login;
-use crate::error::HsmError;
-use crate::protocol::MAX_MESSAGE_BYTES;
-use crate::types::{KeyLabel, NodeKey, NodeKeyAlg};
+use hsm_client::HsmError;
+use hsm_client::protocol::MAX_MESSAGE_BYTES;
+use hsm_client::types::{KeyLabel, NodeKey, NodeKeyAlg};
 
 /// DER of the object identifier of Ed25519 (RFC 8410): 1.3.101.112.
 const ED25519_OID: &[u8] = &[0x06, 0x03, 0x2b, 0x65, 0x70];

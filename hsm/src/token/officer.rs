@@ -11,9 +11,9 @@ use super::fault::{Fault, answer, to_error};
 use super::login::{Login, Offers, never_saw_the_pin, spare_last_try};
 use super::module::{Module, node_key_algs};
 use super::{keys, nodekey};
-use crate::error::HsmError;
 use crate::pin::{Pin, PinMark};
-use crate::types::{KeyLabel, LastTry, OfficerInfo, PinState, TokenId};
+use hsm_client::HsmError;
+use hsm_client::types::{KeyLabel, LastTry, OfficerInfo, PinState, TokenId};
 
 /// A module, and the token that the officer is logged in to.
 pub(crate) struct OfficerToken {
@@ -254,28 +254,6 @@ impl OfficerToken {
 
     fn check_length(&self, token: &TokenId, pin: &Pin, whose: &str) -> Result<(), HsmError> {
         self.look(token)?.check_length(pin.length(), whose)
-    }
-}
-
-impl OfficerInfo {
-    /// Checks that the token accepts a PIN of `length` bytes.
-    pub fn check_length(&self, length: usize, whose: &str) -> Result<(), HsmError> {
-        let (shortest, longest) = (
-            self.shortest_pin.unwrap_or(1),
-            self.longest_pin.unwrap_or(usize::MAX),
-        );
-        if (shortest..=longest).contains(&length) {
-            return Ok(());
-        }
-        let limits = match self.longest_pin {
-            Some(longest) => format!("{shortest} to {longest} characters"),
-            None => format!("{shortest} characters or more"),
-        };
-        Err(HsmError::NewPinRefused {
-            token: self.token.clone(),
-            whose: whose.to_owned(),
-            problem: format!("it has {length} characters, but the token requires {limits}"),
-        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The RSA seal key of a token without AES-GCM. The token only decrypts; [`crate::oaep`] encrypts.
+//! The RSA seal key of a token without AES-GCM. The token only decrypts; [`hsm_client::oaep`] encrypts.
 
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rsa::{PublicEncryptingKey, PublicKeyComponents};
@@ -12,9 +12,9 @@ use zeroize::Zeroizing;
 use super::fault::Fault;
 use super::keys::{Expected, check_flags, find_one, generate_pair, needs};
 use super::login::Login;
-use crate::error::HsmError;
-use crate::oaep::{self, OaepHash};
-use crate::types::{KeyLabel, PROBE_AAD};
+use hsm_client::HsmError;
+use hsm_client::oaep::{self, OaepHash};
+use hsm_client::types::{KeyLabel, PROBE_AAD};
 
 /// The key's size, which is the only one that every TPM supports.
 const BITS: u64 = 2_048;

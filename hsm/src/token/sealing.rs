@@ -17,8 +17,8 @@ use zeroize::Zeroizing;
 use super::fault::{Fault, is_unsupported};
 use super::keys::{needs, seal_key};
 use super::login::Login;
-use crate::error::HsmError;
-use crate::types::{IV_BYTES, KeyLabel, PROBE_AAD, Sealed, TAG_BYTES, random};
+use hsm_client::HsmError;
+use hsm_client::types::{IV_BYTES, KeyLabel, PROBE_AAD, Sealed, TAG_BYTES, random};
 
 const MECHANISM: &str = "CKM_AES_GCM";
 /// A Luna in FIPS mode generates an IV of this length and appends it to the ciphertext.

@@ -12,7 +12,7 @@ use super::sealing::GcmCalls;
 use super::*;
 use crate::harness::SoftHsm;
 use crate::token::keys::seal_key;
-use crate::types::PinState;
+use hsm_client::types::PinState;
 
 const CONFIG_VARIABLE: &str = "DTA_HSM_TOKEN_TEST_CONFIG";
 
@@ -135,7 +135,7 @@ fn p256_is_taken_where_the_token_cannot_do_ed25519() {
         let label: KeyLabel = "node-1".parse().unwrap();
         let made = token
             .with(Repeat::IfLost, |login, _| {
-                nodekey::generate(login, &label, &[crate::types::NodeKeyAlg::EcdsaP256])?;
+                nodekey::generate(login, &label, &[hsm_client::types::NodeKeyAlg::EcdsaP256])?;
                 nodekey::find(login, &label)
             })
             .unwrap();

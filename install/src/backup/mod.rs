@@ -13,7 +13,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use audit::{Mirrored, VerifierKey};
+use audit::VerifierKey;
+use auditor::Mirrored;
 use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy, raw};
 use base::time::{Timestamp, unix_seconds};
@@ -312,7 +313,7 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
     rename(&earlier, &copy)?;
     remove(&displaced)?;
     remove(&draft)?;
-    let mirrored = audit::mirror(log, key, &copy, &draft).map_err(|error| {
+    let mirrored = auditor::mirror(log, key, &copy, &draft).map_err(|error| {
         let _ = remove(&draft);
         let remedy = error.remedy();
         conflict("the state is backed up, but the audit log is not")

@@ -170,6 +170,9 @@ impl Visit<'_> {
         config
             .files()
             .for_each(|path| self.readable("verifier", path));
+        config
+            .shared_secrets()
+            .for_each(|error| self.shared_secret(&error));
         self.data_directory("verifier", &config.state_dir, 100, 0o077);
         for (kind, command) in [("mail", &config.mail_command), ("sms", &config.sms_command)] {
             if let Some(program) = command

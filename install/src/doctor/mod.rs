@@ -390,6 +390,7 @@ impl Visit<'_> {
         match socket.status() {
             Ok(status) => {
                 self.running(&status);
+                self.program(&status);
                 match self.site() {
                     Some(site) => {
                         self.backup_folder(&site, Kind::Dta);
@@ -496,6 +497,28 @@ impl Visit<'_> {
                 "have its holders open a backup with `dta ceremony drill` (docs/ceremony/drills.md)",
             );
         }
+    }
+
+    /// Whether the authority runs `dta-authority` from beside this program, or else this program.
+    fn program(&mut self, status: &StatusReport) {
+        let Ok(own) = std::env::current_exe() else {
+            return;
+        };
+        let is_running = |path: &Path| {
+            authority::sha256_of(path).is_ok_and(|hash| status.binary == Some(base::Hex(hash)))
+        };
+        if is_running(&own.with_file_name("dta-authority")) || is_running(&own) {
+            return self.ok(
+                "program",
+                "the authority runs the installed program, and needs no restart",
+            );
+        }
+        self.say(
+            Level::Warn,
+            "program",
+            "the authority runs another program than the installed one",
+            "restart it when M holders can unlock it (docs/operations/upgrade.md)",
+        );
     }
 
     /// For a D-TA without a backup folder.
@@ -622,6 +645,15 @@ impl Visit<'_> {
                 remedy,
             );
         }
+    }
+
+    fn shared_secret(&mut self, error: &base::files::FileError) {
+        self.say(
+            Level::Warn,
+            "permissions",
+            error.to_string(),
+            error.remedy().unwrap_or_default(),
+        );
     }
 
     /// Checks the unit's resource limit, or this shell's if there is no unit.

@@ -4,7 +4,8 @@ use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Event, Filter, VerifierKey, VerifyOptions, anchored_checkpoint};
+use audit::{Checkpoint, Event, VerifierKey};
+use auditor::{Filter, VerifyOptions, anchored_checkpoint};
 use base::error::{causes, conflict, failed, refused};
 use base::{Error, Result};
 use ceremony::cli::SERVICE_USER;
@@ -215,7 +216,8 @@ impl Restore<'_> {
                 shards,
                 ..VerifyOptions::default()
             };
-            audit::verify(&log_in(folder), key, options).map(|report| (log_in(folder), report.size))
+            auditor::verify(&log_in(folder), key, options)
+                .map(|report| (log_in(folder), report.size))
         };
         verify(&self.args.folder).or_else(|error| {
             let old = entries(&self.args.folder.join(OLD_LOGS));
@@ -319,7 +321,7 @@ impl Restore<'_> {
 /// Whether the restore of this backup is the log's first entry.
 fn has_begun_anew(state_dir: &Path, backup: &Backup) -> bool {
     let mut is_first = false;
-    let read = audit::show(&state_dir.join(AUDIT_DIR), &Filter::default(), |entry| {
+    let read = auditor::show(&state_dir.join(AUDIT_DIR), &Filter::default(), |entry| {
         is_first = matches!(entry.event(), Ok(Event::Restored { backup: hash, .. }) if hash.0 == backup.sha256());
         ControlFlow::Break(())
     });

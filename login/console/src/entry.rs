@@ -12,13 +12,13 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use listener::{Host, Visitor};
 use login::applications::Form;
 use login::help_desk::SESSION_LIFE;
 use login::{MINUTE, Secret};
 use login_server::verifier::help_desk::{Membership, Order};
 use login_server::verifier::now;
 use service::http::{Reply, read_body, see_other};
-use service::listener::{Host, Visitor};
 use subtle::ConstantTimeEq;
 
 use crate::Config;

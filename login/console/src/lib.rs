@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use base::error::failed;
 use base::{Error, Exit, Result};
+use listener::Terms;
 use login::settings::{HelpDesk, Origin};
 use login_server::verifier::help_desk::socket_beside;
 use serde::Deserialize;
@@ -29,7 +30,6 @@ use service::certificates::Renewed;
 use service::config::Loopback;
 use service::link::Health;
 use service::listen::Inherited;
-use service::listener::{self, Terms};
 use service::monitor::{self, Monitored, Scrape};
 use service::process::{self, Shutdown};
 use service::tls::{Oldest, PublicServer};

@@ -38,6 +38,7 @@ pub mod ids;
 pub mod mail;
 pub mod names;
 pub mod outbox;
+mod private_files;
 mod proof;
 mod records;
 pub mod registry;

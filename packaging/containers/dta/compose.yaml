@@ -4,6 +4,7 @@
 #   DTA_NAME        the name that you give to `dta found`
 #   DTA_PORT        the port in the D-TA's public name
 #   DTA_HSM_IMAGE   the image dta with your HSM's PKCS#11 library added
+#   DTA_MEMORY      the most memory for each server
 
 x-server: &server
   image: dta
@@ -12,6 +13,9 @@ x-server: &server
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
+  # Equal limits forbid swap, which would put secrets on a disk.
+  mem_limit: ${DTA_MEMORY:-4g}
+  memswap_limit: ${DTA_MEMORY:-4g}
 
 services:
   hsm:
@@ -31,7 +35,10 @@ services:
   authority:
     <<: *server
     user: dta-authority
-    command: [authority, --config, "/etc/dta/${DTA_NAME:-east}/authority.toml"]
+    entrypoint: [/usr/bin/dta-authority]
+    # Enough to lock 250,000 master secrets.
+    ulimits: { memlock: 8388608 }
+    command: [--config, "/etc/dta/${DTA_NAME:-east}/authority.toml"]
     depends_on: [hsm]
     network_mode: none
     volumes:

@@ -7,6 +7,9 @@ x-server: &server
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
+  # Equal limits forbid swap, which would put secrets on a disk.
+  mem_limit: ${DTA_MEMORY:-4g}
+  memswap_limit: ${DTA_MEMORY:-4g}
 
 services:
   verifier:

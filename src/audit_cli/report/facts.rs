@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Impossible, Timestamp};
+use audit::{Entry, Timestamp};
+use auditor::Impossible;
 use serde_json::{Map, Value};
 
 use super::anomalies::{Anomaly, Watch};
@@ -385,7 +386,7 @@ impl Facts {
                 entry.index.to_string(),
                 moment(entry.wall()),
                 entry.event.to_owned(),
-                audit::holders(fields).join(", "),
+                auditor::holders(fields).join(", "),
                 details,
             ]
         };

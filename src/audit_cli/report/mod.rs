@@ -12,10 +12,8 @@ mod uptime;
 
 use std::path::PathBuf;
 
-use audit::{
-    Checkpoint, Clock, Entries, Progress, SignedEntries, SystemClock, Timestamp, VerifierKey,
-    VerifyError, VerifyOptions, VerifyReport,
-};
+use audit::{Checkpoint, Clock, Progress, SystemClock, Timestamp, VerifierKey};
+use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;
@@ -144,7 +142,7 @@ fn verified(
         progress: Some(&mut progress),
         ..VerifyOptions::default()
     };
-    let report = audit::verify(&args.log, key, options);
+    let report = auditor::verify(&args.log, key, options);
     bar.clear();
     let report = report?;
     facts.notice_impossible(&report.impossible, report.impossible_count);

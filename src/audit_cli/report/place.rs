@@ -42,9 +42,9 @@ impl Place {
             | "key-added" | "key-revoked" | "master-key-created" | "master-key-retired"
             | "split-joined" | "split-signed" | "split-closed" | "split-dealt"
             | "split-finished" | "change-recovered" => Self::Changes,
-            "start" | "start-refused" | "stop" | "anchor-added" | "log-repaired"
-            | "log-unblocked" | "unsigned-found" | "log-key-exported" | "shard-opened"
-            | "clock-fault" | "clock-confirmed" | "outage" => Self::Service,
+            "start" | "start-refused" | "config-reloaded" | "stop" | "anchor-added"
+            | "log-repaired" | "log-unblocked" | "unsigned-found" | "log-key-exported"
+            | "shard-opened" | "clock-fault" | "clock-confirmed" | "outage" => Self::Service,
             _ => Self::Unknown,
         }
     }

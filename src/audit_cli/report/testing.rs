@@ -6,7 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use audit::{Clock, Event, Log, Options, Origin, Reading, SignedEntries, Timestamp, VerifierKey};
+use audit::{Clock, Event, Log, Options, Origin, Reading, Timestamp, VerifierKey};
+use auditor::SignedEntries;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
 use super::facts::{Facts, Period};

@@ -97,6 +97,9 @@ pub(super) struct Progress {
     pub(super) next: u64,
     pub(super) unknown: Vec<LoggedRequest>,
     pub(super) unlisted: u64,
+    /// The digests of the latest acknowledged requests. A log that was accepted as new is read again from its start.
+    #[serde(default)]
+    pub(super) acknowledged: Vec<base::Hash>,
 }
 
 /// The file with a [`Progress`].
@@ -107,6 +110,15 @@ impl Place {
     pub(super) fn of(seen_dir: &Path, authority: AuthorityIdHex, customer: &str) -> Self {
         let customer = hex::encode(&sha256(customer.as_bytes()).0[..4]);
         Self(seen_dir.join(format!("dta-{authority}.{customer}.statement")))
+    }
+
+    /// The files of all customers, for when the D-TA cannot say which one this is.
+    pub(super) fn all_of(seen_dir: &Path, authority: AuthorityIdHex) -> impl Iterator<Item = Self> {
+        let files = std::fs::read_dir(seen_dir).into_iter().flatten().flatten();
+        let start = format!("dta-{authority}.");
+        let is_one = move |name: &str| name.starts_with(&start) && name.ends_with(".statement");
+        let found = files.filter(move |file| file.file_name().to_str().is_some_and(&is_one));
+        found.map(|file| Self(file.path()))
     }
 
     pub(super) fn read(&self) -> Result<Option<Progress>> {

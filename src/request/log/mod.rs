@@ -3,13 +3,14 @@
 mod memory;
 mod statement;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use base::error::{causes, failed, refused, usage};
 use base::time::{Timestamp, unix_seconds};
 use base::{Error, Result};
 use ceremony::terminal::print_json;
-use client::{Client, Config, NoteFiles, NoteIndex, Source};
+use client::{Client, Config, LoggedRequest, NoteFiles, NoteIndex, Source};
 use serde_json::json;
 
 use self::memory::{Declared, Place, Progress};
@@ -18,6 +19,8 @@ use super::{Target, connect, failure, wait};
 
 /// How far back a first run reads, unless a key was declared earlier.
 const FIRST_DAYS: u64 = 7;
+const AFTER_AN_ALARM: &str = "if another machine of yours has made them, pass its directory with --seen-dir. Otherwise \
+    have every D-TA's operators revoke that key now. Then put a new key into customer.toml, and pass --declare --acknowledge";
 
 /// Check each D-TA's audit log: that nothing was rewritten, and that nobody else has used your signing keys.
 ///
@@ -30,7 +33,8 @@ const FIRST_DAYS: u64 = 7;
 pub(crate) struct LogArgs {
     #[command(flatten)]
     target: Target,
-    /// From now on, only clients that keep notes use this signing key [default: the key in customer.toml].
+    /// From now on, only clients that keep notes use this signing key [default: the key in customer.toml]. Write
+    /// --declare=KEYID if it begins with a hyphen.
     #[arg(long, value_name = "KEYID", num_args = 0..=1, allow_hyphen_values = false)]
     declare: Option<Option<String>>,
     /// The seen_dir of another machine or program that uses your keys; repeat for several. It is only read.
@@ -77,10 +81,16 @@ pub(super) fn run(args: &LogArgs) -> Result {
                 .remedy_is("see `dta user status`"));
         }
         let keyid = keyid.clone().or(client.keyid());
-        Declared::add(
-            &own,
-            &keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?,
-        )?;
+        let keyid = keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?;
+        Declared::add(&own, &keyid)?;
+        let whose = match client.keyid().filter(|own| *own != keyid) {
+            Some(own) => format!(", which is not the key in {} ({own})", path.display()),
+            None => String::new(),
+        };
+        ceremony::terminal::console::print_complaint(
+            "declared ",
+            &format!("the signing key {keyid}{whose}"),
+        );
     }
     let directories =
         Vec::from_iter(std::iter::once(own.clone()).chain(args.seen_dirs.iter().cloned()));
@@ -110,8 +120,35 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
+    /// An open alarm outranks a log that cannot be read.
     async fn of(&self, dta: &str) -> Result<Statement> {
+        let error = match self.read(dta).await {
+            Err(error) if error.exit() == base::Exit::Failed => error,
+            outcome => return outcome,
+        };
+        let authority = self.client.authority_id(dta).map_err(unread)?;
+        for place in Place::all_of(&self.directories[0], authority) {
+            let open = place.read().ok().flatten();
+            if let Some(alarm) = open.and_then(|open| alarm(dta, &open.unknown, open.unlisted)) {
+                let what = format!("{alarm}; about later ones it {}", causes(&error));
+                return Err(refused(what).remedy_is(AFTER_AN_ALARM));
+            }
+        }
+        Err(error)
+    }
+
+    async fn read(&self, dta: &str) -> Result<Statement> {
         let Self { args, client, .. } = *self;
+        for other in &self.directories[1..] {
+            if !client.adopt_checkpoints(dta, other).map_err(unread)? {
+                let text = format!(
+                    "the checkpoints in {0} are left out, because the new log of {dta} was not accepted there; run \
+                     `dta request accept-log --dta {dta} --seen-dir {0}`",
+                    other.display()
+                );
+                ceremony::terminal::console::print_complaint("warning: ", &text);
+            }
+        }
         let mut said = client.authorities(Source::One(dta)).await.map_err(unread)?;
         let customer = said
             .pop()
@@ -151,8 +188,8 @@ impl Check<'_> {
         let mut page = client.log_page(dta, from, to).await.map_err(unread)?;
         // From here on the end is fixed, so every note of an entry that is read has been written.
         let end = *to.get_or_insert(page.size);
-        if let Some(earlier) = earlier.filter(|_| args.since.is_none() && !args.acknowledge) {
-            statement.carry_on(earlier, &mut notes)?;
+        if let Some(earlier) = earlier.filter(|_| args.since.is_none()) {
+            statement.carry_on(earlier, args.acknowledge, &mut notes)?;
         }
         loop {
             statement.add(page, &self.declared, &mut notes)?;
@@ -164,9 +201,6 @@ impl Check<'_> {
                 .await
                 .map_err(unread)?;
         }
-        for other in &self.directories[1..] {
-            client.adopt_checkpoints(dta, other).map_err(unread)?;
-        }
         statement.unproved = client.prove_log(dta).await.map_err(unread)?;
         if args.since.is_none() {
             place.write(&Progress {
@@ -174,6 +208,7 @@ impl Check<'_> {
                 next: statement.to,
                 unknown: statement.unknown.clone(),
                 unlisted: statement.unlisted,
+                acknowledged: statement.acknowledged.clone(),
             })?;
         }
         Ok(statement)
@@ -224,26 +259,17 @@ fn report(args: &LogArgs, outcomes: Vec<(&str, Result<Statement>)>) -> Result {
     errors.into_iter().next().map_or(Ok(()), Err)
 }
 
+fn alarm(dta: &str, unknown: &[LoggedRequest], unlisted: u64) -> Option<String> {
+    let count = unknown.len() as u64 + unlisted;
+    let keys = BTreeSet::from_iter(unknown.iter().map(|one| one.note.keyid.as_str()));
+    let keys = Vec::from_iter(keys).join(", ");
+    (count > 0).then(|| format!("D-TA {dta} has served {count} requests that you have not noted, under the signing key {keys}"))
+}
+
 fn verdict(statement: &Statement) -> Option<Error> {
-    let Statement {
-        dta,
-        unknown,
-        unlisted,
-        ..
-    } = statement;
-    if !unknown.is_empty() || *unlisted > 0 {
-        let keys = std::collections::BTreeSet::from_iter(
-            unknown.iter().map(|one| one.note.keyid.as_str()),
-        );
-        let what = format!(
-            "D-TA {dta} has served {} requests that you have not noted, under the signing key {}",
-            unknown.len() as u64 + unlisted,
-            Vec::from_iter(keys).join(", ")
-        );
-        return Some(refused(what).remedy_is(
-            "if another machine of yours has made them, pass its directory with --seen-dir. Otherwise have every D-TA's \
-             operators revoke that key now, and then pass --acknowledge",
-        ));
+    let dta = &statement.dta;
+    if let Some(what) = alarm(dta, &statement.unknown, statement.unlisted) {
+        return Some(refused(what).remedy_is(AFTER_AN_ALARM));
     }
     statement
         .unproved

@@ -34,6 +34,11 @@ pub(super) struct Statement {
     pub(super) unknown: Vec<LoggedRequest>,
     pub(super) unlisted: u64,
     pub(super) unproved: Option<Unproved>,
+    #[serde(skip)]
+    pub(super) acknowledged: Vec<base::Hash>,
+    /// The digests of the requests that earlier runs have shown.
+    #[serde(skip)]
+    shown: Vec<base::Hash>,
 }
 
 #[derive(Default, Serialize)]
@@ -57,14 +62,25 @@ impl Statement {
         }
     }
 
-    /// Takes over the unknown requests of earlier runs, except those whose notes have turned up.
-    pub(super) fn carry_on(&mut self, earlier: Progress, notes: &mut NoteIndex) -> Result {
+    /// Takes over the unknown requests of earlier runs, unless they are acknowledged now or their notes have turned up.
+    pub(super) fn carry_on(
+        &mut self,
+        earlier: Progress,
+        acknowledge: bool,
+        notes: &mut NoteIndex,
+    ) -> Result {
+        let open = earlier.unknown.iter().map(|one| one.note.digest());
+        self.shown = open.chain(earlier.acknowledged.iter().copied()).collect();
+        if acknowledge {
+            self.acknowledged = self.shown.iter().take(MOST_LISTED).copied().collect();
+            return Ok(());
+        }
         for request in earlier.unknown {
             if !has(notes, &request)? {
                 self.unknown.push(request);
             }
         }
-        self.unlisted = earlier.unlisted;
+        (self.unlisted, self.acknowledged) = (earlier.unlisted, earlier.acknowledged);
         Ok(())
     }
 
@@ -102,6 +118,8 @@ impl Statement {
                 self.accounted += 1;
             } else if since.is_none_or(|since| request.signed_after() < since.max(oldest)) {
                 *self.cannot_tell.entry(request.note.keyid).or_default() += 1;
+            } else if self.shown.contains(&request.note.digest()) {
+                // It is still listed, or acknowledged.
             } else if self.unknown.len() < MOST_LISTED {
                 self.unknown.push(request);
             } else {

@@ -8,7 +8,7 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|bytes: &[u8]| {
     dta_fuzz::file("journal", bytes);
     let mut next = 0;
-    let shown = audit::show(dta_fuzz::scratch(), &audit::Filter::default(), |entry| {
+    let shown = auditor::show(dta_fuzz::scratch(), &auditor::Filter::default(), |entry| {
         assert_eq!(entry.index, next);
         assert!(bytes[entry.offset as usize..][20..].starts_with(entry.bytes));
         next += 1;

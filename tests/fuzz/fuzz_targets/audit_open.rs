@@ -6,7 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
-use audit::{Clock, Log, Options, Reading, Timestamp, VerifierKey, VerifyOptions};
+use audit::{Clock, Log, Options, Reading, Timestamp, VerifierKey};
+use auditor::{VerifyOptions};
 use libfuzzer_sys::fuzz_target;
 
 const WHOLE: &[u8] = include_bytes!("../../../crates/audit/tests/vectors/log/journal");
@@ -71,7 +72,7 @@ fuzz_target!(|bytes: &[u8]| {
                 dta_fuzz::say(&error);
             }
             drop(log);
-            let report = audit::verify(directory, key, VerifyOptions::default())
+            let report = auditor::verify(directory, key, VerifyOptions::default())
                 .expect("a log that was opened verifies");
             assert_eq!((report.signed, report.torn_bytes), (*signed, 0));
             let repaired = u64::from(recovered.repaired.is_some());

@@ -3,7 +3,8 @@
 
 use std::sync::LazyLock;
 
-use audit::{Checkpoint, ConsistencyProof, InclusionProof, VerifierKey};
+use audit::{Checkpoint, VerifierKey};
+use auditor::{ConsistencyProof, InclusionProof};
 use libfuzzer_sys::fuzz_target;
 
 static SIGNED: LazyLock<(VerifierKey, Checkpoint)> = LazyLock::new(|| {

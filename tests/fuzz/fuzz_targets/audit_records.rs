@@ -29,16 +29,16 @@ fuzz_target!(|bytes: &[u8]| {
         .filter(|line| (1..=65_535).contains(&line.len()))
         .collect();
     dta_fuzz::file("journal", &journal(lines.iter().copied()));
-    let filter = audit::Filter {
+    let filter = auditor::Filter {
         customer: Some("acme".to_owned()),
-        ..audit::Filter::default()
+        ..auditor::Filter::default()
     };
-    let _ = audit::show(dta_fuzz::scratch(), &filter, |entry| {
+    let _ = auditor::show(dta_fuzz::scratch(), &filter, |entry| {
         assert!(entry.fields()["customer"] == "acme");
         ControlFlow::Continue(())
     });
     let mut shown = 0;
-    let outcome = audit::show(dta_fuzz::scratch(), &audit::Filter::default(), |entry| {
+    let outcome = auditor::show(dta_fuzz::scratch(), &auditor::Filter::default(), |entry| {
         assert_eq!(entry.bytes, lines[shown]);
         let _ = (entry.generation(), entry.nonce());
         if let Ok(event) = entry.event() {

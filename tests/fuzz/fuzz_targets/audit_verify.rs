@@ -5,7 +5,8 @@
 use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
-use audit::{Filter, VerifierKey, VerifyOptions};
+use auditor::{Filter, VerifyOptions};
+use audit::{VerifierKey};
 use libfuzzer_sys::fuzz_target;
 
 const ENTRIES: &str = include_str!("../../../crates/audit/tests/vectors/entries.ndjson");
@@ -20,13 +21,13 @@ static KEY: LazyLock<VerifierKey> = LazyLock::new(|| {
 fuzz_target!(|bytes: &[u8]| {
     let (key, directory) = (&*KEY, dta_fuzz::scratch());
     dta_fuzz::file("journal", bytes);
-    match audit::verify(directory, key, VerifyOptions::default()) {
+    match auditor::verify(directory, key, VerifyOptions::default()) {
         Err(error) => dta_fuzz::say(&error),
         Ok(report) => {
             let signed = ENTRIES.lines().count();
             assert_eq!(report.signed, signed as u64);
             let mut lines = ENTRIES.lines();
-            audit::show(directory, &Filter::default(), |entry| {
+            auditor::show(directory, &Filter::default(), |entry| {
                 if entry.index < report.signed {
                     assert_eq!(Some(entry.bytes), lines.next().map(str::as_bytes));
                 }

@@ -3,7 +3,8 @@
 
 use std::sync::LazyLock;
 
-use audit::{Checkpoint, LogKeyFile, Timestamp, VerifierKey, WitnessKey, WitnessSecret};
+use audit::{Checkpoint, Timestamp, VerifierKey};
+use auditor::{LogKeyFile, WitnessKey, WitnessSecret};
 use libfuzzer_sys::fuzz_target;
 
 const SECRET: &str = include_str!("../seeds/audit_witness/secret");

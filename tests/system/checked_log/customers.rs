@@ -25,6 +25,8 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     let history = format!("{}.seen.all", dta.key_name(1));
     dta.sh(&format!("cp {history} shown.all")).ok();
     verify_against(&dta, "shown.all").ok();
+    acme.sh("cp -a seen before; mkdir fresh; cp *.toml *.key *.pem fresh")
+        .ok();
 
     dta.fork();
     // A client of 0.4.0 knows only this file.
@@ -35,6 +37,8 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     )
     .unwrap();
     let entries = dta.audit_entries().len();
+    acme.sh("cd fresh; dta request log --seen-dir ../before")
+        .failed(4);
     for _ in 0..2 {
         let refused = acme.fetch();
         assert_eq!(refused.stdout, "");
@@ -42,6 +46,7 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
             refused.failed(4),
             "does not contain entries that it had signed before",
         );
+        acme.sh("rm -f seen/*.checkpoint").ok();
     }
     assert_eq!(dta.audit_entries().len(), entries);
     acme.request(&["log"]).failed(4);
@@ -61,7 +66,27 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
         .ok();
     acme.fetch().ok();
     assert_eq!(acme.statement(&[]).0, 0);
+    let behind = acme.request(&["log", "--seen-dir", &acme.arg("before")]);
+    says(&behind.stderr, "was not accepted there");
+    behind.ok();
+    acme.sh("dta request accept-log --dta east --yes --without-reason --seen-dir before")
+        .ok();
+    assert_eq!(acme.sh("dta request log --seen-dir before").stderr, "");
     assert_eq!(acme.sh("cat seen/old-logs/*/evidence-1/fork").ok(), fork);
+}
+
+#[test]
+fn a_lost_or_damaged_file_hides_no_fork_and_stops_no_request() {
+    let (mut dta, acme) = site();
+    dta.snapshot();
+    dta.unlock(&[1]);
+    acme.fetch().ok();
+    fs::write(acme.evidence(&dta).join("latest.checkpoint"), [0xff, 0xfe]).unwrap();
+    dta.sign_all();
+    acme.fetch().ok();
+    dta.fork();
+    acme.sh("rm seen/*.checkpoint").ok();
+    acme.fetch().failed(4);
 }
 
 #[test]
@@ -121,6 +146,9 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
     acme.is_robbed_at(&dta);
     // An acknowledgement covers only what was shown.
     acme.request(&["log", "--acknowledge"]).failed(4);
+    dta.sh("dta lock").ok();
+    says(acme.request(&["log"]).failed(4), "cannot be read");
+    dta.unlock(&[1]);
     acme.request(&["log", "--acknowledge"]).ok();
     acme.request(&["log"]).ok();
     assert_eq!(

@@ -69,7 +69,8 @@ impl Dta {
             self.path("archive"),
             "9000-01-01T00:00:00.000Z".parse().ok(),
         );
-        let archived = audit::archive(&log, &key.trim().parse().unwrap(), &to, all, None).unwrap();
+        let archived =
+            auditor::archive(&log, &key.trim().parse().unwrap(), &to, all, None).unwrap();
         assert!(archived.iter().any(|shard| shard.removed));
     }
 }

@@ -274,8 +274,9 @@ impl Dta {
 
     /// Starts the authority with extra environment variables, without waiting for it.
     pub fn spawn_authority(&self, environment: &[(&str, &str)]) -> Server {
-        let mut command = Command::new(&self.program);
-        command.args(["authority", "--config", &self.arg("authority.toml")]);
+        let mut command = Command::new(process::authority_for(&self.program));
+        command.args((command.get_program() == self.program).then_some("authority"));
+        command.args(["--config", &self.arg("authority.toml")]);
         command
             .env("DTA_LOG", self.log_level)
             .envs(self.clock_environment())

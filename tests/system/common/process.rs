@@ -16,6 +16,13 @@ pub fn dta() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_dta"))
 }
 
+/// The program that runs the authority for `program`. `test.sh` names `dta-authority`, since Cargo builds it only for a
+/// whole workspace. Otherwise, and for an earlier release, it is `program` itself.
+pub fn authority_for(program: &Path) -> PathBuf {
+    let own = std::env::var_os("DTA_TEST_AUTHORITY").filter(|_| program == dta());
+    own.map_or_else(|| program.to_owned(), PathBuf::from)
+}
+
 /// A real browser.
 pub fn chromium() -> &'static str {
     let mut names = ["chromium", "chromium-browser", "google-chrome"].into_iter();

@@ -15,6 +15,7 @@ mod outside;
 mod process;
 mod promises;
 mod rotation;
+mod secret_files;
 mod stock;
 mod theft;
 mod wrong_machine;

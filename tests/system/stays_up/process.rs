@@ -89,6 +89,74 @@ fn the_signals_of_logrotate_and_of_a_closed_terminal_end_no_process() {
 }
 
 #[test]
+fn a_sighup_loads_harmless_settings_logs_the_file_and_names_what_waits() {
+    let site = Watched::new("reload");
+    let file = site.dta.path("authority.toml");
+    let reload = |more: &str, said: &str| {
+        append(&file, more);
+        let before = site.dta.authority_log().matches(said).count();
+        site.authority().signal(Signal::HUP);
+        wait_for(said, || {
+            site.dta.authority_log().matches(said).count() > before
+        });
+    };
+    let has_failed = || site.metric("dta_reload_failed{file=\"config\"")[0] == 1.0;
+    let due = || site.dta.status()["drills"][0]["due"].as_u64().unwrap();
+    let before = due();
+    reload("drill_days = 181\n", "reloaded the configuration");
+    assert_eq!(due(), before + 86_400);
+    let hash = hex::encode(authority::sha256_of(&file).unwrap());
+    assert_eq!(site.entries("config-reloaded")[0]["config"], hash);
+
+    reload(
+        "monitor_users = [\"nobody\"]\nsession_minutes = 90\n",
+        "reloaded the configuration",
+    );
+    assert_eq!(
+        site.entries("config-reloaded")[1]["waiting"],
+        serde_json::json!(["monitor_users"])
+    );
+    assert!(site.dta.authority_log().contains("wait for a restart") && !has_failed());
+
+    reload("audit_shard_mib = 0\n", "keeping the old configuration");
+    assert!(has_failed() && site.entries("config-reloaded").len() == 2);
+    site.issues();
+    site.dta.audit_verify().ok();
+    site.dta.sh("dta lock; dta session open").ok();
+    assert!(site.dta.status()["session"]["left"].as_u64() > Some(3_600));
+}
+
+#[test]
+fn the_hsm_process_ends_without_exit_handlers() {
+    let runs_them = |line: &str| {
+        let ran = Command::new(dta())
+            .args(line.split(' '))
+            .env("LD_DEBUG", "libs")
+            .output();
+        let said = Ran::from(ran.unwrap()).stderr;
+        assert!(said.contains("calling init:"), "{said}");
+        said.contains("calling fini:")
+    };
+    assert!(runs_them("proxy --config /nowhere.toml"));
+    assert!(!runs_them("hsm --config /nowhere.toml"));
+}
+
+#[test]
+fn a_start_says_so_if_the_master_secrets_cannot_be_locked() {
+    let mut site = Watched::new("memlock");
+    let warning = "some master secrets are not in locked memory";
+    assert!(!site.dta.authority_log().contains(warning));
+    site.dta.authority.take().unwrap().terminate();
+    // Three pages, which the sealing keys need.
+    let little = r#"ulimit -l $((3 * $(getconf PAGESIZE) / 1024)); [ $UID != 0 ] || exec setpriv --bounding-set -ipc_lock --inh-caps -ipc_lock "$0" "$@""#;
+    let _authority = Server::start(
+        after(little, &site.dta, "authority"),
+        &site.dta.path("authority.log"),
+    );
+    wait_for("the warning", || site.dta.authority_log().contains(warning));
+}
+
+#[test]
 fn limits_that_are_too_low_are_said_at_the_start() {
     let site = Watched::with("limits", |dta| {
         Server::start(

@@ -15,7 +15,7 @@ use crate::connection::{Connection, Message};
 use crate::error::DtaError;
 use crate::seen::{self, LogError, Unproved};
 
-/// The most calls for proofs that the client makes unasked, in one round.
+/// The most calls for proofs that the client makes in a routine round.
 const CALLS_BESIDE: usize = 16;
 /// How long a request waits for a proof or for its note.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
@@ -34,10 +34,14 @@ impl Dta {
 
     /// Starts a round that no request waits for. A fork that it finds refuses the next request.
     pub(super) fn prove_beside(&self) -> JoinHandle<Result<(), LogError>> {
+        self.start_round(CALLS_BESIDE)
+    }
+
+    fn start_round(&self, most_calls: usize) -> JoinHandle<Result<(), LogError>> {
         let this = self.this.upgrade();
         tokio::spawn(async move {
             match this.filter(|this| !this.log.is_a_probe()) {
-                Some(this) => this.prove(CALLS_BESIDE).await.map(drop),
+                Some(this) => this.prove(most_calls).await.map(drop),
                 None => Ok(()),
             }
         })
@@ -45,13 +49,14 @@ impl Dta {
 
     /// For a first contact and a new response key: waits a moment for the proofs, so that nothing is asked of a forked log.
     pub(super) async fn prove_first(&self) -> Result<(), LogError> {
-        match tokio::time::timeout(self.patience(), self.prove_beside()).await {
+        match tokio::time::timeout(self.patience(), self.start_round(usize::MAX)).await {
             Ok(Ok(Err(fork @ LogError::Forked { .. }))) => Err(fork),
             _ => Ok(()),
         }
     }
 
-    /// A signed call counts among the customer's own, so a flood of strangers does not delay it.
+    /// A signed call counts among the customer's own, so a flood of strangers does not delay it. If it fails, an
+    /// unsigned one follows, because a copy of the key can use up the customer's allowance.
     async fn proofs(&self, query: ProofQuery) -> Result<LogProofs, DtaError> {
         let ask = Ask {
             query: query.to_text(),
@@ -61,14 +66,16 @@ impl Dta {
             .signer
             .as_ref()
             .map(|key| self.allow(&By::Key(Arc::clone(key)), &ask));
-        let headers = signed.transpose()?.map(|signed| signed.headers);
-        fetch_proofs(
-            &self.connection,
-            &query,
-            headers.unwrap_or_default(),
-            self.timeout,
-        )
-        .await
+        let fetch = |headers| fetch_proofs(&self.connection, &query, headers, self.timeout);
+        if let Some(signed) = signed.transpose()? {
+            match fetch(signed.headers).await {
+                Err(DtaError::Unverified {
+                    status: 429 | 503, ..
+                }) => {}
+                outcome => return outcome,
+            }
+        }
+        fetch(Vec::new()).await
     }
 
     pub(crate) async fn log_page(&self, by: &By, query: PageQuery) -> Result<LogPage, DtaError> {

@@ -1,7 +1,7 @@
 //! A small file that is read and replaced as a whole, by one process at a time.
 
 use std::fs::{DirBuilder, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
@@ -10,10 +10,14 @@ use base::files::raw::{self, Owner};
 /// The maximum size to read, in bytes.
 const LONGEST: u64 = 65_536;
 
-/// The file's content, or `None` if the file does not exist.
+/// The file's content, or `None` if the file does not exist. Damage is left for the caller's parser to find.
 pub(super) fn read(path: &Path) -> io::Result<Option<String>> {
     match File::open(path) {
-        Ok(file) => io::read_to_string(io::Read::take(file, LONGEST)).map(Some),
+        Ok(file) => {
+            let mut bytes = Vec::new();
+            file.take(LONGEST).read_to_end(&mut bytes)?;
+            Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

@@ -281,17 +281,30 @@ impl SeenLog {
         }
     }
 
-    /// Sets aside the checkpoints of another `seen_dir`.
-    pub(crate) fn adopt(&self, other: &Path) -> Result<(), LogError> {
-        self.with_evidence(|locked| {
+    /// Takes over the checkpoints of another `seen_dir`. Returns `false` instead if it has accepted fewer new logs than
+    /// this one, because its checkpoints may then belong to an old log.
+    pub(crate) fn adopt(&self, other: &Path) -> Result<bool, LogError> {
+        if Self::of_key(other, self.key.clone()).old_logs() < self.old_logs() {
+            return Ok(false);
+        }
+        self.before()?;
+        let adopted = self.with_evidence(|locked| {
+            let mut adopted = Vec::new();
             for path in checkpoints_in(other, self.key.origin())? {
                 // A key that is no longer pinned may have signed it.
-                if let Some(note) = file::read(&path)?.filter(|note| self.open(note).is_ok()) {
-                    self.evidence.set_aside(locked, &note, Occasion::NewKey)?;
+                if let Some(one) = file::read(&path)?.and_then(|note| self.open(&note).ok()) {
+                    self.evidence
+                        .set_aside(locked, one.note(), Occasion::NewKey)?;
+                    adopted.push(one);
                 }
             }
-            Ok(())
-        })
+            Ok(adopted)
+        })?;
+        // From now on, a reply with a shorter log than the largest of them is refused.
+        if let Some(largest) = adopted.iter().max_by_key(|one| one.head().size) {
+            self.compare(Before::default(), largest.note())?;
+        }
+        Ok(true)
     }
 
     fn set_aside(&self, locked: &Locked, occasion: Occasion) -> io::Result<()> {
@@ -432,18 +445,35 @@ impl SeenLog {
 
     /// Counts first, so that a log that is accepted meanwhile still counts as news.
     fn recall(&self) -> Result<Before, LogError> {
-        // Under earlier releases, a person accepted a new log by moving that file away.
-        let is_moved_away = || !self.path.exists() && self.evidence.directory.exists();
-        if is_moved_away() {
-            let kept = self.old_log(&crate::new_log::dated(base::time::unix_seconds()));
-            self.with_evidence(|_| match is_moved_away() {
-                true => fs::create_dir_all(&kept).and_then(|()| self.evidence.retire(&kept)),
-                false => Ok(()),
-            })?;
+        if !self.path.exists() && self.evidence.directory.exists() {
+            self.with_evidence(|locked| self.replace_missing(locked))?;
         }
         let old_logs = self.old_logs();
         let head = self.read()?;
         Ok(Before { head, old_logs })
+    }
+
+    /// Puts the newest checkpoint back, so that losing one file hides nothing. Under earlier releases, a person accepted
+    /// a refused or recovered log by moving that file away. That still works, but not after a proof of a fork.
+    fn replace_missing(&self, locked: &Locked) -> io::Result<()> {
+        let latest = self.evidence.latest()?;
+        let Some(latest) = latest.filter(|note| Checkpoint::head_in(note).is_some()) else {
+            return Ok(());
+        };
+        if self.path.exists() || self.evidence.fork().exists() {
+            return Ok(());
+        }
+        let refused = self.path.with_extension("refused-checkpoint");
+        if self.open(&latest).is_ok() && !refused.exists() {
+            return locked.replace(&self.path, &latest);
+        }
+        let kept = self.old_log(&crate::new_log::dated(base::time::unix_seconds()));
+        fs::create_dir_all(&kept)?;
+        self.evidence.retire(&kept)?;
+        match refused.file_name().filter(|_| refused.exists()) {
+            Some(name) => fs::rename(&refused, kept.join(name)),
+            None => Ok(()),
+        }
     }
 
     fn conflict(

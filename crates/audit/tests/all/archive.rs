@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{
-    ArchiveError, Archived, InclusionProof, Log, Options, ProveError, Timestamp, VerifyError,
-    VerifyOptions, archive, restore_tiles, verify,
+use audit::{Log, Options, Timestamp};
+use auditor::{
+    ArchiveError, Archived, InclusionProof, ProveError, VerifyError, VerifyOptions, archive,
+    restore_tiles, verify,
 };
 
 use crate::common::*;
@@ -77,7 +78,7 @@ fn a_log_whose_shards_were_archived_is_copied_with_all_that_proves_them() {
     let (place, to) = world();
     run(&place, &to, later()).unwrap();
     let copy = place.root.path().join("copy");
-    audit::copy_log(&place.dir(), &copy).unwrap();
+    auditor::copy_log(&place.dir(), &copy).unwrap();
     let check = |log: &Path| verify(log, &place.node.key, VerifyOptions::default()).unwrap();
     assert_eq!(check(&copy), check(&place.dir()));
     // The removed shards were closed a moment ago, so startup would normally require them.

@@ -259,7 +259,7 @@ pub struct Shown {
 /// All entries of a log on the disk.
 pub fn entries(directory: &Path) -> Vec<Shown> {
     let mut all = Vec::new();
-    audit::show(directory, &audit::Filter::default(), |entry| {
+    auditor::show(directory, &auditor::Filter::default(), |entry| {
         all.push(Shown {
             index: entry.index,
             offset: entry.offset,

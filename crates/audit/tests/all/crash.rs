@@ -7,7 +7,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use audit::{Event, Log, Options, VerifyOptions, verify};
+use audit::{Event, Log, Options};
+use auditor::{VerifyOptions, verify};
 
 use crate::common::*;
 

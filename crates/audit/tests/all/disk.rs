@@ -8,7 +8,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use audit::{AppendError, Log, LogState, OpenError, VerifyOptions, verify};
+use audit::{AppendError, Log, LogState, OpenError};
+use auditor::{VerifyOptions, verify};
 
 use crate::common::*;
 

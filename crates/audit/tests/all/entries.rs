@@ -1,6 +1,7 @@
 //! Reading a log while it is being written, and reading only the signed entries.
 
-use audit::{Entries, Event, Filter, Outcome, SignedEntries, VerifiedEntries, VerifyError};
+use audit::Event;
+use auditor::{Entries, Filter, Outcome, SignedEntries, VerifiedEntries, VerifyError};
 
 use crate::common::*;
 

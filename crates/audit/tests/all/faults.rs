@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use audit::{Clock, Log, Options, Reading, SystemClock, Timestamp, VerifyOptions, verify};
+use audit::{Clock, Log, Options, Reading, SystemClock, Timestamp};
+use auditor::{VerifyOptions, verify};
 
 use crate::common::*;
 

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{Entries, Log, SignedEntries, VerifyError, VerifyOptions, VerifyReport, verify};
+use audit::Log;
+use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport, verify};
 
 use crate::common::*;
 

@@ -1,6 +1,7 @@
 //! Well-formed logs that record an impossible history.
 
-use audit::{Event, Hex, Participant, Request, Roots, Set, VerifyOptions, verify};
+use audit::{Event, Hex, Participant, Request, Roots, Set};
+use auditor::{VerifyOptions, verify};
 
 use crate::common::{HandClock, NOON, Place, client_share, customer_change, locked, request};
 

@@ -3,7 +3,8 @@
 
 use std::fs;
 
-use audit::{Event, OpenError, VerifyOptions, VerifyReport, verify};
+use audit::{Event, OpenError};
+use auditor::{VerifyOptions, VerifyReport, verify};
 
 use crate::common::*;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{VerifyOptions, verify};
+use auditor::{VerifyOptions, verify};
 
 use crate::common::*;
 

@@ -4,9 +4,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use audit::{
-    Checkpoint, Log, Outdated, SignedEntries, VerifiedEntries, VerifyError, VerifyOptions,
-    VerifyReport, verify,
+use audit::{Checkpoint, Log};
+use auditor::{
+    Outdated, SignedEntries, VerifiedEntries, VerifyError, VerifyOptions, VerifyReport, verify,
 };
 
 use crate::common::*;

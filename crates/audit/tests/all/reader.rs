@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use audit::{Checkpoint, ConsistencyProof, InclusionProof, VerifyOptions, verify};
+use audit::Checkpoint;
+use auditor::{ConsistencyProof, InclusionProof, VerifyOptions, verify};
 
 use crate::common::*;
 

@@ -2,10 +2,8 @@
 
 use std::fs;
 
-use audit::{
-    CustomerChange, Event, Hex, Log, OpenError, Roots, Set, VerifyOptions, anchored_checkpoint,
-    copy_log,
-};
+use audit::{CustomerChange, Event, Hex, Log, OpenError, Roots, Set};
+use auditor::{VerifyOptions, anchored_checkpoint, copy_log};
 
 use crate::common::Place;
 
@@ -142,7 +140,7 @@ fn a_copied_log_is_the_log_and_an_open_one_is_not_copied() {
         known,
         ..VerifyOptions::default()
     };
-    let report = audit::verify(&to, &place.node.key, options).unwrap();
+    let report = auditor::verify(&to, &place.node.key, options).unwrap();
     assert_eq!((report.size, report.seen), (1, 1));
     assert!(matches!(
         copy_log(&place.dir(), &to).unwrap_err(),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{VerifyError, VerifyOptions, VerifyReport, verify};
+use auditor::{VerifyError, VerifyOptions, VerifyReport, verify};
 
 use crate::common::*;
 

@@ -6,10 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use audit::{
-    Checkpoint, ConsistencyProof, Event, Hex, InclusionProof, Log, OpenError, Options, Period, Set,
-    ShardPolicy, VerifyOptions, VerifyReport, verify,
-};
+use audit::{Checkpoint, Event, Hex, Log, OpenError, Options, Period, Set, ShardPolicy};
+use auditor::{ConsistencyProof, InclusionProof, VerifyOptions, VerifyReport, verify};
 
 use crate::common::*;
 
@@ -296,7 +294,7 @@ fn an_entry_too_many_in_a_closed_shard_is_named_there() {
             said.to_string().ends_with("covers only 300 entries"),
             "{said}"
         );
-        let mut signed = audit::SignedEntries::open(&place.dir(), &place.node.key, &[]).unwrap();
+        let mut signed = auditor::SignedEntries::open(&place.dir(), &place.node.key, &[]).unwrap();
         let read = loop {
             match signed.next_entry() {
                 Ok(Some(_)) => {}

@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use audit::{CustomerChange, Event, Hash, Hex, Outcome, Roots, SignedRequest};
+use audit::{CustomerChange, Event, Hash, Hex, Roots, SignedRequest};
+use auditor::Outcome;
 
 use crate::common::{are_the_pinned_ones, locked};
 use crate::history::{found, holders, only_the_last_is_impossible, set, unlocked};

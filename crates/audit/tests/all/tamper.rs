@@ -3,9 +3,8 @@
 use std::fs;
 use std::ops::ControlFlow;
 
-use audit::{
-    Event, Filter, OpenError, Timestamp, VerifyError, VerifyOptions, VerifyReport, show, verify,
-};
+use audit::{Event, OpenError, Timestamp};
+use auditor::{Filter, VerifyError, VerifyOptions, VerifyReport, show, verify};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 

@@ -3,7 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use audit::{Log, VerifyOptions, verify};
+use audit::Log;
+use auditor::{VerifyOptions, verify};
 
 use crate::common::*;
 

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use audit::{
-    Checkpoint, ConsistencyProof, InclusionProof, ProveError, VerifyError, VerifyOptions,
-    VerifyReport, verify,
+use audit::Checkpoint;
+use auditor::{
+    ConsistencyProof, InclusionProof, ProveError, VerifyError, VerifyOptions, VerifyReport, verify,
 };
 
 use crate::common::*;

@@ -1,6 +1,7 @@
 //! Entries that a start found without a checkpoint, and the checkpoint that an HSM keeps.
 
-use audit::{AppendError, Event, OpenError, VerifyOptions, verify};
+use audit::{AppendError, Event, OpenError};
+use auditor::{VerifyOptions, verify};
 
 use crate::common::*;
 

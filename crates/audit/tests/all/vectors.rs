@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use audit::{
     Event, Hex, Log, LogKey, Options, Participant, RefusedRequest, Roots, Set, Timestamp,
-    VerifierKey, VerifyOptions, verify,
+    VerifierKey,
 };
+use auditor::{VerifyOptions, verify};
 
 use crate::common::*;
 
@@ -257,7 +258,7 @@ fn no_entry_can_carry_what_would_be_an_oracle() {
 fn the_pinned_proof_leads_to_the_pinned_checkpoint() {
     let key = fs::read_to_string(vectors().join("log/authority.vkey")).unwrap();
     let proof = fs::read_to_string(vectors().join("entry-7.tlog-proof")).unwrap();
-    let proof = audit::InclusionProof::parse(&proof).unwrap();
+    let proof = auditor::InclusionProof::parse(&proof).unwrap();
     let checkpoint = proof.check(&VerifierKey::from_file(&key).unwrap()).unwrap();
     assert_eq!((proof.index(), checkpoint.head().size), (7, 26));
     let entries = fs::read_to_string(vectors().join("entries.ndjson")).unwrap();

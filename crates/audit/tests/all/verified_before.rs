@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{Event, VerifyError, VerifyOptions, VerifyReport, verify};
+use audit::Event;
+use auditor::{VerifyError, VerifyOptions, VerifyReport, verify};
 
 use crate::common;
 use crate::common::*;

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use audit::{
-    Checkpoint, ConsistencyProof, InclusionProof, Log, Timestamp, VerifyError, VerifyOptions,
-    VerifyReport, archive, verify,
+use audit::{Checkpoint, Log, Timestamp};
+use auditor::{
+    ConsistencyProof, InclusionProof, VerifyError, VerifyOptions, VerifyReport, archive, verify,
 };
 
 use crate::common::*;

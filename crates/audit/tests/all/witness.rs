@@ -1,9 +1,7 @@
 //! A witness cosigns a log only if it extends the last one.
 
-use audit::{
-    Checkpoint, ConsistencyProof, CosignatureError, Timestamp, VerifierKeyError, WitnessError,
-    WitnessKey, WitnessSecret,
-};
+use audit::{Checkpoint, Timestamp, VerifierKeyError};
+use auditor::{ConsistencyProof, CosignatureError, WitnessError, WitnessKey, WitnessSecret};
 
 use crate::common::*;
 

@@ -9,7 +9,7 @@ use control::plan::Approvable;
 use control::session::QuorumSession;
 use control::steps::{Step, Steps};
 use control::transcript::TranscriptToken;
-use hsm::HsmClient;
+use hsm_client::HsmClient;
 use wire::{Problem, ProblemType};
 
 use super::Kind;

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use audit::Event;
 use control::operator::DestroyedKey;
-use hsm::HsmError;
+use hsm_client::HsmError;
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
 use state::{PendingObject, SEAL_KEY_PREFIX};
 use wire::Problem;

@@ -6,7 +6,7 @@
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use hsm::{HsmClient, HsmError};
+use hsm_client::{HsmClient, HsmError};
 use quorum::{ManifestChain, NodeKey};
 
 /// The node that this process runs as. Clones share the answer.

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use hsm::{HsmClient, HsmError, Timeouts};
+use hsm_client::{HsmClient, HsmError, Timeouts};
 use quorum::{HsmKey, ManifestChain, NodeKey, Purpose};
 use state::AnchorError;
 use thiserror::Error;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use audit::Log;
-use hsm::{HsmClient, HsmError, Timeouts, TokenId};
+use hsm_client::{HsmClient, HsmError, Timeouts, TokenId};
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
 use state::{
     AnchorCheck, AnchorError, AnchorObject, OpenKHsmError, checkpoint_label, compare_anchor,

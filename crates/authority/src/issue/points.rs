@@ -41,7 +41,7 @@ impl Issuance<'_> {
         point: &IdentityPoint,
         tag: IdentityTag,
     ) -> Result<Issued, Problem> {
-        let secret = &self.master.secret;
+        let secret = self.master.secret.open();
         let (share, proof) = match request.proof {
             true => {
                 self.proven(|version, context| secret.proven_client_share(point, version, context))?
@@ -66,7 +66,7 @@ impl Issuance<'_> {
 
     /// `s * Q`.
     pub(crate) fn server_share(self, request: &ServerShareRequest) -> Result<Issued, Problem> {
-        let share = self.master.secret.server_share();
+        let share = self.master.secret.open().server_share();
         let reply = ServerShareReply {
             share: ShareHex::from_bytes(share.encode(encoding(request.encoding)).as_slice()),
             key: self.master.info.key,
@@ -99,7 +99,7 @@ impl Issuance<'_> {
             .iter()
             .map(|(id, day)| PermitPoint::hash(suite, Day::new(day.day_number()), &identity(*id)))
             .collect();
-        let secret = &self.master.secret;
+        let secret = self.master.secret.open();
         let (shares, proof) = match request.proof && !asked.is_empty() {
             true => self
                 .proven(|version, context| secret.proven_time_permits(&points, version, context))?,

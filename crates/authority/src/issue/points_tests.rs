@@ -32,7 +32,7 @@ fn master(secret: &str) -> Master {
             proof: None,
         },
         suite: Suite::Milagro,
-        secret,
+        secret: state::LockedSecret::new(secret).0,
     }
 }
 

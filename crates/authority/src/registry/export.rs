@@ -76,7 +76,7 @@ fn reply(backup: &Backup) -> Result<BackupReply, Problem> {
     })
 }
 
-fn not_made(error: MakeBackupError<hsm::HsmError>) -> Problem {
+fn not_made(error: MakeBackupError<hsm_client::HsmError>) -> Problem {
     match error {
         MakeBackupError::Sign(error) => TokenError::Hsm(error).problem(),
         MakeBackupError::State(error) => {

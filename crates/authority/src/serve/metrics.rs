@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::time::unix_seconds;
@@ -37,6 +38,7 @@ pub(crate) struct Metrics {
     link: Option<Arc<Renewed<TlsAcceptor>>>,
     backups: Ages,
     lacks_memory: bool,
+    reload_failed: Arc<AtomicBool>,
 }
 
 impl Metrics {
@@ -45,6 +47,7 @@ impl Metrics {
         issuer: Arc<Issuer>,
         node: &ThisNode,
         link: Option<Arc<Renewed<TlsAcceptor>>>,
+        reload_failed: Arc<AtomicBool>,
     ) -> Self {
         let memory = state::try_locking(NEEDED_KEYS).inspect_err(|error| {
             tracing::warn!(
@@ -68,6 +71,7 @@ impl Metrics {
             link,
             backups: Ages::of(&config.state_dir),
             lacks_memory: memory.is_err(),
+            reload_failed,
         }
     }
 
@@ -165,6 +169,8 @@ impl Monitored for Metrics {
         }
         scrape.clock_difference(status.clock_difference());
         scrape.file_limit(NEEDED_FILES);
+        let has_failed = self.reload_failed.load(Ordering::Relaxed);
+        service::certificates::measure_reload(scrape, "config", has_failed);
         scrape.limit("locked-memory", self.lacks_memory);
         if let Some(link) = &self.link {
             link.measure(scrape);

@@ -57,15 +57,19 @@ impl Controller {
                 chain.current().allows_suite(suite.as_str())
                     && known.policy.allows_suite(mpin_suite(*suite))
             };
-            let keys = registry.served_keys_of(customer).filter_map(|key| {
+            let served = registry.served_keys_of(customer);
+            let opened = Vec::from_iter(
+                served.filter_map(|key| Some((key, keyring.secret_of(key)?.open()))),
+            );
+            let keys = opened.iter().map(|(key, secret)| {
                 let info = describe_master(key);
-                Some(Held {
+                Held {
                     version: info.key,
                     suite: info.suite,
                     commitment: info.commitment,
                     part: key.part,
-                    secret: keyring.secret_of(key)?,
-                })
+                    secret,
+                }
             });
             let this = ThisMember {
                 authority: id_of(chain),

@@ -27,13 +27,14 @@ pub(super) const DEEDS: [Deed; 5] = [
 ];
 
 /// Files and directories, relative to the disk. The empty path means state and anchor together.
-pub(super) const PLACES: [&str; 14] = [
+pub(super) const PLACES: [&str; 15] = [
     "",
     "anchor",
     "state",
     "state/state.db",
     "state/state.db-wal",
     "state/state.lock",
+    "state/key-names.json",
     "state/audit",
     JOURNAL,
     "state/audit/checkpoint",

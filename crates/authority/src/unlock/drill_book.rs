@@ -12,7 +12,7 @@ const DAY: u64 = 24 * 60 * 60;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DrillBook {
     /// Days between drills. 0 means never.
-    days: u16,
+    pub(crate) days: u16,
     /// Each set's last successful drill in Unix seconds, by set id.
     last: BTreeMap<String, u64>,
     /// When an overdue drill was last logged.

@@ -41,9 +41,16 @@ pub(crate) struct Keyring {
 pub(crate) struct Master {
     pub(crate) info: MasterKeyInfo,
     pub(crate) suite: mpin::Suite,
-    pub(crate) secret: MasterSecret,
+    pub(crate) secret: state::LockedSecret,
     /// If the secret is a part, how many parties its group needs.
     pub(crate) threshold: Option<u8>,
+}
+
+pub(crate) fn warn_of_unlocked_memory(error: &state::LockMemoryError) {
+    tracing::warn!(
+        remedy = error.remedy(),
+        "some master secrets are not in locked memory, so swap can get them"
+    );
 }
 
 /// The key that signs replies. It is made at unlock and certified by the node key.
@@ -116,6 +123,10 @@ impl Keyring {
     }
 
     pub(crate) fn add_master(&mut self, key: &MasterKey, secret: MasterSecret) {
+        let (secret, locked) = state::LockedSecret::new(secret);
+        if let Err(error) = locked {
+            warn_of_unlocked_memory(&error);
+        }
         let info = describe_master(key);
         let master = Master {
             suite: key.suite,
@@ -130,7 +141,7 @@ impl Keyring {
     }
 
     /// This master key's secret, if the keyring has it.
-    pub(crate) fn secret_of(&self, key: &MasterKey) -> Option<&MasterSecret> {
+    pub(crate) fn secret_of(&self, key: &MasterKey) -> Option<&state::LockedSecret> {
         let master = self
             .masters
             .get(&key.customer)?

@@ -351,8 +351,8 @@ enum UnlockError {
     Certificate(#[from] CertificateError),
 }
 
-impl From<hsm::HsmError> for UnlockError {
-    fn from(error: hsm::HsmError) -> Self {
+impl From<hsm_client::HsmError> for UnlockError {
+    fn from(error: hsm_client::HsmError) -> Self {
         Self::Token(error.into())
     }
 }

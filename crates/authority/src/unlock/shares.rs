@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use audit::{Event, Participant, Set};
 use base::Hex;
+use base::sync::lock;
 use control::logbook::participant;
 use control::operator::SessionReply;
 use control::session::{
@@ -105,7 +106,7 @@ impl Controller {
     /// A session's lifetime: the operator's value, or else the configured one.
     pub(crate) fn lifetime(&self, minutes: Option<u16>) -> Result<Duration, Problem> {
         match minutes.map(SessionMinutes::try_from) {
-            None => Ok(self.shared.session_time),
+            None => Ok(*lock(&self.shared.session_time)),
             Some(Ok(minutes)) => Ok(minutes.duration()),
             Some(Err(error)) => Err(Problem::new(ProblemType::Malformed, error)),
         }
@@ -118,7 +119,7 @@ impl Controller {
         lifetime: Duration,
     ) -> Result<Opening<'a>, Problem> {
         let last = self.shared.log.last_checkpoint();
-        let head = last.head();
+        let (head, digests) = (last.head(), *lock(&self.shared.digests));
         Ok(Opening {
             chain: controller.state.chain(),
             node: &self.shared.node.node,
@@ -128,8 +129,8 @@ impl Controller {
                 root: head.root,
             }),
             note: Some(last.note().to_owned()),
-            binary: self.shared.digests.binary,
-            config: self.shared.digests.config,
+            binary: digests.binary,
+            config: digests.config,
             created: now()?,
             now: Instant::now(),
             lifetime,
@@ -158,7 +159,7 @@ pub(crate) fn set_of(session: &QuorumSession) -> Set {
     }
 }
 
-pub(crate) fn opening_problem(error: OpenError<hsm::HsmError>) -> Problem {
+pub(crate) fn opening_problem(error: OpenError<hsm_client::HsmError>) -> Problem {
     match error {
         OpenError::Sign(error) => TokenError::Hsm(error).problem(),
         OpenError::Lifetime(_) => with_remedy(

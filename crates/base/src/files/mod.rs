@@ -60,6 +60,9 @@ pub enum FileError {
     /// The file contains a secret and is world-readable.
     #[error("{} contains a secret but has mode {mode:03o}: other users on this machine can read it", path.display())]
     Exposed { path: PathBuf, mode: u32 },
+    /// The file contains a secret, and its group has more access than it needs.
+    #[error("{} contains a secret but has mode {mode:03o}: its group can read or change it", path.display())]
+    Shared { path: PathBuf, mode: u32 },
 }
 
 crate::into_error!(FileError => FileError::exit);
@@ -69,7 +72,7 @@ impl FileError {
     pub fn exit(&self) -> crate::Exit {
         match self {
             Self::Exists(_) => crate::Exit::Conflict,
-            Self::Exposed { .. } => crate::Exit::Refused,
+            Self::Exposed { .. } | Self::Shared { .. } => crate::Exit::Refused,
             _ => crate::Exit::Failed,
         }
     }
@@ -83,6 +86,9 @@ impl FileError {
             Self::Exposed { path, .. } => {
                 Some(remedy_for_mounted_secret(path).unwrap_or("run chmod 600 on the file"))
             }
+            Self::Shared { path, .. } => Some(remedy_for_mounted_secret(path).unwrap_or(
+                "give the file to the user who needs it and run chmod 600, or give it to root and run chmod 640",
+            )),
             Self::Io { verb, source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => {
                     Some("check the path: the file or directory does not exist")
@@ -287,14 +293,30 @@ pub fn decode(path: &Path, bytes: &[u8]) -> Result<Text, FileError> {
 /// As [`read`], and [`FileError::Exposed`].
 pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let file = File::open(path).map_err(FileError::io("read", path))?;
-    let mode = file.metadata().map_err(FileError::io("read", path))?.mode() & 0o777;
-    if mode & 0o007 != 0 {
-        return Err(FileError::Exposed {
-            path: path.to_owned(),
-            mode,
-        });
+    match check_secret(path) {
+        Err(error @ FileError::Exposed { .. }) => Err(error),
+        _ => read_from(&file, path, limit),
     }
-    read_from(&file, path, limit)
+}
+
+/// The check of every secret file: only its owner has access. If that is root, one group may read it too, which is how
+/// root hands a secret to a service. A file that cannot be found passes, and fails when it is read.
+///
+/// # Errors
+/// [`FileError::Exposed`], or the milder [`FileError::Shared`]. A caller that once accepted such a file only warns of it.
+pub fn check_secret(path: &Path) -> Result<(), FileError> {
+    let Ok(facts) = path.metadata() else {
+        return Ok(());
+    };
+    let (path, mode) = (path.to_owned(), facts.mode() & 0o777);
+    let for_the_group = if facts.uid() == 0 { 0o030 } else { 0o070 };
+    if mode & 0o007 != 0 {
+        Err(FileError::Exposed { path, mode })
+    } else if mode & for_the_group != 0 {
+        Err(FileError::Shared { path, mode })
+    } else {
+        Ok(())
+    }
 }
 
 /// How to hide a secret from other users if Kubernetes has mounted it, where `chmod` fails. Kubernetes keeps the files

@@ -7,6 +7,7 @@
 pub mod examine;
 pub mod hsms;
 mod proposal;
+#[cfg(feature = "texts")]
 mod request;
 pub mod reshare;
 pub mod steps;
@@ -19,6 +20,7 @@ use crate::steps::Step;
 
 pub use examine::{Candidate, ExamineError, Examined, HOLDER_APPROVES_REMEDY, examine};
 pub use proposal::{PROPOSAL, Proposal, SignedProposal};
+#[cfg(feature = "texts")]
 pub use request::{ChangeRequest, OtherPlan, RequestFault};
 
 /// The plan of a change.

@@ -44,8 +44,11 @@ pub struct StatusReport {
     /// When the last backup was made, in Unix seconds, if that was within the last month.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<u64>,
-    /// The version of the running `dta`.
+    /// The version of the running authority.
     pub version: String,
+    /// The SHA-256 of its program. Releases up to 0.4.0 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binary: Option<base::Hash>,
 }
 
 impl StatusReport {

@@ -222,7 +222,7 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
     );
     let mut field = |key| {
         let text = reader.string(section, key)?;
-        let plain = hsm::plain_name(text.value);
+        let plain = hsm_client::plain_name(text.value);
         if plain.is_empty() || text.value.len() > 64 {
             reader.mistake(
                 text.line,

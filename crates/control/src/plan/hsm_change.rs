@@ -4,19 +4,18 @@
 //! manifest that it succeeds, so it can be used only once. It names the token by label and serial number. The node key
 //! is created when the plan is carried out, and holders see it in the manifest that they sign.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use quorum::{HolderKey, ManifestHash, Name};
 
 use super::check::{Mistakes, check_with, read_token, read_version};
 use super::reader::{Reader, Section, parsed, read_parsed};
 use super::sets::Sets;
-use super::template::{INTO_A_STRING, quoted, write_approvers, write_seal};
 use super::{
-    Approvable, ApprovalPlan, HOLDERS_APPROVE, PlanHash, TemplateError, TokenChoice, approvers,
+    Approvable, ApprovalPlan, HOLDERS_APPROVE, PlanHash, TokenChoice, approvers,
     notice_of_approvers,
 };
-use crate::holder::{HolderName, HolderPublic};
+use crate::holder::HolderName;
 use crate::session::SessionPurpose;
 
 /// What to do with the HSM that a plan names.
@@ -161,59 +160,6 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
         approval: approval?,
         hash: PlanHash(base::sha256(text.as_bytes())),
     })
-}
-
-/// The values for an HSM change plan template.
-#[derive(Clone, Copy, Debug)]
-pub struct HsmTemplate<'a> {
-    pub authority: &'a Name,
-    /// The current manifest.
-    pub succeeds: &'a ManifestHash,
-    /// Whether to add or remove the HSM.
-    pub change: PlannedChange,
-    pub token: &'a TokenChoice,
-    /// The plan's approvers: at least two, or empty if it needs no approval.
-    pub approvers: &'a [HolderPublic],
-}
-
-/// Writes a commented plan for an HSM change.
-pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
-    if input.approvers.len() == 1 {
-        return Err(TemplateError::LoneApprover);
-    }
-    let mut text = String::new();
-    let change = input.change;
-    writeln!(
-        text,
-        "# The plan for an HSM change. It contains no secrets. Read it, have others\n\
-         # read it, then run\n\
-         #   dta ceremony check hsm.toml\n\
-         #   dta hsm {change} hsm.toml ...\n\
-         # The SHA-256 of this file goes into the transcript.\n\
-         plan = 1\n\
-         \n\
-         # The D-TA and its current manifest. The plan is valid only for this manifest.\n\
-         authority = {authority}\n\
-         succeeds = {succeeds}\n\
-         \n\
-         # What to do with the HSM: \"add\" or \"remove\".\n\
-         change = {word}\n\
-         \n\
-         # The token's label and serial number. Compare them with what the vendor's tool\n\
-         # shows. Slot, module and PIN stay in hsm.toml.\n\
-         [hsm]\n\
-         token_label = {label}\n\
-         token_serial = {serial}",
-        authority = quoted(input.authority.as_str()),
-        succeeds = quoted(&input.succeeds.to_string()),
-        word = quoted(change.as_str()),
-        label = quoted(&input.token.label),
-        serial = quoted(&input.token.serial),
-    )
-    .expect(INTO_A_STRING);
-    write_seal(&mut text, input.token);
-    write_approvers(&mut text, input.approvers);
-    Ok(text)
 }
 
 #[cfg(test)]

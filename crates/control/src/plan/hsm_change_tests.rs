@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
+use crate::holder::HolderPublic;
 use crate::person::Person;
-use crate::plan::{AnyPlan, check_any};
+use crate::plan::{AnyPlan, HsmTemplate, check_any, hsm_template};
 
 fn people(names: &[&str]) -> Vec<HolderPublic> {
     let make = |name: &&str| Person::called(name);

@@ -9,6 +9,7 @@ pub mod check;
 mod hsm_change;
 mod reader;
 mod sets;
+#[cfg(feature = "texts")]
 pub mod template;
 
 use std::collections::HashSet;
@@ -22,14 +23,17 @@ use quorum::{
     SetKind, Threshold,
 };
 
-use crate::holder::{HolderName, HolderPublic, ShareRecipient};
+use crate::holder::{HolderName, ShareRecipient};
 
 pub use check::{Mistakes, check, check_any};
-pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
+pub use hsm_change::{HsmPlan, PlannedChange, check_hsm};
 pub use reader::Mistake;
 pub use sets::HoldsTwo;
 pub(crate) use sets::who_open_both;
-pub use template::{Predecessor, TemplateError, TemplateInput, TemplateSet, template};
+#[cfg(feature = "texts")]
+pub use template::{
+    HsmTemplate, Predecessor, TemplateError, TemplateInput, TemplateSet, hsm_template, template,
+};
 
 /// The phrase that a plan must contain to let any one of several holders open a set alone (`[unlock] one_alone`).
 pub const ONE_ALONE: &str = "any one holder opens this alone";
@@ -234,17 +238,6 @@ pub struct PlanHash(pub Hex<32>);
 impl fmt::Display for PlanHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
-    }
-}
-
-impl PlannedHolder {
-    #[must_use]
-    pub fn of(public: &HolderPublic) -> Self {
-        Self {
-            name: public.name.clone(),
-            sign_key: public.sign_key,
-            recipient: public.recipient.clone(),
-        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use base::seal::SealWay;
 use quorum::{ManifestHash, Name, SetId, SetKind, Threshold, ThresholdError};
 
-use super::{ONE_ALONE, TokenChoice};
+use super::{ONE_ALONE, PlannedChange, PlannedHolder, TokenChoice};
 use crate::holder::HolderPublic;
 
 /// The values for a plan template.
@@ -145,7 +145,7 @@ suites = [\"RO\", \"NU\"]",
 }
 
 /// Writes nothing for AES-GCM, so that an older `dta` can still read the plan.
-pub(super) fn write_seal(text: &mut String, token: &TokenChoice) {
+fn write_seal(text: &mut String, token: &TokenChoice) {
     if token.seal != SealWay::AesGcm {
         writeln!(
             text,
@@ -199,7 +199,7 @@ fn write_set(text: &mut String, kind: SetKind, set: TemplateSet<'_>) -> Result<(
     Ok(())
 }
 
-pub(super) fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
+fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
     if approvers.is_empty() {
         return;
     }
@@ -223,9 +223,73 @@ pub(super) fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
     }
 }
 
-pub(super) const INTO_A_STRING: &str = "writing into a string does not fail";
+const INTO_A_STRING: &str = "writing into a string does not fail";
 
 /// Quotes `text` as a TOML string.
-pub(super) fn quoted(text: &str) -> String {
+fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
+}
+
+/// The values for an HSM change plan template.
+#[derive(Clone, Copy, Debug)]
+pub struct HsmTemplate<'a> {
+    pub authority: &'a Name,
+    /// The current manifest.
+    pub succeeds: &'a ManifestHash,
+    /// Whether to add or remove the HSM.
+    pub change: PlannedChange,
+    pub token: &'a TokenChoice,
+    /// The plan's approvers: at least two, or empty if it needs no approval.
+    pub approvers: &'a [HolderPublic],
+}
+
+/// Writes a commented plan for an HSM change.
+pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
+    if input.approvers.len() == 1 {
+        return Err(TemplateError::LoneApprover);
+    }
+    let mut text = String::new();
+    let change = input.change;
+    writeln!(
+        text,
+        "# The plan for an HSM change. It contains no secrets. Read it, have others\n\
+         # read it, then run\n\
+         #   dta ceremony check hsm.toml\n\
+         #   dta hsm {change} hsm.toml ...\n\
+         # The SHA-256 of this file goes into the transcript.\n\
+         plan = 1\n\
+         \n\
+         # The D-TA and its current manifest. The plan is valid only for this manifest.\n\
+         authority = {authority}\n\
+         succeeds = {succeeds}\n\
+         \n\
+         # What to do with the HSM: \"add\" or \"remove\".\n\
+         change = {word}\n\
+         \n\
+         # The token's label and serial number. Compare them with what the vendor's tool\n\
+         # shows. Slot, module and PIN stay in hsm.toml.\n\
+         [hsm]\n\
+         token_label = {label}\n\
+         token_serial = {serial}",
+        authority = quoted(input.authority.as_str()),
+        succeeds = quoted(&input.succeeds.to_string()),
+        word = quoted(change.as_str()),
+        label = quoted(&input.token.label),
+        serial = quoted(&input.token.serial),
+    )
+    .expect(INTO_A_STRING);
+    write_seal(&mut text, input.token);
+    write_approvers(&mut text, input.approvers);
+    Ok(text)
+}
+
+impl PlannedHolder {
+    #[must_use]
+    pub fn of(public: &HolderPublic) -> Self {
+        Self {
+            name: public.name.clone(),
+            sign_key: public.sign_key,
+            recipient: public.recipient.clone(),
+        }
+    }
 }

@@ -14,6 +14,7 @@
 mod authority;
 mod document;
 mod envelope;
+#[cfg(feature = "texts")]
 mod request;
 pub mod sealing;
 
@@ -26,4 +27,5 @@ pub use document::{
     SessionPurpose, SignedSession, UnknownPurpose,
 };
 pub use envelope::{ENVELOPE, Envelope, EnvelopeError, LONGEST_ENVELOPE};
+#[cfg(feature = "texts")]
 pub use request::{AnswerTextError, RequestError, SessionRequest};

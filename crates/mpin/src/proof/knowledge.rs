@@ -6,7 +6,9 @@ use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 use super::{ProofError, Response, Transcript, hedged_nonce};
-use crate::{Commitment, Curve, DefaultCurve, LoginPoint, MasterSecret, Suite, random};
+#[cfg(feature = "login")]
+use crate::LoginPoint;
+use crate::{Commitment, Curve, DefaultCurve, MasterSecret, Suite, random};
 
 const OF_KEY: &[u8] = b"DTA-V1-POK-BLS12381G1-SHA256";
 const OF_LOGIN: &[u8] = b"DTA-V1-LOGIN-BLS12381G1-SHA256";
@@ -79,10 +81,12 @@ impl<C: Curve> Relation<C> {
         Self::new(OF_KEY, C::g1_generator(), commitment.point, &[context])
     }
 
+    #[cfg(feature = "login")]
     pub(crate) fn of_login(base: C::G1, u: &LoginPoint<C>, login: &[u8]) -> Self {
         Self::new(OF_LOGIN, base, u.point, &[login])
     }
 
+    #[cfg(feature = "login")]
     pub(crate) fn of_one_pass(base: C::G1, u: &LoginPoint<C>, time: u32, message: &[u8]) -> Self {
         Self::new(OF_ONE_PASS, base, u.point, &[&time.to_be_bytes(), message])
     }

@@ -162,7 +162,7 @@ impl Document {
     pub(super) fn wraps(&self, chain: &ManifestChain) -> Result<Vec<Wrap>, BackupError> {
         let wrap = |wrap: &WrapJson| Wrap {
             key: wrap.key.clone(),
-            sealed: hsm::Sealed {
+            sealed: hsm_client::Sealed {
                 iv: wrap.iv.clone(),
                 ciphertext: wrap.ciphertext.clone(),
             },

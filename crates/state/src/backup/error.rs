@@ -14,7 +14,7 @@ pub enum BackupError {
     TooLong(usize),
     #[error("it is not a D-TA backup: expected the line `dta backup v1` and two more lines")]
     NotABackup,
-    #[error("its backup format version is not 1 or 2")]
+    #[error("its backup format version is not 1, 2 or 3")]
     Newer,
     #[error("it is damaged: the hash on its last line is not the SHA-256 of its content")]
     Damaged,

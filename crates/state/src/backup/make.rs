@@ -53,7 +53,8 @@ impl StateDir {
             checkpoint: facts.checkpoint,
         });
         let document = document.to_bytes();
-        let sha256 = hash(&document);
+        let first = super::first_lines(&document).last();
+        let sha256 = hash(first.expect("every document has a version"), &document);
         let trailer = Trailer {
             sha256,
             mac: self.backup_key(key)?.with(&masters).mac(&sha256),

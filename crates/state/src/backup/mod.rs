@@ -34,7 +34,7 @@ use crate::seal::{SealContext, SealedKey, SealingKey};
 
 /// The purpose of the node key's signature on a backup. The message is the hash.
 pub const BACKUP: Purpose = Purpose::new("dta backup v1");
-const FIRST_LINES: [&[u8]; 2] = [b"dta backup v1", b"dta backup v2"];
+const FIRST_LINES: [&[u8]; 3] = [b"dta backup v1", b"dta backup v2", b"dta backup v3"];
 /// The maximum size of a backup file.
 pub const LONGEST_BACKUP: usize = 62 * 1024 * 1024;
 
@@ -60,9 +60,9 @@ impl Backup {
         if bytes.len() > LONGEST_BACKUP {
             return Err(BackupError::TooLong(bytes.len()));
         }
-        let (document, trailer) = split(bytes)?;
+        let [first, document, trailer] = split(bytes)?;
         let trailer = Trailer::read(trailer)?;
-        if trailer.sha256 != hash(document) {
+        if trailer.sha256 != hash(first, document) {
             return Err(BackupError::Damaged);
         }
         let parsed = Document::read(document)?;
@@ -100,12 +100,28 @@ impl Backup {
 
     /// The second and the third line: document and trailer.
     pub fn lines(&self) -> (&[u8], &[u8]) {
-        split(&self.bytes).expect("it was split when it was read")
+        let [_, document, trailer] = split(&self.bytes).expect("it was split when it was read");
+        (document, trailer)
     }
 
     /// Builds the file from these two lines, without checking them.
     pub fn join(document: &[u8], trailer: &[u8]) -> Vec<u8> {
-        [first_line(document), b"\n", document, b"\n", trailer, b"\n"].concat()
+        let (lines, sha256) = (
+            first_lines(document),
+            Trailer::read(trailer).ok().map(|it| it.sha256),
+        );
+        let first = lines
+            .iter()
+            .find(|first| Some(hash(first, document)) == sha256);
+        [
+            first.unwrap_or(&lines[0]),
+            &b"\n"[..],
+            document,
+            b"\n",
+            trailer,
+            b"\n",
+        ]
+        .concat()
     }
 
     /// The file's SHA-256, as `sha256sum` prints it. The audit log identifies a backup by this hash.
@@ -231,18 +247,24 @@ pub(crate) fn open_masters<E>(
     served.map(open).collect()
 }
 
-/// The backup's first line, which names its version. Version 2 differs only in that a master key is a part. A backup
-/// without a part has version 1, so that earlier releases can read it.
-fn first_line(document: &[u8]) -> &'static [u8] {
-    // Rows are JSON inside JSON strings, and no other row has a member of this name.
-    const PART: &[u8] = br#",\"part\":{"#;
-    FIRST_LINES[usize::from(document.windows(PART.len()).any(|bytes| bytes == PART))]
+/// The first lines that a backup of this document may have. The last is the one to write.
+///
+/// A backup has the lowest version that can hold it, so that earlier releases read all that they can. Version 2 allows
+/// parts, and version 3 their orders. Release 0.4.0 wrote orders into version 2.
+fn first_lines(document: &[u8]) -> &'static [&'static [u8]] {
+    // Rows are JSON inside JSON strings, and no other row has members of these names.
+    let has = |member: &[u8]| document.windows(member.len()).any(|bytes| bytes == member);
+    match has(br#",\"part\":{"#) {
+        false => &FIRST_LINES[..1],
+        true if has(br#",\"order\":{"#) => &FIRST_LINES[1..],
+        true => &FIRST_LINES[1..2],
+    }
 }
 
 /// SHA-256 of the first two lines.
-fn hash(document: &[u8]) -> [u8; 32] {
+fn hash(first: &[u8], document: &[u8]) -> [u8; 32] {
     Sha256::new()
-        .chain_update(first_line(document))
+        .chain_update(first)
         .chain_update(b"\n")
         .chain_update(document)
         .chain_update(b"\n")
@@ -250,12 +272,12 @@ fn hash(document: &[u8]) -> [u8; 32] {
         .into()
 }
 
-/// The document and the trailer, without their line ends.
-fn split(bytes: &[u8]) -> Result<(&[u8], &[u8]), BackupError> {
+/// The three lines, without their line ends.
+fn split(bytes: &[u8]) -> Result<[&[u8]; 3], BackupError> {
     let lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();
     match lines.as_slice() {
-        [first, document, trailer, b""] if *first == first_line(document) => {
-            Ok((document, trailer))
+        [first, document, trailer, b""] if first_lines(document).contains(first) => {
+            Ok([first, document, trailer])
         }
         [first, ..] if first.starts_with(b"dta backup v") && !FIRST_LINES.contains(first) => {
             Err(BackupError::Newer)

@@ -69,7 +69,7 @@ fn forged(backup: &Backup, change: impl FnOnce(&mut serde_json::Value)) -> Vec<u
     let mut document = serde_json::from_str(lines[1]).unwrap();
     change(&mut document);
     let document = base::json::canonical(&document);
-    let sha256 = hash(&document);
+    let sha256 = hash(FIRST_LINES[0], &document);
     let trailer = Trailer {
         sha256,
         mac: backup.trailer.mac,
@@ -132,6 +132,78 @@ fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
 }
 
 #[test]
+fn a_part_with_its_order_raises_the_versions_of_the_database_and_its_backups() {
+    let Backed {
+        world,
+        mut state,
+        directory,
+        ..
+    } = backed();
+    let version = |state: &StateDir| {
+        state
+            .db
+            .pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))
+            .unwrap()
+    };
+    let (key, bank) = (world.key(), "bank".parse().unwrap());
+    let order = split::Order {
+        id: base::Hex([1; 16]),
+        created: 1,
+        expires: 2,
+        suite: wire::api::Suite::Ro,
+        threshold: 2,
+        commitment: part(None).commitment,
+        members: Vec::new(),
+        dealers: Vec::new(),
+    };
+    for (order, expected) in [(None, 4), (Some(order), 5)] {
+        let given = (part(None), mpin::MasterSecret::random().unwrap());
+        state
+            .add_part(&key, &bank, mpin::Suite::Ro, given, order.as_ref(), now())
+            .unwrap();
+        assert_eq!(version(&state), expected);
+    }
+    let backup = make(&world, &state);
+    assert!(backup.to_bytes().starts_with(b"dta backup v3\n"));
+    let (document, trailer) = backup.lines();
+    assert_eq!(Backup::join(document, trailer), backup.to_bytes());
+    let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
+    assert_eq!(version(&restored), 5);
+}
+
+/// Every release refuses a member that it does not know. So a new one needs a new version of the database and of backups,
+/// and a line here.
+#[test]
+fn the_members_of_all_that_is_stored_are_those_of_its_version() {
+    fn members<T: serde::de::DeserializeOwned>() -> String {
+        let refusal = serde_json::from_str::<T>(r#"{"?":0}"#)
+            .err()
+            .unwrap()
+            .to_string();
+        Vec::from_iter(refusal.split('`').skip(3).step_by(2)).join(" ")
+    }
+    let stored = [
+        members::<crate::Customer>(),
+        members::<crate::Policy>(),
+        members::<crate::SigningKey>(),
+        members::<crate::MasterKey>(),
+        members::<crate::Revocation>(),
+        members::<split::Part>(),
+        members::<split::Order>(),
+        members::<Document>(),
+    ];
+    let known = [""];
+    assert_eq!(
+        (
+            crate::db::NEWEST_VERSION,
+            FIRST_LINES.len(),
+            stored.join("\n")
+        ),
+        (5, 3, known.join("\n"))
+    );
+}
+
+#[test]
 fn a_backup_is_said_to_be_forged_under_another_backup_key() {
     let Backed {
         world,
@@ -183,7 +255,7 @@ fn a_forger_with_the_node_key_and_a_backup_key_of_their_own_gets_no_row_in() {
     });
     let text = String::from_utf8(bytes).unwrap();
     let document = text.lines().nth(1).unwrap();
-    let sha256 = hash(document.as_bytes());
+    let sha256 = hash(FIRST_LINES[0], document.as_bytes());
     let trailer = Trailer {
         sha256,
         mac: own.with([]).mac(&sha256),
@@ -240,8 +312,8 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
             "it is not a D-TA backup: expected the line `dta backup v1` and two more lines",
         ),
         (
-            text.replacen("v1", "v3", 1),
-            "its backup format version is not 1 or 2",
+            text.replacen("v1", "v4", 1),
+            "its backup format version is not 1, 2 or 3",
         ),
         (
             text.replace(document, &document[..document.len() - 1]),

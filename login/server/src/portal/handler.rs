@@ -15,13 +15,13 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use listener::party::Party;
+use listener::{Host, Visitor};
 use login::Refusal;
 use login::ids::Epoch;
 use login::settings::Origin;
 use serde_json::{Map, Value};
 use service::http::{Reply, discard_body, read_body, reply, with, without_body};
-use service::listener::{Host, Visitor};
-use service::party::Party;
 use tokio::time::timeout;
 use url::Url;
 

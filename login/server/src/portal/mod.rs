@@ -17,8 +17,8 @@ use std::time::Duration;
 use base::Result;
 use base::error::failed;
 use service::listen::Inherited;
+use service::monitor;
 use service::process::{self, Shutdown};
-use service::{listener, monitor};
 use tokio::sync::watch;
 
 use self::state::Portal;

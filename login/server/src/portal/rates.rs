@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use service::party::Network;
+use listener::party::Network;
 
 use crate::link::Audience;
 

@@ -11,14 +11,14 @@ use base::error::{causes, failed};
 use base::sync::lock;
 use bytes::Bytes;
 use http::Request;
+use listener::Terms;
+use listener::party::Party;
 use prometheus::IntCounterVec;
 use service::certificates::{Renewed, measure_reload};
 use service::config::OTHER_FILES;
 use service::fair::{Fair, Limits};
 use service::link::Health;
-use service::listener::{self, Terms};
 use service::monitor::{Monitored, Scrape, counter};
-use service::party::Party;
 use service::seldom::Seldom;
 use service::tls::PublicServer;
 

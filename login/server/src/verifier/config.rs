@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -295,6 +294,16 @@ impl Config {
                     .iter()
                     .flat_map(|database| database.password_file.iter().chain(&database.ca_file)),
             )
+    }
+
+    /// What is wrong with the modes of its secret files. The client checks the signing keys when it reads them.
+    pub fn shared_secrets(&self) -> impl Iterator<Item = files::FileError> {
+        std::iter::once(&self.server_share)
+            .chain(&self.id_token_keys)
+            .chain(self.previous.iter().map(|key| &key.server_share))
+            .chain(&self.stock_server_share)
+            .chain(self.database.iter().flat_map(|it| &it.password_file))
+            .filter_map(|path| files::check_secret(path).err())
     }
 
     /// OpenID Connect itself requires RS256. Another algorithm is required only if an application uses it.
@@ -623,7 +632,7 @@ fn read_logo(path: &Path) -> Result<(&'static str, Vec<u8>)> {
 }
 
 fn read_secret(path: &Path) -> Result<base::text::Text> {
-    if path.metadata().is_ok_and(|file| file.mode() & 0o007 != 0) {
+    if let Err(files::FileError::Exposed { .. }) = files::check_secret(path) {
         return Err(failed(format!(
             "every user on this machine can read {}",
             path.display()

@@ -56,7 +56,21 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
         ),
         Found::OlderCopy => warn_of_older_copy(),
     }
+    check_secret_files(&database, loaded)?;
     Ok(database)
+}
+
+/// Refuses a secret file that its group can use. A login that an earlier release has set up only gets a warning, because
+/// it used to start.
+pub(super) fn check_secret_files(database: &Database, loaded: &Loaded) -> Result {
+    for error in loaded.config.shared_secrets() {
+        let login = Login::new(database, &loaded.settings, "").map_err(explained)?;
+        if login.demands_private_files().map_err(explained)? {
+            return Err(error.into());
+        }
+        tracing::warn!(remedy = error.remedy(), "{error}");
+    }
+    Ok(())
 }
 
 /// For a command while this machine's verifier is stopped: notes its request in the database itself.
@@ -88,8 +102,12 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
     {
         let (place, _owner) = (place(&loaded)?, give_back(directory));
         let past = if joins { Past::SetUp } else { Past::None };
-        let (database, _) =
+        let (database, found) =
             Database::open(place, &loaded.settings, now(), past).map_err(explained)?;
+        if matches!(found, Found::Nothing) {
+            let login = Login::new(&database, &loaded.settings, "").map_err(explained)?;
+            login.demand_private_files().map_err(explained)?;
+        }
         database.empty_log().map_err(explained)?;
     }
     match Database::is_anchored(directory) {

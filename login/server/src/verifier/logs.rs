@@ -20,6 +20,8 @@ use super::state::{Context, Verifier, now};
 const MOST_PAGES: usize = 500;
 /// A first reading begins so long before the notes do, since the D-TA's clock and another key's cursor may lag.
 const OVERLAP: Seconds = 10 * MINUTE;
+/// How long a D-TA may have too many requests to show its log, before the login warns.
+const CROWDED_OUT_FOR: Seconds = 2 * MINUTE;
 /// How often a cursor is written although its log has not grown.
 const CONFIRM_EVERY: Seconds = 10 * MINUTE;
 
@@ -39,12 +41,19 @@ pub struct Unchecked {
     pub why: String,
     /// Whether the log contradicts what the D-TA has shown before.
     pub is_refused: bool,
+    /// Whether the D-TA had too many requests, which is how a thief would keep the login from reading.
+    #[serde(default)]
+    pub is_crowded_out: bool,
 }
 
 impl Unchecked {
     /// Whether somebody should look into it. A refused log is reported as the D-TA's trouble.
     pub fn is_overdue(&self) -> bool {
-        !self.is_refused && now() - self.since > Unproved::PATIENCE.cast_signed()
+        let patience = match self.is_crowded_out {
+            true => CROWDED_OUT_FOR,
+            false => Unproved::PATIENCE.cast_signed(),
+        };
+        !self.is_refused && now() - self.since >= patience
     }
 }
 
@@ -134,6 +143,7 @@ impl<'a> Reader<'a> {
     async fn check(&self) -> Option<Unchecked> {
         let read = self.read().await;
         let proved = self.client.prove_log(self.dta).await;
+        let is_crowded_out = matches!(&read, Err(Stop::Dta(error)) if error.is_crowded_out());
         let (why, is_refused) = match (read, proved) {
             (_, Err(error)) | (Err(Stop::Dta(error)), _) => {
                 (error.why_unread(), error.is_a_contradiction())
@@ -144,6 +154,7 @@ impl<'a> Reader<'a> {
                     since: unproved.since.cast_signed(),
                     why: unproved.why,
                     is_refused: false,
+                    is_crowded_out,
                 });
             }
         };
@@ -155,6 +166,7 @@ impl<'a> Reader<'a> {
             since,
             why,
             is_refused,
+            is_crowded_out,
         })
     }
 

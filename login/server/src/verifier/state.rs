@@ -246,6 +246,8 @@ impl Verifier {
 
     pub(super) fn read_again(&self) -> Result<Loaded, String> {
         let loaded = Loaded::read(&self.path).map_err(|error| causes(&error))?;
+        super::database::check_secret_files(&self.database, &loaded)
+            .map_err(|error| causes(&error))?;
         match loaded.config.database == self.current().0.config.database {
             true => Ok(loaded),
             false => Err("`[database]` has changed, which needs a restart".to_owned()),
@@ -565,6 +567,12 @@ impl Monitored for Verifier {
                 "Whether the D-TA's log contradicts what it has shown before.",
                 &label,
                 unchecked.is_some_and(|one| one.is_refused),
+            );
+            scrape.labelled(
+                "dta_login_log_crowded_out",
+                "Whether the D-TA has had too many requests to show its log, for two minutes or more.",
+                &label,
+                unchecked.is_some_and(|one| one.is_crowded_out && one.is_overdue()),
             );
             scrape.labelled(
                 "dta_login_log_unchecked_seconds",

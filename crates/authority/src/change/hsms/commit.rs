@@ -8,7 +8,7 @@ use control::logbook::verifier_of_all;
 use control::operator::{HsmDone, HsmFinished, HsmPapersReply};
 use control::steps::Steps;
 use control::transcript::TOOL;
-use hsm::HsmClient;
+use hsm_client::HsmClient;
 use state::{SealContext, Wrap, open_k_hsm, wrap_k_hsm};
 use wire::{Problem, ProblemType};
 

@@ -32,7 +32,7 @@ use control::change::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
 use control::operator::{Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op};
 use control::plan::{HsmPlan, PlannedChange};
 use control::transcript::{CeremonyKind, TranscriptToken};
-use hsm::{HsmClient, HsmError};
+use hsm_client::{HsmClient, HsmError};
 use quorum::{HsmKey, Manifest, ManifestSignature, Name, NodeKey, NodeSignature, SignedManifest};
 use state::StateDir;
 use wire::{Problem, ProblemType};

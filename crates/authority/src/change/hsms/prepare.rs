@@ -8,8 +8,8 @@ use control::change::hsms::{node_name, node_on, steps};
 use control::change::{self, SignedProposal};
 use control::plan::{HsmPlan, PlannedChange};
 use control::transcript::TranscriptToken;
-use hsm::fitness::Fitness;
-use hsm::{HsmClient, HsmError, NodeKeyAlg, SealKey, Timeouts};
+use hsm_client::fitness::Fitness;
+use hsm_client::{HsmClient, HsmError, NodeKeyAlg, SealKey, Timeouts};
 use quorum::{HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey, Purpose};
 use state::{AnchorError, AnchorObject, SealContext, seal_key_label};
 use wire::{Problem, ProblemType};
@@ -268,7 +268,7 @@ fn succeeding(current: &Manifest) -> Result<Manifest, Problem> {
     })
 }
 
-fn manifest_key(node: &Name, public: &hsm::NodeKey) -> Result<NodeKey, Problem> {
+fn manifest_key(node: &Name, public: &hsm_client::NodeKey) -> Result<NodeKey, Problem> {
     let algorithm = match public.alg {
         NodeKeyAlg::Ed25519 => NodeAlgorithm::Ed25519,
         NodeKeyAlg::EcdsaP256 => NodeAlgorithm::EcdsaP256,

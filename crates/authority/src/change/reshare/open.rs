@@ -6,7 +6,7 @@ use control::operator::ReshareReply;
 use control::plan::Plan;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use hsm::{HsmError, SealKey};
+use hsm_client::{HsmError, SealKey};
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
 use state::{KHsm, SealContext, seal_key_label, wrap_k_hsm};
 use wire::{Problem, ProblemType};

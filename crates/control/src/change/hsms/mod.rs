@@ -9,6 +9,7 @@
 //!
 //! [`ChangeRequest`]: super::ChangeRequest
 
+#[cfg(feature = "texts")]
 mod remote;
 pub mod steps;
 mod transcript;
@@ -20,6 +21,7 @@ use crate::plan::{HsmPlan, Mistakes, PlannedChange, TokenChoice, check_hsm};
 use crate::session::SessionPurpose;
 use crate::steps::Step;
 
+#[cfg(feature = "texts")]
 pub use self::remote::{HsmAnswer, HsmAnswerFault};
 pub use self::transcript::{HSM_TRANSCRIPT, HsmRecord, HsmTranscript, SignedHsmTranscript};
 

@@ -23,6 +23,7 @@ mod dealing;
 mod error;
 pub mod machine;
 pub mod papers;
+#[cfg(feature = "texts")]
 mod remote;
 mod rules;
 mod sealed;
@@ -34,6 +35,7 @@ pub use dealing::{Dealing, Facts};
 pub use error::{Missing, NotWaivable, ReshareError};
 pub use machine::{Reshare, Successor, Taken};
 pub use papers::{CONFIRMATION, Confirmation, WAIVER, Waiver, dealt};
+#[cfg(feature = "texts")]
 pub use remote::{AnswerFault, Consent, LONGEST_RESHARE_ANSWER, ReshareAnswer};
 pub use rules::{check_waivable, differs_from, holder_who_approves};
 pub use sealed::{

@@ -1,0 +1,274 @@
+//! Archives closed shards. Each gets its own directory, which can be verified with the verifier key alone.
+//!
+//! Existing files are compared, never overwritten. A shard is removed from the log only after its copy and the log,
+//! with all its tiles, have been verified. The oldest shard goes first. So every step is safe to repeat after an
+//! interruption.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use base::files::raw;
+use serde::Serialize;
+
+use crate::copy::copy_shard;
+use crate::{VerifyError, VerifyOptions, verify};
+use audit::files::{self, CHECKPOINT, JOURNAL};
+use audit::reader::Step;
+use audit::shards::{self, LogReader, PathError, SHARDS, Shard};
+use audit::tile::{Content, Tile, WIDTH};
+use audit::{Progress, Timestamp, VerifierKey};
+
+/// An archived shard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Archived {
+    /// The index of its first entry.
+    pub first: u64,
+    /// The index after its last entry.
+    pub end: u64,
+    /// The time of its last entry.
+    pub closed: Timestamp,
+    /// Its directory in the archive.
+    pub path: PathBuf,
+    /// Whether the archive already had it.
+    pub was_there: bool,
+    /// Whether it was removed from the log.
+    pub removed: bool,
+}
+
+/// Copies every closed shard into the directory `to` and verifies each copy on its own. Then removes from the log the
+/// shards whose last entry is older than `remove_before`, if given. Their entry bundles go too, but the hashes in the
+/// tiles stay.
+///
+/// # Errors
+/// When a shard cannot be copied or verification fails. Completed steps are not undone.
+pub fn archive(
+    directory: &Path,
+    key: &VerifierKey,
+    to: &Path,
+    remove_before: Option<Timestamp>,
+    progress: Option<&mut dyn FnMut(Progress)>,
+) -> Result<Vec<Archived>, ArchiveError> {
+    let mut closed = shards::find(directory, &[]).map_err(VerifyError::at)?;
+    closed.pop();
+    let options = VerifyOptions {
+        progress,
+        ..VerifyOptions::default()
+    };
+    let mut is_whole_verified = false;
+    if remove_before.is_some() && !closed.is_empty() {
+        let report = verify(directory, key, options)?;
+        if report.tiles.is_none() || report.underived_tile.is_some() {
+            return Err(ArchiveError::NoTiles {
+                path: directory.to_owned(),
+            });
+        }
+        is_whole_verified = true;
+        // Tiles are not synced when written. Sync them now, because they will be the log's only record of the removed
+        // entries.
+        File::open(directory)
+            .and_then(|opened| Ok(rustix::fs::syncfs(&opened)?))
+            .map_err(ArchiveError::io(directory))?;
+    }
+    let mut archived = Vec::with_capacity(closed.len());
+    let mut may_go = true;
+    for shard in &closed {
+        let (path, was_there) = put(shard, to)?;
+        let (end, time) = match verify(&path, key, VerifyOptions::default()) {
+            Ok(report) => (report.size, report.last),
+            Err(error) if error.is_unsigned() => {
+                // The HSM that signed this checkpoint has since been removed. The next shard begins with the
+                // checkpoint, so later checkpoints vouch for it.
+                if !is_whole_verified {
+                    verify(directory, key, VerifyOptions::default())?;
+                    is_whole_verified = true;
+                }
+                read_to_end(&shard.directory).map_err(VerifyError::at)?
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let time = time.unwrap_or(Timestamp::from_unix_millis(0));
+        // Once one shard stays, all later ones stay too, so that the log has no gaps.
+        may_go &= remove_before.is_some_and(|before| time < before);
+        if may_go {
+            remove(directory, shard, end).map_err(ArchiveError::io(&shard.directory))?;
+        }
+        archived.push(Archived {
+            first: shard.first,
+            end,
+            closed: time,
+            path,
+            was_there,
+            removed: may_go,
+        });
+    }
+    Ok(archived)
+}
+
+/// The index after the last entry of a shard, and that entry's time.
+fn read_to_end(directory: &Path) -> Result<(u64, Option<Timestamp>), PathError> {
+    let mut reader = LogReader::of(vec![Shard::open(directory)?])?;
+    let mut last = None;
+    while let Step::Entry(entry) = reader.step()? {
+        last = Some(entry.time);
+    }
+    Ok((reader.journal().index(), last))
+}
+
+/// Copies a shard into the archive, unless the archive already has it.
+fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
+    let name = format!("{:012}", shard.first);
+    let place = to.join(&name);
+    if fs::symlink_metadata(&place).is_ok() {
+        return match compare(shard, &place).map_err(ArchiveError::io(&place))? {
+            Found::Copy => {
+                // An existing copy may not have been synced.
+                sync_copy(&place).map_err(ArchiveError::io(&place))?;
+                Ok((place, true))
+            }
+            Found::Itself => Err(ArchiveError::Itself { path: place }),
+            Found::Other => Err(ArchiveError::Occupied { path: place }),
+        };
+    }
+    let draft = to.join(format!("{name}.new"));
+    let copy = || match fs::remove_dir_all(&draft) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => DirBuilder::new().mode(0o700).create(&draft),
+    };
+    copy().map_err(ArchiveError::io(&draft))?;
+    copy_shard(&shard.directory, &draft).map_err(|error| ArchiveError::Copy(Box::new(error)))?;
+    if !matches!(compare(shard, &draft), Ok(Found::Copy)) {
+        return Err(ArchiveError::Occupied { path: draft });
+    }
+    let publish = || {
+        File::open(&draft)?.sync_all()?;
+        fs::rename(&draft, &place)?;
+        raw::sync_parent(&place)
+    };
+    publish().map_err(ArchiveError::io(&place))?;
+    Ok((place, false))
+}
+
+/// Makes an existing copy durable.
+fn sync_copy(place: &Path) -> io::Result<()> {
+    for name in [JOURNAL, CHECKPOINT] {
+        File::open(place.join(name))?.sync_all()?;
+    }
+    File::open(place)?.sync_all()?;
+    raw::sync_parent(place)
+}
+
+/// What is already at the destination of a shard's copy.
+enum Found {
+    Copy,
+    /// Another path to the shard's own files, rather than a copy.
+    Itself,
+    Other,
+}
+
+fn compare(shard: &Shard, place: &Path) -> io::Result<Found> {
+    for name in [JOURNAL, CHECKPOINT] {
+        let (own, other) = (shard.directory.join(name), place.join(name));
+        let other = match raw::open_regular(&other) {
+            Ok(other) => other,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Other),
+            Err(error) => return Err(error),
+        };
+        let (its, theirs) = (fs::metadata(&own)?, other.metadata()?);
+        if (its.dev(), its.ino()) == (theirs.dev(), theirs.ino()) {
+            return Ok(Found::Itself);
+        }
+        if theirs.len() != its.len() || !files::is_beginning(other, &own)? {
+            return Ok(Found::Other);
+        }
+    }
+    Ok(Found::Copy)
+}
+
+/// Removes a shard from the log, and the bundles that hold no later entry.
+fn remove(directory: &Path, shard: &Shard, end: u64) -> io::Result<()> {
+    for index in shard.first / WIDTH..end / WIDTH {
+        let bundle = Tile {
+            content: Content::Entries,
+            index,
+            width: WIDTH,
+        };
+        let full = fs::remove_file(directory.join(bundle.path()));
+        let partials = fs::remove_dir_all(directory.join(bundle.partials()));
+        for outcome in [full, partials] {
+            if let Err(error) = outcome
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                return Err(error);
+            }
+        }
+    }
+    // Readers ignore drafts, so the rename removes the shard atomically.
+    let draft = shard.directory.with_extension("new");
+    fs::rename(&shard.directory, &draft)?;
+    fs::remove_dir_all(&draft)?;
+    File::open(directory.join(SHARDS))?.sync_all()
+}
+
+/// Reads an entry from the shard in `directory`, if the shard has it.
+pub(crate) fn entry_of_shard(directory: &Path, index: u64) -> Result<Option<Vec<u8>>, PathError> {
+    let shard = Shard::open(directory)?;
+    if index < shard.first {
+        return Ok(None);
+    }
+    let mut reader = LogReader::of(vec![shard])?;
+    reader.skip_to(index)?;
+    match reader.step()? {
+        Step::Entry(entry) if entry.index == index => Ok(Some(entry.bytes.to_vec())),
+        Step::Entry(_) | Step::Torn(_) | Step::End => Ok(None),
+    }
+}
+
+/// Why archiving a shard failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// The log, or the copy of a shard, does not verify or cannot be read.
+    #[error(transparent)]
+    Verify(#[from] VerifyError),
+    #[error("cannot copy a shard")]
+    Copy(#[source] Box<audit::OpenError>),
+    #[error("cannot access {}", path.display())]
+    Io {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("{} already exists and is not a copy of the shard", path.display())]
+    Occupied { path: PathBuf },
+    #[error("{} is the log's own shard, not a copy of it", path.display())]
+    Itself { path: PathBuf },
+    #[error("the log in {} is missing tiles, so it could no longer prove the entries of a removed shard", path.display())]
+    NoTiles { path: PathBuf },
+}
+
+impl ArchiveError {
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Verify(error) => error.remedy(),
+            Self::Copy(_) | Self::Io { .. } => Some(
+                "check that the directory exists, is writable and has free space, then run this command again",
+            ),
+            Self::Occupied { .. } => {
+                Some("find out what it contains, and pass another directory to --out")
+            }
+            Self::Itself { .. } => {
+                Some("pass --out a directory outside the log, ideally on another disk")
+            }
+            Self::NoTiles { .. } => Some(
+                "start the authority to rebuild the tiles from the journal, or run `dta audit restore-tiles` if \
+                 shards were removed earlier; then run this command again",
+            ),
+        }
+    }
+
+    fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        let path = path.to_owned();
+        move |source| Self::Io { path, source }
+    }
+}

@@ -1,0 +1,359 @@
+//! Reads a log's entries offline, across all shards, and can follow the log as it grows.
+
+use std::path::{Path, PathBuf};
+use std::slice;
+
+use crate::{Outdated, VerifyError, blame, closing};
+use audit::files::CHECKPOINT;
+use audit::reader::{ReadError, Step};
+use audit::shards::{self, LogReader, Shard};
+use audit::tree::{Tree, leaf_hash};
+use audit::{Checkpoint, Entry, Progress, TreeHead, VerifierKey};
+
+/// The log name that the journal in this directory claims.
+///
+/// # Errors
+/// When there is no journal.
+pub fn origin_of(directory: &Path) -> Result<String, VerifyError> {
+    let shard = Shard::open(directory).map_err(VerifyError::at)?;
+    Ok(shard.origin)
+}
+
+/// Reads a log's entries and checks their framing and order. To check that they are the signed ones, use
+/// [`SignedEntries`] or [`verify`](crate::verify()).
+#[derive(Debug)]
+pub struct Entries {
+    directory: PathBuf,
+    reader: LogReader,
+    /// The total size of the journals when they were opened, in bytes.
+    total: u64,
+}
+
+impl Entries {
+    /// Opens the log in `directory`, plus the closed shards in `elsewhere`.
+    ///
+    /// # Errors
+    /// When a journal is missing or invalid.
+    pub fn open(directory: &Path, elsewhere: &[PathBuf]) -> Result<Self, VerifyError> {
+        let shards = shards::find(directory, elsewhere).map_err(VerifyError::at)?;
+        Self::of(shards, directory)
+    }
+
+    fn of(shards: Vec<Shard>, directory: &Path) -> Result<Self, VerifyError> {
+        Ok(Self {
+            total: shards::total_bytes(&shards).map_err(VerifyError::at)?,
+            directory: directory.to_owned(),
+            reader: LogReader::of(shards).map_err(VerifyError::at)?,
+        })
+    }
+
+    /// The next entry, or `None` at the last known end of the log.
+    ///
+    /// # Errors
+    /// When a journal cannot be read or an entry is damaged.
+    pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>, VerifyError> {
+        match self.reader.step().map_err(VerifyError::at)? {
+            Step::Entry(entry) => Ok(Some(entry)),
+            Step::Torn(_) | Step::End => Ok(None),
+        }
+    }
+
+    /// Looks for new entries in this journal, or for newer journals.
+    pub fn look_again(&mut self) -> Result<(), VerifyError> {
+        let is_closed = self.reader.look_again().map_err(VerifyError::at)?;
+        if !is_closed {
+            return Ok(());
+        }
+        match shards::find(&self.directory, &[]) {
+            Ok(found) => self.reader.go_on_with(found),
+            // The journal is briefly absent between two renames.
+            Err((_, ReadError::Io(error))) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(VerifyError::at(error)),
+        }
+        Ok(())
+    }
+}
+
+/// Reads only the entries that the latest checkpoint covers, and checks them against it. A caller that reaches the end
+/// has read exactly what the node key signed.
+///
+/// The latest checkpoint is normally the file `checkpoint`. The last shard's closing checkpoint, or one that was
+/// [`seen`](SignedEntries::with_seen), takes its place if it is newer.
+#[derive(Debug)]
+pub struct SignedEntries {
+    directory: PathBuf,
+    key: VerifierKey,
+    elsewhere: Vec<PathBuf>,
+    entries: Entries,
+    tree: Tree,
+    /// The checkpoint, with its name for error messages.
+    signed: (PathBuf, Checkpoint),
+    /// Other checkpoints that the log must match.
+    seen: Vec<(PathBuf, Checkpoint)>,
+    begin: u64,
+}
+
+impl SignedEntries {
+    /// Opens the log in `directory` up to its latest checkpoint, plus the closed shards in `elsewhere`.
+    ///
+    /// # Errors
+    /// When the checkpoint is refused, or a journal is missing, invalid or from another log.
+    pub fn open(
+        directory: &Path,
+        key: &VerifierKey,
+        elsewhere: &[PathBuf],
+    ) -> Result<Self, VerifyError> {
+        // Read the checkpoint first. The journal only grows, so it will contain all that the checkpoint covers.
+        let path = directory.join(CHECKPOINT);
+        let own = Checkpoint::read(&path, key).map_err(VerifyError::checkpoint(&path))?;
+        let shards = shards::find(directory, elsewhere).map_err(VerifyError::at)?;
+        let given = elsewhere.iter().filter_map(|shard| {
+            let path = shard.join(CHECKPOINT);
+            let closing = Checkpoint::read(&path, key).ok()?;
+            Some((path, closing))
+        });
+        let signed = later(
+            (path, own),
+            closing::last(&shards, key).into_iter().chain(given),
+        );
+        let entries = Entries::of(shards, directory)?;
+        let journal = entries.reader.journal();
+        if journal.origin() != key.origin().as_str() {
+            return Err(VerifyError::OtherOrigin {
+                found: journal.origin().to_owned(),
+                expected: key.origin().to_string(),
+            });
+        }
+        // The signature also covers a later shard's summary of the earlier entries.
+        let tree = journal.before().clone();
+        Ok(Self {
+            directory: directory.to_owned(),
+            key: key.clone(),
+            elsewhere: elsewhere.to_vec(),
+            begin: tree.size(),
+            entries,
+            tree,
+            signed,
+            seen: Vec::new(),
+        })
+    }
+
+    /// Adds checkpoints that were seen earlier, each with a name for error messages. The log must contain what they
+    /// cover, and is read up to the latest of them. A checkpoint that ends before the first available entry is skipped.
+    #[must_use]
+    pub fn with_seen(mut self, seen: Vec<(PathBuf, Checkpoint)>) -> Self {
+        self.signed = later(self.signed, seen.iter().cloned());
+        self.seen = seen;
+        self
+    }
+
+    /// Checks all entries, then returns a reader that starts again at the first.
+    ///
+    /// # Errors
+    /// As [`SignedEntries::next_entry`] for any of the entries.
+    pub fn verified(
+        mut self,
+        mut progress: impl FnMut(Progress),
+    ) -> Result<VerifiedEntries, VerifyError> {
+        while self.next_entry()?.is_some() {
+            progress(self.progress());
+        }
+        let mut behind = Self::open(&self.directory, &self.key, &self.elsewhere)?;
+        behind.signed = self.signed.clone();
+        Ok(VerifiedEntries {
+            ahead: self,
+            behind,
+        })
+    }
+
+    /// The first available entry. Earlier ones are in shards that were moved away.
+    pub fn begin(&self) -> u64 {
+        self.begin
+    }
+
+    /// The checkpoint at which reading stops.
+    pub fn checkpoint(&self) -> &Checkpoint {
+        &self.signed.1
+    }
+
+    /// Anything newer than the file `checkpoint` as it is now. A live log may have grown meanwhile.
+    pub fn outdated(&self) -> Option<Outdated> {
+        let now = Checkpoint::read(&self.directory.join(CHECKPOINT), &self.key).ok()?;
+        let (covers, size) = (now.head().size, self.checkpoint().head().size);
+        (covers < size).then(|| Outdated {
+            covers,
+            newer: self.signed.0.clone(),
+            size,
+        })
+    }
+
+    /// How many entries follow those that were read. They may be damaged or forged.
+    pub fn unsigned_tail(&self) -> Result<u64, VerifyError> {
+        let read = self.entries.reader.journal();
+        let (first, index, offset) = (read.before().size(), read.index(), read.offset());
+        let mut shards = shards::find(&self.directory, &self.elsewhere).map_err(VerifyError::at)?;
+        shards.retain(|shard| shard.first >= first);
+        let mut rest = LogReader::of(shards).map_err(VerifyError::at)?;
+        if rest.journal().length() < offset {
+            return Ok(0);
+        }
+        rest.go_to(index, offset, read.last_time())
+            .map_err(VerifyError::at)?;
+        loop {
+            // Count records by their lengths alone, so that a damaged one does not hide the rest.
+            rest.skip_to(u64::MAX).map_err(VerifyError::at)?;
+            if !matches!(rest.step(), Ok(Step::Entry(_))) {
+                return Ok(rest.journal().index() - index);
+            }
+        }
+    }
+
+    /// How much has been read.
+    pub fn progress(&self) -> Progress {
+        let Entries { reader, total, .. } = &self.entries;
+        Progress {
+            done: reader.done(),
+            total: *total,
+        }
+    }
+
+    /// The next entry, or `None` after the last signed one. Trust no entry until this has returned `None`.
+    ///
+    /// # Errors
+    /// As [`verify`](crate::verify()) for a bad entry, and when there are fewer entries than the checkpoint covers.
+    pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>, VerifyError> {
+        let name = |error, signed| {
+            let signed = slice::from_ref(signed);
+            blame::name_entry(error, &self.directory, &self.elsewhere, signed)
+        };
+        let read = self.tree.size();
+        let of_size = |signed: &&(PathBuf, Checkpoint)| signed.1.head().size == read;
+        let is_read = self.checkpoint().head().size <= read;
+        let seen = self.seen.iter().filter(of_size);
+        let mut due = seen.chain(is_read.then_some(&self.signed));
+        if let Some(signed) = due.find(|signed| signed.1.head() != self.tree.head()) {
+            let TreeHead { size, root } = signed.1.head();
+            let differs = VerifyError::Differs {
+                path: signed.0.clone(),
+                size,
+                found: self.tree.head().root,
+                signed: root,
+            };
+            return Err(name(differs, signed));
+        }
+        if is_read {
+            return Ok(None);
+        }
+        if self.entries.reader.journal().is_at_end() {
+            // The journal may have grown or been closed since it was opened.
+            self.entries.look_again()?;
+        }
+        let error = match self.entries.reader.step() {
+            Ok(Step::Entry(entry)) => {
+                self.tree.push_leaf(leaf_hash(entry.bytes));
+                return Ok(Some(entry));
+            }
+            // A signed entry was durable, so this cannot be a torn tail.
+            Ok(Step::Torn(bad)) => bad.into(),
+            Ok(Step::End) => VerifyError::Shorter {
+                path: self.signed.0.clone(),
+                found: self.tree.size(),
+                signed: self.signed.1.head().size,
+            },
+            Err(error) => VerifyError::at(error),
+        };
+        Err(name(error, &self.signed))
+    }
+
+    /// Advances to a later checkpoint of the same log.
+    fn go_on_to(&mut self, signed: (PathBuf, Checkpoint)) -> Result<(), VerifyError> {
+        self.signed = signed;
+        self.entries.look_again()
+    }
+}
+
+/// The checkpoint that covers the most entries. In a tie, the first one wins.
+fn later(
+    first: (PathBuf, Checkpoint),
+    others: impl IntoIterator<Item = (PathBuf, Checkpoint)>,
+) -> (PathBuf, Checkpoint) {
+    let size = |signed: &(PathBuf, Checkpoint)| signed.1.head().size;
+    others
+        .into_iter()
+        .fold(first, |latest, other| match size(&other) > size(&latest) {
+            true => other,
+            false => latest,
+        })
+}
+
+/// Like [`SignedEntries`], but checks all entries against the checkpoint before it returns the first. So it reads each
+/// entry twice.
+#[derive(Debug)]
+pub struct VerifiedEntries {
+    /// Has always read up to the checkpoint.
+    ahead: SignedEntries,
+    behind: SignedEntries,
+}
+
+impl VerifiedEntries {
+    /// Opens the log in `directory` up to its latest checkpoint, plus the closed shards in `elsewhere`.
+    ///
+    /// # Errors
+    /// As [`SignedEntries::open`], and as [`SignedEntries::next_entry`] for any of the entries.
+    pub fn open(
+        directory: &Path,
+        key: &VerifierKey,
+        elsewhere: &[PathBuf],
+        progress: impl FnMut(Progress),
+    ) -> Result<Self, VerifyError> {
+        SignedEntries::open(directory, key, elsewhere)?.verified(progress)
+    }
+
+    /// The first available entry. Earlier ones are in shards that were moved away.
+    pub fn begin(&self) -> u64 {
+        self.behind.begin()
+    }
+
+    /// The checkpoint at which reading stops.
+    pub fn checkpoint(&self) -> &Checkpoint {
+        self.behind.checkpoint()
+    }
+
+    /// As [`SignedEntries::outdated`]. The newer checkpoint may have come from the file `checkpoint` itself, before
+    /// somebody replaced it with an older one.
+    pub fn outdated(&self) -> Option<Outdated> {
+        self.ahead.outdated()
+    }
+
+    /// As [`SignedEntries::unsigned_tail`].
+    pub fn unsigned_tail(&self) -> Result<u64, VerifyError> {
+        self.ahead.unsigned_tail()
+    }
+
+    /// The next entry, or `None` after the last signed one.
+    ///
+    /// # Errors
+    /// When the files have changed since they were checked.
+    pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>, VerifyError> {
+        self.behind.next_entry()
+    }
+
+    /// Advances to the log's latest checkpoint, once all earlier entries have been read. If it finds an older
+    /// checkpoint, it does not move, and [`VerifiedEntries::outdated`] reports that.
+    ///
+    /// # Errors
+    /// When that checkpoint is refused, or as [`SignedEntries::next_entry`] for any of the entries.
+    pub fn look_again(&mut self) -> Result<(), VerifyError> {
+        let path = self.ahead.directory.join(CHECKPOINT);
+        let latest = Checkpoint::read(&path, &self.ahead.key);
+        let latest = latest.map_err(VerifyError::checkpoint(&path))?;
+        let (known, found) = (self.ahead.checkpoint().head(), latest.head());
+        if found.size < known.size || found == known {
+            return Ok(());
+        }
+        let latest = (path, latest);
+        self.ahead.go_on_to(latest.clone())?;
+        while self.ahead.next_entry()?.is_some() {}
+        self.behind.go_on_to(latest)
+    }
+}

@@ -1,0 +1,111 @@
+//! Copies a log while its authority writes it, for a backup.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use base::files::raw;
+
+use crate::{ArchiveError, VerifyOptions, verify};
+use audit::files::{CHECKPOINT, JOURNAL};
+use audit::shards::SHARDS;
+use audit::tile::TILES;
+use audit::{Checkpoint, VerifierKey};
+
+/// How a log relates to its earlier copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mirrored {
+    /// It has all that the copy had, or there was no copy.
+    Continued,
+    /// It is another log, or the copy is damaged. The copy may be the only record of its entries.
+    Departed,
+}
+
+/// Makes a verified, durable copy of the log `from` in the new directory `to`. It shares the files that never change
+/// with the `earlier` copy, and does not read their entries again, so it costs what the log has gained since.
+///
+/// # Errors
+/// When a file cannot be copied, or the copy does not verify. The caller removes `to`.
+pub fn mirror(
+    from: &Path,
+    key: &VerifierKey,
+    earlier: &Path,
+    to: &Path,
+) -> Result<Mirrored, ArchiveError> {
+    let file = earlier.join(CHECKPOINT);
+    let since = |checkpoint: Option<&Checkpoint>| VerifyOptions {
+        from: checkpoint.map(|checkpoint| (file.clone(), checkpoint.clone())),
+        ..VerifyOptions::default()
+    };
+    let mut copied = Checkpoint::read(&file, key).ok();
+    if copied.is_some() {
+        match verify(from, key, since(copied.as_ref())) {
+            Err(error) if error.is_verdict() => copied = None,
+            outcome => drop(outcome?),
+        }
+    }
+    let io = |source| ArchiveError::Io {
+        path: to.to_owned(),
+        source,
+    };
+    snapshot(from, copied.as_ref().map(|_| earlier), to).map_err(io)?;
+    if let Err(error) = verify(to, key, since(copied.as_ref())) {
+        // A damaged file of the earlier copy must not fail every later one.
+        copied.take().ok_or(error)?;
+        fs::remove_dir_all(to).map_err(io)?;
+        snapshot(from, None, to).map_err(io)?;
+        verify(to, key, since(None))?;
+    }
+    let sync = || -> io::Result<()> { Ok(rustix::fs::syncfs(File::open(to)?)?) };
+    sync().map_err(io)?;
+    Ok(match copied.is_none() && earlier.exists() {
+        true => Mirrored::Departed,
+        false => Mirrored::Continued,
+    })
+}
+
+/// In this order, the journal has all that the checkpoint and the tiles cover, and the shards reach up to the journal.
+fn snapshot(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(to)?;
+    let fixed = |name: &str| {
+        let earlier = earlier.map(|earlier| earlier.join(name));
+        copy_fixed(&from.join(name), earlier.as_deref(), &to.join(name))
+    };
+    copy(&from.join(CHECKPOINT), &to.join(CHECKPOINT))?;
+    fixed(TILES)?;
+    copy(&from.join(JOURNAL), &to.join(JOURNAL))?;
+    fixed(SHARDS)
+}
+
+/// Copies a tree of files that never change. One that vanishes meanwhile was a tile that a wider one has replaced.
+fn copy_fixed(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> {
+    let copy_it = || {
+        let found = from.symlink_metadata()?;
+        if !found.is_dir() {
+            let same = earlier.filter(|it| it.metadata().is_ok_and(|it| it.len() == found.len()));
+            // Some file systems have no links.
+            return match same.is_some_and(|same| fs::hard_link(same, to).is_ok()) {
+                true => Ok(()),
+                false => copy(from, to),
+            };
+        }
+        DirBuilder::new().mode(0o700).create(to)?;
+        for entry in fs::read_dir(from)? {
+            let name = entry?.file_name();
+            if Path::new(&name).extension().is_none_or(|end| end != "new") {
+                let earlier = earlier.map(|earlier| earlier.join(&name));
+                copy_fixed(&from.join(&name), earlier.as_deref(), &to.join(&name))?;
+            }
+        }
+        Ok(())
+    };
+    match copy_it() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
+    }
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    io::copy(&mut raw::open_regular(from)?, &mut raw::create_private(to)?).map(drop)
+}

@@ -1,0 +1,62 @@
+//! The program `dta-authority`. It has the same server as `dta authority`, and nothing else, so its hash changes only when
+//! that server does. It must not embed the commit.
+#![forbid(unsafe_code)]
+#![allow(clippy::print_stdout, clippy::print_stderr)]
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use base::error::{failed, usage};
+use base::{Error, Result};
+use service::{logs, process};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const USUAL_CONFIG: &str = "/etc/dta/authority.toml";
+const USAGE: &str = "dta-authority [--config FILE | --version | --help]";
+
+fn main() -> ExitCode {
+    process::allow_huge_pages(false);
+    let error = run(&Vec::from_iter(std::env::args_os().skip(1))).err();
+    let code = error
+        .as_ref()
+        .map_or(ExitCode::SUCCESS, |error| error.exit().into());
+    logs::finish(move || error.iter().for_each(print));
+    code
+}
+
+fn run(arguments: &[OsString]) -> Result {
+    match arguments {
+        [] => serve(USUAL_CONFIG.as_ref()),
+        [flag, file] if flag == "--config" => serve(file),
+        [flag] if let Some(file) = flag.as_bytes().strip_prefix(b"--config=") => {
+            serve(OsStr::from_bytes(file))
+        }
+        [flag] if flag == "--version" || flag == "-V" => {
+            println!("dta-authority {}", env!("CARGO_PKG_VERSION"));
+            Ok(())
+        }
+        [flag] if flag == "--help" || flag == "-h" => {
+            println!(
+                "Runs the private process of a D-TA. All its tools are in `dta`.\n\nUsage: {USAGE}\n"
+            );
+            println!("The configuration is {USUAL_CONFIG} by default.");
+            Ok(())
+        }
+        _ => Err(usage(format!("cannot use the arguments {arguments:?}")).remedy_is(USAGE)),
+    }
+}
+
+fn serve(config: &OsStr) -> Result {
+    process::forbid_core_dumps().map_err(failed)?;
+    authority::run(PathBuf::from(config))
+}
+
+fn print(error: &Error) {
+    for (label, text) in error.lines() {
+        eprintln!("{label}{text}");
+    }
+}

@@ -1,0 +1,158 @@
+//! The request for the holders' consent to a split, and a holder's answer.
+//!
+//! Request and answer are public: canonical JSON in [armour](Armoured).
+//!
+//! ```text
+//! request  {"chain":[SIGNED MANIFEST,...],"members":[NAME,...],"order":ORDER,"session":SIGNED SESSION,"v":1}
+//! old      ORDER, in a block of its own, which the tools of earlier releases skip
+//! answer   {"session":"32 hex","signature":{"index":1,"name":"alice","signature":"128 hex"},"v":1}
+//! ```
+
+use base::{Hash, json};
+use quorum::{ChainError, ManifestChain, ManifestSignature, SignedManifest, Version1};
+use serde::{Deserialize, Serialize};
+use split::{Order, Refusal, check_names};
+use wire::api::AuthorityIdHex;
+
+use crate::armour::{ArmourError, Armoured};
+use crate::session::{SessionId, SignedSession};
+
+use super::consent_hash;
+
+/// A dealer's request to its holders.
+#[derive(Clone, Debug)]
+pub struct ConsentRequest {
+    pub session: SignedSession,
+    /// The manifest chain, verified from genesis.
+    pub chain: ManifestChain,
+    pub order: Order,
+    /// The operator's name for each of the order's members.
+    pub members: Vec<String>,
+    /// The order that made today's group. It is the operator's word, like the names.
+    pub before: Option<Order>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RequestFields {
+    v: Version1,
+    session: SignedSession,
+    chain: Vec<SignedManifest>,
+    order: Order,
+    members: Vec<String>,
+}
+
+/// One holder's signature.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Consent {
+    pub v: Version1,
+    pub session: SessionId,
+    pub signature: ManifestSignature,
+}
+
+/// Why a text is not a valid request or answer.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConsentFault {
+    #[error(transparent)]
+    Armour(#[from] ArmourError),
+    #[error("not a request or an answer for a split")]
+    NotJson(#[from] serde_json::Error),
+    #[error("the request's manifest chain does not verify")]
+    Chain(#[from] ChainError),
+    #[error("the request's order is not valid")]
+    Order(#[from] Refusal),
+    #[error("the request's order asks no key of this D-TA")]
+    NoDealer,
+}
+
+impl ConsentFault {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Armour(error) => error.remedy(),
+            Self::NotJson(_) => Some("use the same version of dta as the authority"),
+            Self::Chain(_) | Self::Order(_) | Self::NoDealer => {
+                Some("do not answer; tell the operator and the other holders")
+            }
+        }
+    }
+}
+
+impl ConsentRequest {
+    /// Checks the order and the names, which come from the operator. The holder's tool checks the session later.
+    pub fn new(
+        session: SignedSession,
+        chain: ManifestChain,
+        order: Order,
+        members: Vec<String>,
+        before: Option<Order>,
+    ) -> Result<Self, ConsentFault> {
+        order.check()?;
+        before.iter().try_for_each(Order::check)?;
+        check_names(&order, &members)?;
+        let request = Self {
+            session,
+            chain,
+            order,
+            members,
+            before,
+        };
+        match request.order.dealer(request.authority()) {
+            Some(_) => Ok(request),
+            None => Err(ConsentFault::NoDealer),
+        }
+    }
+
+    /// The D-TA that asks.
+    pub fn authority(&self) -> AuthorityIdHex {
+        AuthorityIdHex::from_bytes(*self.chain.authority_id().as_bytes())
+    }
+
+    /// What a holder signs for this request.
+    pub fn hash(&self) -> Hash {
+        consent_hash(&self.session.session, &self.order, &self.members)
+    }
+
+    /// The request as text that can be sent over any channel.
+    #[must_use]
+    pub fn to_armour(&self) -> String {
+        let fields = RequestFields {
+            v: Version1,
+            session: self.session.clone(),
+            chain: self.chain.manifests().to_vec(),
+            order: self.order.clone(),
+            members: self.members.clone(),
+        };
+        let before = self
+            .before
+            .iter()
+            .map(|order| Armoured::OldGroup.write(&json::canonical(order)));
+        Armoured::SplitRequest.write(&json::canonical(&fields)) + &String::from_iter(before)
+    }
+
+    /// Extracts a request from a text, and verifies its manifest chain.
+    pub fn from_armour(text: &[u8]) -> Result<Self, ConsentFault> {
+        let fields: RequestFields = serde_json::from_slice(&Armoured::SplitRequest.read(text)?)?;
+        let chain = ManifestChain::verify(fields.chain)?;
+        let before = match Armoured::OldGroup.read(text) {
+            Err(ArmourError::OtherKind { .. }) => None,
+            block => Some(serde_json::from_slice(&block?)?),
+        };
+        Self::new(fields.session, chain, fields.order, fields.members, before)
+    }
+}
+
+impl Consent {
+    /// The answer as text that can be sent over any channel.
+    #[must_use]
+    pub fn to_armour(&self) -> String {
+        Armoured::SplitAnswer.write(&json::canonical(self))
+    }
+
+    /// Extracts an answer from a text. The authority checks its signature later.
+    pub fn from_armour(text: &[u8]) -> Result<Self, ConsentFault> {
+        Ok(serde_json::from_slice(&Armoured::SplitAnswer.read(text)?)?)
+    }
+}

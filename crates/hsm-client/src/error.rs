@@ -1,0 +1,444 @@
+//! HSM errors, worded for operators.
+//!
+//! The crate has one error enum, because a cause that `dta hsm` finds must reach `dta status` unchanged over the
+//! protocol. An error never carries a secret, a PIN or a plaintext.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::{PinState, TokenId};
+
+/// How the problem of a [`HsmError::PinUnusable`] ends if the token's code did not say whether the PIN was wrong.
+const NOT_AGAIN: &str = "which may have cost a try, so the PIN is not offered again";
+
+/// Why a request to the HSM or to `dta hsm` failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[serde(tag = "cause", rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum HsmError {
+    /// The PKCS#11 library named in the configuration does not exist.
+    #[error("the PKCS#11 module {path} does not exist", path = path.display())]
+    ModuleNotFound {
+        /// `module` in the configuration.
+        path: PathBuf,
+    },
+    /// The file exists, but is not a PKCS#11 library or fails to initialise.
+    #[error("the PKCS#11 module {path} cannot be loaded: {problem}", path = path.display())]
+    ModuleNotLoadable {
+        /// `module` in the configuration.
+        path: PathBuf,
+        problem: String,
+    },
+    /// The module loaded, but has no token with this label (and serial).
+    #[error("found no token {wanted}; {}", list_tokens(present))]
+    NoSuchToken {
+        /// The configured label, and the serial if there is one.
+        wanted: String,
+        present: Vec<TokenId>,
+    },
+    /// Several tokens have this label, and the configuration does not select one.
+    #[error("several tokens are labelled {label:?}: {}", list_tokens(present))]
+    AmbiguousToken {
+        /// `token_label` in the configuration.
+        label: String,
+        /// The tokens with that label.
+        present: Vec<TokenId>,
+    },
+    /// The PIN file is missing, empty or readable by others.
+    #[error("the PIN file {path} {problem}", path = path.display())]
+    PinFile { path: PathBuf, problem: String },
+    /// The token refused the PIN. The same PIN is not tried again.
+    #[error("the token {token} refused the PIN ({tries})")]
+    WrongPin {
+        token: TokenId,
+        /// What the token reports about the remaining tries.
+        tries: PinState,
+    },
+    /// The token locked the user PIN after too many wrong tries.
+    #[error("the user PIN of token {token} is locked")]
+    PinLocked { token: TokenId },
+    /// The token has no user PIN yet, requires a PIN change, has only one try left, or failed a login without saying why.
+    #[error("the user PIN of token {token} is not usable: {problem}")]
+    PinUnusable { token: TokenId, problem: String },
+    #[error("the token {token} refused the security officer's PIN ({tries})")]
+    WrongSoPin {
+        token: TokenId,
+        /// What the token reports about the remaining tries.
+        tries: PinState,
+    },
+    #[error("the security officer's PIN of token {token} is locked")]
+    SoPinLocked { token: TokenId },
+    #[error(
+        "did not try the security officer's PIN of token {token}: only one try is left (FINAL_TRY)"
+    )]
+    SoFinalTry { token: TokenId },
+    /// Another login on the token blocks the security officer's.
+    #[error("the security officer cannot log in to token {token} now: {problem}")]
+    OfficerBlocked { token: TokenId, problem: String },
+    /// The token has a PIN pad and does not accept PINs from a program.
+    #[error("the token {token} accepts PINs only from its own PIN pad")]
+    OfficerUnsupported { token: TokenId },
+    /// The token refused a new PIN. The old one is still valid.
+    #[error("the token {token} refused the new {whose} PIN: {problem}")]
+    NewPinRefused {
+        token: TokenId,
+        /// `user` or `security officer's`.
+        whose: String,
+        problem: String,
+    },
+    /// The token reported that it changed the security officer's PIN, then refused the new one.
+    #[error(
+        "the token {token} reported that it changed the security officer's PIN, but refuses the new one: {problem}"
+    )]
+    SoPinUnsure { token: TokenId, problem: String },
+    /// The security officer's process exited before it replied, so the outcome is unknown.
+    #[error("the security officer's process exited while {doing}: the outcome is unknown")]
+    OfficerLost { doing: String },
+    #[error("the token {token} was removed or does not answer ({problem})")]
+    TokenRemoved {
+        token: TokenId,
+        /// The PKCS#11 call that failed, with its code.
+        problem: String,
+    },
+    /// No key or object has this label.
+    #[error("the token holds no {what} labelled {label:?}")]
+    KeyMissing {
+        /// `seal key`, `node key` or `data object`.
+        what: String,
+        label: String,
+    },
+    /// An object with this label exists. It is not overwritten.
+    #[error("the token already holds an object labelled {label:?}")]
+    AlreadyExists { label: String },
+    /// Several objects have this label.
+    #[error("the token holds {count} objects of class {what} labelled {label:?}, expected one")]
+    AmbiguousKey {
+        /// `seal key`, `node key` or `data object`.
+        what: String,
+        label: String,
+        count: usize,
+    },
+    /// The key could leave the token or be used for something else.
+    #[error("the key {label:?} has unsafe attributes: {problem}")]
+    UnsafeKey {
+        label: String,
+        /// The attributes that are wrong.
+        problem: String,
+    },
+    #[error("the token {token} does not support {mechanism}")]
+    MechanismUnsupported {
+        token: TokenId,
+        /// The mechanism, by its PKCS#11 name.
+        mechanism: String,
+    },
+    #[error("the token cannot store data objects ({problem})")]
+    NoDataObjects { problem: String },
+    /// All the problems that [`crate::fitness`] found.
+    #[error("this HSM is not suitable: {}", lacks.join("; "))]
+    Unfit { lacks: Vec<String> },
+    /// The ciphertext, IV or AAD differs from what was sealed under this key. The HSM itself works.
+    #[error(
+        "the ciphertext does not open under key {label:?}: the ciphertext, IV or context differs from what was sealed"
+    )]
+    DoesNotOpen {
+        /// The label of the seal key.
+        label: String,
+    },
+    #[error("the token failed: {call} returned {code}")]
+    Pkcs11 {
+        /// The PKCS#11 function.
+        call: String,
+        code: String,
+    },
+    /// `dta hsm` is not running: the socket is missing, or nothing listens on it.
+    #[error("no dta hsm process answers on {socket}: {problem}", socket = socket.display())]
+    NotRunning { socket: PathBuf, problem: String },
+    /// The process closed the connection during the request.
+    #[error("the dta hsm process on {socket} closed the connection before it answered", socket = socket.display())]
+    ConnectionLost { socket: PathBuf },
+    #[error("user id {uid} may not use this dta hsm process")]
+    PeerNotAllowed {
+        /// The caller's user id as the kernel reports it.
+        uid: u32,
+    },
+    #[error("the dta hsm process has reached its limit of {limit} connections")]
+    Busy { limit: usize },
+    #[error("the HSM did not answer within {} s while {doing}", *milliseconds as f64 / 1_000.0)]
+    Timeout { doing: String, milliseconds: u64 },
+    /// The caller exited or gave up before its turn. Nothing was done.
+    #[error("the caller disconnected before its turn, so nothing was done")]
+    CallerGone {},
+    #[error("protocol error between client and dta hsm: {problem}")]
+    Protocol { problem: String },
+    #[error("{what} is {size} bytes long; the limit is {limit}")]
+    TooLarge {
+        what: String,
+        /// In bytes.
+        size: usize,
+        limit: usize,
+    },
+    /// A label that this crate does not accept.
+    #[error("{label:?} is not a valid label: {problem}")]
+    BadLabel { label: String, problem: String },
+    #[error("configuration {path}: {problem}", path = path.display())]
+    Config {
+        path: PathBuf,
+        /// What is wrong, with the nearest known name for an unknown key.
+        problem: String,
+    },
+    #[error("another process is already listening on {socket}", socket = socket.display())]
+    AlreadyRunning {
+        /// `socket` in the configuration.
+        socket: PathBuf,
+    },
+    /// The socket, or a file beside it, cannot be created.
+    #[error("{path}: {problem}", path = path.display())]
+    Io {
+        path: PathBuf,
+        /// The operation, and the system's error message.
+        problem: String,
+    },
+    /// A ceremony's private child process, or a tool that it needs, did not start.
+    #[error("cannot start {program}: {problem}", program = program.display())]
+    CannotStart { program: PathBuf, problem: String },
+}
+
+base::into_error!(HsmError => |_| base::Exit::Hsm);
+
+impl HsmError {
+    /// What the operator can do about it; printed after `try:`.
+    pub fn remedy(&self) -> Option<&'static str> {
+        if let Self::Pkcs11 { code: said, .. }
+        | Self::PinUnusable { problem: said, .. }
+        | Self::TokenRemoved { problem: said, .. } = self
+            && let Some(remedy) = remedy_for_answer(said)
+        {
+            return Some(remedy);
+        }
+        Some(match self {
+            Self::ModuleNotFound { .. } => {
+                "set `module` in hsm.toml to the vendor's PKCS#11 library (SoftHSM2 on Debian: \
+                 apt-get install softhsm2, then /usr/lib/softhsm/libsofthsm2.so)"
+            }
+            Self::ModuleNotLoadable { .. } => {
+                "check that the file is the vendor's PKCS#11 library for this machine, that its own \
+                 configuration is readable (SoftHSM2: SOFTHSM2_CONF) and that its dependencies are \
+                 installed (ldd FILE)"
+            }
+            Self::NoSuchToken { .. } => {
+                "set `token_label` (and `token_serial`) in hsm.toml to one of the tokens listed, or \
+                 plug in or initialise the right one"
+            }
+            Self::AmbiguousToken { .. } => {
+                "set `token_serial` in hsm.toml to select one; if their serial numbers are the same, relabel one of the tokens"
+            }
+            Self::PinFile { .. } => {
+                "write the PIN, and nothing else, to that file; it must belong to the user that runs dta and have \
+                 mode 0600"
+            }
+            Self::WrongPin {
+                tries: PinState::FinalTry,
+                ..
+            } => {
+                "only one try is left, so dta has stopped trying PINs: correct `pin_file`, run `dta hsm check \
+                 --config hsm.toml --spend-last-try` once, then `systemctl restart dta-hsm@NAME`"
+            }
+            Self::WrongPin { .. } => {
+                "correct the PIN in `pin_file`; the next request reads the file again and does not retry the refused \
+                 PIN. systemd copies the file at startup, so under systemd also run: systemctl restart dta-hsm@NAME"
+            }
+            Self::PinLocked { .. } => {
+                "have the security officer reset the user PIN, write it to `pin_file`, then restart \
+                 dta hsm"
+            }
+            Self::PinUnusable { .. } => {
+                "set the user PIN with the vendor's tool, then write it to `pin_file`"
+            }
+            Self::WrongSoPin { .. } => {
+                "do not guess: a real HSM erases itself after a few wrong tries; first find out which PIN is current \
+                 (dta ceremony admin status)"
+            }
+            Self::SoPinLocked { .. } => {
+                "the token must be reinitialised, which destroys its keys: first recover onto another HSM with the \
+                 domain set"
+            }
+            Self::SoFinalTry { .. } => {
+                "double-check the PIN: one more wrong try erases a real HSM, and a correct one resets the count \
+                 (pass --spend-last-try to try anyway)"
+            }
+            Self::OfficerBlocked { .. } => {
+                "stop every process that is logged in to the token (systemctl stop dta-hsm@NAME), then try again"
+            }
+            Self::OfficerUnsupported { .. } => {
+                "leave the admin set out of the plan: the PED or PIN pad of this HSM has its own keys \
+                 for the security officer"
+            }
+            Self::NewPinRefused { .. } => "choose a PIN within the token's limits",
+            Self::SoPinUnsure { .. } | Self::OfficerLost { .. } => {
+                "run dta ceremony admin finish: it tries each possible PIN at most once"
+            }
+            Self::TokenRemoved { .. } => {
+                "plug the token back in or restore its connection; dta hsm logs in again on the next \
+                 request"
+            }
+            Self::KeyMissing { .. } => {
+                "check that this is the token named in the manifest; only a recovery ceremony can replace a lost key"
+            }
+            Self::AlreadyExists { .. } => {
+                "use another label; if the object is left over from an abandoned ceremony, remove it with the \
+                 vendor's tool first"
+            }
+            Self::AmbiguousKey { .. } => "use the vendor's tool to remove the extra object",
+            Self::UnsafeKey { .. } => {
+                "do not use this key; either `dta ceremony` did not create it, or the token does not enforce its \
+                 attributes"
+            }
+            Self::MechanismUnsupported { .. } => {
+                "run `dta hsm check`: the token must support AES-GCM or RSA-OAEP, and Ed25519 or ECDSA P-256; on a \
+                 FIPS token, check the partition's policy"
+            }
+            Self::NoDataObjects { .. } => {
+                "leave the admin set out of the plan; if the token is just full, free some space on it"
+            }
+            Self::Unfit { .. } => {
+                "`dta hsm check --config hsm.toml` shows a remedy for each problem; docs/hsm.md lists the settings for each HSM"
+            }
+            Self::DoesNotOpen { .. } => {
+                "the HSM itself works: check that the state directory and the token belong together, and that nobody \
+                 restored an older copy"
+            }
+            Self::Pkcs11 { .. } => {
+                "look up the code in the vendor's manual; the log of dta hsm shows when it occurred"
+            }
+            Self::NotRunning { .. } => {
+                "start it: systemctl start dta-hsm@NAME, or dta hsm --config hsm.toml"
+            }
+            Self::ConnectionLost { .. } => {
+                "check the log of dta hsm for the reason; if it crashed in the vendor's library, systemd restarts it"
+            }
+            Self::PeerNotAllowed { .. } => {
+                "add the user to `allow_users` in hsm.toml and restart dta hsm, or run the command as a user listed \
+                 there"
+            }
+            Self::Busy { .. } => "find out who holds the connections (ss -xp) and try again",
+            Self::Timeout { .. } => {
+                "check the HSM and its network connection; if both work, restart dta hsm"
+            }
+            Self::Protocol { .. } => "use the same version of dta at both ends",
+            Self::AlreadyRunning { .. } => {
+                "stop that process first, or give this one another `socket`"
+            }
+            Self::Config { .. } => "correct the file; the sample hsm.toml documents every key",
+            Self::BadLabel { .. } => "use 1 to 64 of the characters a-z A-Z 0-9 . _ : -",
+            Self::CannotStart { .. } => {
+                "if the program is missing, install it (SoftHSM2 on Debian: apt-get install softhsm2)"
+            }
+            Self::CallerGone {} | Self::TooLarge { .. } | Self::Io { .. } => return None,
+        })
+    }
+
+    /// Whether the request may succeed once access to the HSM is restored. Such an error casts no doubt on the token's
+    /// keys.
+    pub fn is_unavailable(&self) -> bool {
+        !matches!(
+            self,
+            Self::DoesNotOpen { .. }
+                | Self::KeyMissing { .. }
+                | Self::AlreadyExists { .. }
+                | Self::AmbiguousKey { .. }
+                | Self::UnsafeKey { .. }
+                | Self::BadLabel { .. }
+                | Self::TooLarge { .. }
+                | Self::MechanismUnsupported { .. }
+                | Self::NoDataObjects { .. }
+                | Self::Unfit { .. }
+        )
+    }
+}
+
+impl HsmError {
+    pub fn unsafe_key(label: &str, problem: &str) -> Self {
+        Self::UnsafeKey {
+            label: label.to_owned(),
+            problem: problem.to_owned(),
+        }
+    }
+
+    /// Whether a login failed in a way that may have cost a try. An expired PIN was right.
+    pub fn refuses_the_pin(&self) -> bool {
+        match self {
+            Self::WrongPin { .. } | Self::PinLocked { .. } => true,
+            Self::PinUnusable { problem, .. } => problem.ends_with(NOT_AGAIN),
+            _ => false,
+        }
+    }
+
+    /// `answer` is the call and its code.
+    pub fn not_offered_again(token: TokenId, answer: &str) -> Self {
+        let problem = format!("{answer}, {NOT_AGAIN}");
+        Self::PinUnusable { token, problem }
+    }
+
+    pub fn timeout(doing: &str, waited: Duration) -> Self {
+        let milliseconds = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
+        Self::Timeout {
+            doing: doing.to_owned(),
+            milliseconds,
+        }
+    }
+}
+
+fn list_tokens(tokens: &[TokenId]) -> String {
+    if tokens.is_empty() {
+        return "the module lists no initialised token".to_owned();
+    }
+    let names: Vec<String> = tokens.iter().map(ToString::to_string).collect();
+    format!("available: {}", names.join(", "))
+}
+
+/// Remedies for return codes that an operator can fix. They have no error variants, because an older authority could
+/// not parse new ones.
+fn remedy_for_answer(said: &str) -> Option<&'static str> {
+    if said.ends_with(NOT_AGAIN) {
+        return Some(
+            "check the PIN in `pin_file`, and the HSM's own log: some tokens give this code for a wrong PIN, and some \
+             now and then for the right one. To offer the PIN once more, run `systemctl restart dta-hsm@NAME` (the authority \
+             stays unlocked), or repeat the check or ceremony",
+        );
+    }
+    if said == "C_GenerateKeyPair returned CKR_FUNCTION_FAILED" {
+        return Some(
+            "check that this user may create keys; NetHSM's module needs an `administrator` in its own configuration",
+        );
+    }
+    said.split([' ', '(', ')']).find_map(|word| {
+        Some(match word {
+            "FINAL_TRY" => {
+                "double-check the PIN in `pin_file`, run `dta hsm check --config hsm.toml --spend-last-try` once (a \
+                 correct PIN resets the count), then `systemctl restart dta-hsm@NAME`"
+            }
+            "CKR_PIN_EXPIRED" | "CKR_PIN_TOO_WEAK" => {
+                "the token requires a new PIN: change it with the vendor's tool or `pkcs11-tool --change-pin`, write \
+                 it to the PIN file, then `systemctl restart dta-hsm@NAME`"
+            }
+            "CKR_USER_PIN_NOT_INITIALIZED" => {
+                "have the security officer set the user PIN, write it to `pin_file`, then `systemctl restart dta-hsm@NAME`"
+            }
+            "CKR_DEVICE_MEMORY" => "the token is full: use the vendor's tool to remove unused objects; on a YubiHSM2, \
+             also read out its audit log",
+            "CKR_SESSION_COUNT" => "the token has no free sessions: stop other programs that use it, or raise its limit",
+            "CKR_TOKEN_WRITE_PROTECTED" | "CKR_SESSION_READ_ONLY" => {
+                "let this user write to the token; if the library stores files, add their directory to ReadWritePaths of dta-hsm@NAME"
+            }
+            "CKR_ACTION_PROHIBITED" | "CKR_FUNCTION_REJECTED" | "CKR_KEY_FUNCTION_NOT_PERMITTED" => {
+                "the HSM's policy forbids this operation: ask its administrator to allow it for this user (docs/hsm.md)"
+            }
+            "CKR_USER_ANOTHER_ALREADY_LOGGED_IN" | "CKR_USER_TOO_MANY_TYPES" => "end the security officer's session in the vendor's tool",
+            "CKR_TOKEN_NOT_RECOGNIZED" => "if the token is new, initialise it with the vendor's tool; otherwise \
+             check that `module` is the right library for it",
+            _ => return None,
+        })
+    })
+}

@@ -1,0 +1,20 @@
+//! The client of `dta hsm`, and the protocol between the two. It loads no vendor's code, so the authority may use it. The
+//! crate `hsm` has the PKCS#11 side.
+#![forbid(unsafe_code)]
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod client;
+mod error;
+pub mod fitness;
+pub mod oaep;
+pub mod protocol;
+mod seal_key;
+pub mod types;
+
+pub use client::{HsmClient, Timeouts};
+pub use error::HsmError;
+pub use seal_key::SealKey;
+pub use types::{
+    KeyLabel, LastTry, NodeKey, NodeKeyAlg, OfficerInfo, PinState, Sealed, TokenId, TokenInfo,
+    plain_name,
+};

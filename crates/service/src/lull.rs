@@ -1,0 +1,78 @@
+//! Makes busy parties pause briefly after an occasional party's turn.
+//!
+//! Going first in the queue is not enough. After its turn, a request still has to be logged, signed and passed through
+//! the proxy, and during a flood it would find every core busy at each step. So parties with a backlog leave the cores
+//! free for a moment. The pause is proportional to the turn, so cheap requests cannot slow anybody down.
+
+use std::time::{Duration, Instant};
+
+/// The core time that is left free, as a multiple of the turn's own time.
+const FACTOR: u32 = 8;
+/// The longest pause. A request is answered within this time.
+const LONGEST: Duration = Duration::from_millis(4);
+/// A pause is followed by 1/`GAP` of its length without one, so no mix of requests can stop a busy party.
+const GAP: u32 = 4;
+
+/// The latest pause.
+#[derive(Debug)]
+pub(super) struct Lull<P> {
+    cause: P,
+    end: Instant,
+    /// The earliest start of the next pause.
+    next: Instant,
+}
+
+impl<P: Eq> Lull<P> {
+    /// The pause after a turn of `cause` that `took` so long and ends `now`, on a machine with so many `cores`.
+    pub(super) fn after(cause: P, took: Duration, now: Instant, cores: u32) -> Self {
+        let length = (took.saturating_mul(FACTOR) / cores.max(1)).min(LONGEST);
+        Self {
+            cause,
+            end: now + length,
+            next: now + length + length / GAP,
+        }
+    }
+
+    /// Whether another pause may start.
+    pub(super) fn may_be_followed(&self, now: Instant) -> bool {
+        self.next <= now
+    }
+
+    /// Until when a `party` with a backlog pauses. No party pauses for itself.
+    pub(super) fn end_for(&self, party: &P, now: Instant) -> Option<Instant> {
+        (now < self.end && self.cause != *party).then_some(self.end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The percentage of a second in which a busy party may work, beside a turn of `micros` every `period` microseconds.
+    fn left(micros: u64, period: u64, cores: u32, cause: &'static str) -> usize {
+        let (start, took) = (Instant::now(), Duration::from_micros(micros));
+        let mut lull = Lull::after(cause, took, start, cores);
+        let free = (0..1_000_000).step_by(10).filter(|passed| {
+            let now = start + Duration::from_micros(*passed);
+            if passed % period == 0 && lull.may_be_followed(now) {
+                lull = Lull::after(cause, took, now, cores);
+            }
+            lull.end_for(&"busy", now).is_none()
+        });
+        free.count() / 1_000
+    }
+
+    #[test]
+    fn a_busy_party_pauses_in_proportion_to_what_others_use() {
+        assert_eq!(left(100, 500_000, 1, "stranger"), 99);
+        assert_eq!(left(1_500, 100_000, 1, "customer"), 96);
+        assert_eq!(left(1_500, 10_000, 2, "customer"), 60);
+        assert_eq!(left(1_500, 10_000, 12, "customer"), 90);
+    }
+
+    #[test]
+    fn a_busy_party_keeps_a_fifth_of_the_time_and_never_pauses_for_itself() {
+        assert_eq!(left(1_500, 10, 1, "many others"), 20);
+        assert_eq!(left(1_500, 10, 1, "busy"), 100);
+    }
+}

@@ -1,0 +1,85 @@
+//! The common queue for turns, by start-time fair queueing: the party that has used least goes first.
+//!
+//! Use is measured on a virtual clock, which stands at the start of the latest turn. A party that was idle starts at
+//! the clock, so it cannot save up, and goes before every party that has just had a turn.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::oneshot;
+
+/// A fixed number of turns, and those who wait for one.
+#[derive(Debug)]
+pub(super) struct Turns(Mutex<Queue>);
+
+#[derive(Debug)]
+struct Queue {
+    /// Zero whenever anybody waits.
+    free: usize,
+    clock: u64,
+    arrivals: u64,
+    /// By virtual start, and then by arrival.
+    waiting: BTreeMap<(u64, u64), oneshot::Sender<()>>,
+}
+
+/// A turn or an entry in the queue. Dropping it passes the turn on, or leaves the queue.
+#[derive(Debug)]
+pub(super) struct Permit {
+    turns: Arc<Turns>,
+    key: (u64, u64),
+}
+
+impl Turns {
+    pub(super) fn new(free: usize) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Queue {
+            free,
+            clock: 0,
+            arrivals: 0,
+            waiting: BTreeMap::new(),
+        })))
+    }
+
+    /// Waits for a turn, for a party that has `used` the virtual time up to there. Also returns the turn's virtual start.
+    pub(super) async fn take(self: &Arc<Self>, used: u64) -> (Permit, u64) {
+        let (key, granted) = self.join(used);
+        let turns = Arc::clone(self);
+        let permit = Permit { turns, key };
+        if let Some(granted) = granted {
+            // Only `Permit::drop` removes the sender, and it grants the turn by dropping it.
+            let _ = granted.await;
+        }
+        (permit, key.0)
+    }
+
+    fn join(&self, used: u64) -> ((u64, u64), Option<oneshot::Receiver<()>>) {
+        let mut queue = self.queue();
+        queue.arrivals += 1;
+        let key = (used.max(queue.clock), queue.arrivals);
+        if queue.free > 0 {
+            queue.free -= 1;
+            queue.clock = key.0;
+            return (key, None);
+        }
+        let (grant, granted) = oneshot::channel();
+        queue.waiting.insert(key, grant);
+        (key, Some(granted))
+    }
+
+    /// The queue stays consistent, so a poisoned lock is safe to use.
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut queue = self.turns.queue();
+        if queue.waiting.remove(&self.key).is_some() {
+            return;
+        }
+        match queue.waiting.pop_first() {
+            Some(((start, _), _grant)) => queue.clock = start,
+            None => queue.free += 1,
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Keeps master secrets in service on pages that are never written to swap.
+//!
+//! A page holds 128 secrets, so 100,000 need 3.1 MiB. Pages stay locked until the process ends, and slots are reused.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
+
+use base::sync::lock;
+use mpin::{Commitment, MasterSecret};
+use zeroize::Zeroizing;
+
+use crate::locked::{LockMemoryError, LockedKey};
+
+/// Atomics, so that slots of one page can be written without unsafe code, and no wipe is optimised away.
+type Slot = [AtomicU64; 4];
+
+#[repr(align(4096))]
+struct Page([Slot; 128]);
+
+static FREE: Mutex<Vec<&'static Slot>> = Mutex::new(Vec::new());
+
+/// Makes room for `count` further secrets.
+///
+/// # Errors
+/// If some of the new pages cannot be locked. They are used all the same.
+pub fn reserve_for_secrets(count: usize) -> Result<(), LockMemoryError> {
+    grow(&mut lock(&FREE), count)
+}
+
+fn grow(free: &mut Vec<&'static Slot>, count: usize) -> Result<(), LockMemoryError> {
+    if free.len() >= count {
+        return Ok(());
+    }
+    // Leave enough of the limit for the sealing keys of an unlock, a reshare and a drill, which cannot do without.
+    let _room = [(); 3].map(|()| LockedKey::new(|_| ()));
+    let mut outcome = Ok(());
+    while free.len() < count {
+        let page: &'static Page =
+            Box::leak(Box::new(Page(std::array::from_fn(|_| Slot::default()))));
+        match region::lock(page, size_of::<Page>()) {
+            Ok(guard) => std::mem::forget(guard),
+            Err(error) => outcome = Err(LockMemoryError(error.to_string())),
+        }
+        free.extend(&page.0);
+    }
+    outcome
+}
+
+/// A master secret in a slot, which is wiped on drop.
+pub struct LockedSecret {
+    slot: &'static Slot,
+    commitment: OnceLock<Commitment>,
+}
+
+impl LockedSecret {
+    /// Moves a secret into a slot. Also says whether a new page that it needed is locked.
+    pub fn new(secret: MasterSecret) -> (Self, Result<(), LockMemoryError>) {
+        let mut free = lock(&FREE);
+        let outcome = grow(&mut free, 1);
+        let slot = free.pop().expect("there is room for one");
+        for (word, bytes) in slot.iter().zip(secret.to_be_bytes().as_chunks().0) {
+            word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);
+        }
+        let commitment = OnceLock::new();
+        (Self { slot, commitment }, outcome)
+    }
+
+    /// A copy on an ordinary page, for one computation.
+    pub fn open(&self) -> MasterSecret {
+        let mut bytes = Zeroizing::new([0; 32]);
+        for (word, bytes) in self.slot.iter().zip(bytes.as_chunks_mut().0) {
+            *bytes = word.load(Ordering::Relaxed).to_ne_bytes();
+        }
+        let secret =
+            <MasterSecret>::from_be_bytes(&bytes).expect("these are the bytes of a master secret");
+        let commitment = *self.commitment.get_or_init(|| secret.commitment());
+        secret.with_commitment(commitment)
+    }
+}
+
+impl Drop for LockedSecret {
+    fn drop(&mut self) {
+        for word in self.slot {
+            word.store(0, Ordering::SeqCst);
+        }
+        lock(&FREE).push(self.slot);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// Whether the kernel has locked the mapping that holds this slot.
+    fn is_locked(slot: &Slot, mappings: &str) -> bool {
+        let address = |text: &str| usize::from_str_radix(text, 16).ok();
+        let holds = |line: &str| {
+            let (start, end) = line.split(' ').next()?.split_once('-')?;
+            Some((address(start)?..address(end)?).contains(&slot.as_ptr().addr()))
+        };
+        let mut lines = mappings
+            .lines()
+            .skip_while(|line| holds(line) != Some(true));
+        lines
+            .find(|line| line.starts_with("VmFlags:"))
+            .unwrap()
+            .contains(" lo")
+    }
+
+    #[test]
+    fn the_secrets_of_100_000_customers_lie_on_locked_pages_until_they_are_wiped() {
+        let keep = |number: u32| {
+            let mut bytes = [0; 32];
+            bytes[28..].copy_from_slice(&number.to_be_bytes());
+            let (secret, locked) = LockedSecret::new(MasterSecret::from_be_bytes(&bytes).unwrap());
+            locked.unwrap();
+            (secret, bytes)
+        };
+        let all = Vec::from_iter((1..=100_000).map(keep));
+        let mappings = std::fs::read_to_string("/proc/self/smaps").unwrap();
+        for (secret, bytes) in all.iter().step_by(997) {
+            assert!(is_locked(secret.slot, &mappings));
+            let plain = <MasterSecret>::from_be_bytes(bytes).unwrap();
+            assert_eq!(*secret.open().to_be_bytes(), *bytes);
+            assert_eq!(secret.open().commitment(), plain.commitment());
+        }
+        let slot = all[0].0.slot;
+        drop(all);
+        assert!(slot.iter().all(|word| word.load(Ordering::Relaxed) == 0));
+    }
+}

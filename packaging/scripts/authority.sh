@@ -1,0 +1,32 @@
+#!/usr/bin/env bash
+# Builds dta-authority alone, as a release does, and says what it consists of.
+#   authority.sh        counts our lines of code in it, without comments, blank lines and tests, and its outside crates
+#   authority.sh same   also shows, in a clone, that a commit to the login, the console and the command line leaves its hash alone
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+target=$PWD/target/authority
+build() { cargo build --quiet --release --locked --package authority --target-dir "$target"; sha256sum <"$target/release/dta-authority"; }
+
+if [ "${1:-}" = same ]; then
+  rm -rf "$target/clone"
+  git clone --quiet . "$target/clone"
+  cd "$target/clone"
+fi
+before=$(build)
+# Cargo lists the files that it has compiled.
+tr ' ' '\n' <"$target/release/dta-authority.d" | grep '\.rs$' | xargs awk '
+  FNR == 1 { in_tests = 0 }
+  /^#\[cfg\(test\)\]/ { for_tests = 1; next }
+  for_tests && /^mod .*\{/ { in_tests = 1 }
+  !/^#/ { for_tests = 0 }
+  !in_tests && !/^ *(\/\/|$)/ { lines++ }
+  END { print lines, "lines of ours" }'
+echo "$(cargo tree --locked --package authority --edges normal --prefix none | grep -v ' (/' | cut -d' ' -f1,2 | sort -u | wc -l) outside crates"
+[ "${1:-}" = same ] || exit 0
+
+for file in login/{core,server,console}/src/lib.rs {.,install,ceremony,hsm,crates/proxy}/src/lib.rs; do echo 'pub const CHANGED: u8 = 1;' >>"$file"; done
+git -c user.name=trial -c user.email=trial@example.org commit --quiet --all --message "Change all but the authority"
+# Our crates are compiled again, so that the cache proves nothing.
+find crates -name lib.rs -exec touch {} +
+[ "$(build)" = "$before" ]
+echo "ok its hash is still ${before%% *}"
