@@ -15,7 +15,7 @@ needs=(
 )
 # Packages that only the tests need, and those that only the long tests need.
 if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
-  needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime" "valgrind:valgrind")
+  needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime" "valgrind:valgrind" "strace:strace")
   needs+=("postgresql:$(printf '%s\n' /usr/lib/postgresql/*/bin/initdb | tail -n 1)" "haproxy:/usr/sbin/haproxy")
   # The two libraries are for slapd, which is only unpacked.
   needs+=("ldap-utils:ldapsearch" "libltdl7:/usr/share/doc/libltdl7" "libwrap0:/usr/share/doc/libwrap0")
