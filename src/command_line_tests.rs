@@ -95,7 +95,12 @@ fn words_of(example: &str) -> Result<Vec<String>, String> {
         return Err(String::from_utf8_lossy(&ran.stderr).into_owned());
     }
     let words = std::fs::read_to_string(words).unwrap();
-    Ok(words.lines().map(str::to_owned).collect())
+    // The parser wants some files to exist.
+    let is_a_file = |word: &str| word.ends_with(".pem") || word.ends_with(".recovery-key");
+    let words = words
+        .lines()
+        .map(|word| if is_a_file(word) { "Cargo.toml" } else { word });
+    Ok(words.map(str::to_owned).collect())
 }
 
 #[test]

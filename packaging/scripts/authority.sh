@@ -26,7 +26,7 @@ echo "$(cargo tree --locked --package authority --edges normal --prefix none | g
 
 for file in login/{core,server,console}/src/lib.rs {.,install,ceremony,hsm,crates/proxy}/src/lib.rs; do echo 'pub const CHANGED: u8 = 1;' >>"$file"; done
 git -c user.name=trial -c user.email=trial@example.org commit --quiet --all --message "Change all but the authority"
-# Our crates are compiled again, so that the cache proves nothing.
-find crates -name lib.rs -exec touch {} +
-[ "$(build)" = "$before" ]
+# All is compiled again, and at the commit's time as in packaging/build.sh.
+rm -rf "$target/release"
+[ "$(SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) build)" = "$before" ]
 echo "ok its hash is still ${before%% *}"

@@ -74,7 +74,7 @@ ok "the log names the SHA-256 of the packaged program: $(dta-authority --version
 
 systemctl reload dta-authority@east
 says "needs no restart" dpkg --install /root/dta_*.deb
-says "needs no restart" dta doctor
+says "runs the installed program" dta doctor
 ok "a package with the same authority says that it needs no restart"
 
 says "runuser -u dta-authority" dta authority --config /etc/dta/east/authority.toml

@@ -26,7 +26,7 @@ ok "the package and doctor ask for a restart, and the old authority issues until
 on east systemctl restart dta-authority@east
 found
 share
-says "needs no restart" dta doctor
+says "runs the installed program" dta doctor
 on east 'echo "drill_days = 90" >>/etc/dta/east/authority.toml; systemctl reload dta-authority@east'
 await says config-reloaded dta audit show --log /var/lib/dta/east/audit
 on east ./old-dta audit verify --log /var/lib/dta/east/audit --vkey /etc/dta/east/authority.vkey >"$work/verify.log" 2>&1

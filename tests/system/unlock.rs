@@ -155,7 +155,9 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
     let first = digest(&config);
     let (said, screen) = asked(&dta);
     assert_eq!(said["reported"]["config"], first, "{said}");
-    let program = digest(std::path::Path::new(crate::common::process::dta()));
+    let program = digest(&crate::common::process::authority_for(
+        crate::common::process::dta(),
+    ));
     assert_eq!(said["reported"]["binary"], program, "{said}");
     assert_eq!(said["reported_before"], serde_json::Value::Null);
     for shown in [&first, &program] {

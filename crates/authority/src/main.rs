@@ -1,9 +1,9 @@
 //! The program `dta-authority`. It has the same server as `dta authority`, and nothing else, so its hash changes only when
 //! that server does. It must not embed the commit.
 #![forbid(unsafe_code)]
-#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::ffi::{OsStr, OsString};
+use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -36,18 +36,17 @@ fn run(arguments: &[OsString]) -> Result {
             serve(OsStr::from_bytes(file))
         }
         [flag] if flag == "--version" || flag == "-V" => {
-            println!("dta-authority {}", env!("CARGO_PKG_VERSION"));
-            Ok(())
+            say(concat!("dta-authority ", env!("CARGO_PKG_VERSION")))
         }
-        [flag] if flag == "--help" || flag == "-h" => {
-            println!(
-                "Runs the private process of a D-TA. All its tools are in `dta`.\n\nUsage: {USAGE}\n"
-            );
-            println!("The configuration is {USUAL_CONFIG} by default.");
-            Ok(())
-        }
+        [flag] if flag == "--help" || flag == "-h" => say(&format!(
+            "Runs the private process of a D-TA. All its tools are in `dta`.\n\nUsage: {USAGE}\n\nFILE is {USUAL_CONFIG} by default."
+        )),
         _ => Err(usage(format!("cannot use the arguments {arguments:?}")).remedy_is(USAGE)),
     }
+}
+
+fn say(text: &str) -> Result {
+    writeln!(io::stdout(), "{text}").map_err(failed)
 }
 
 fn serve(config: &OsStr) -> Result {
@@ -57,6 +56,6 @@ fn serve(config: &OsStr) -> Result {
 
 fn print(error: &Error) {
     for (label, text) in error.lines() {
-        eprintln!("{label}{text}");
+        let _ = writeln!(io::stderr(), "{label}{text}");
     }
 }

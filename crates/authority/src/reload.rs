@@ -76,11 +76,10 @@ impl Reloader {
             tracing::info!("SIGHUP received, carrying on: there is nothing new to load");
             return Ok(());
         }
-        // Holders must not be shown the hash of a file whose operators or sockets are not in force.
-        let shown = if waiting.is_empty() {
-            hash
-        } else {
-            self.started.1
+        // What is in force is then a mix of two files, and holders must not take it for either.
+        let shown = match waiting.is_empty() {
+            true => hash,
+            false => base::sha256(&[self.started.1, hash].concat()).0,
         };
         let event = Event::ConfigReloaded {
             config: Hex(hash),

@@ -173,7 +173,7 @@ pub struct Turn<P: Clone + Eq + Hash> {
     began: Option<Instant>,
     /// Whether it waited behind another request of its party.
     is_backlog: bool,
-    _permit: Permit,
+    permit: Permit,
 }
 
 /// A place that counts in [`Fair::active`] until it is dropped.
@@ -237,7 +237,7 @@ impl<P: Clone + Eq + Hash> Place<P> {
             tokio::task::yield_now().await;
         }
         Turn {
-            _permit: permit,
+            permit,
             place,
             began: taken.fair.cores.then(Instant::now),
             is_backlog,
@@ -267,8 +267,8 @@ impl<P: Clone + Eq + Hash> Drop for Turn<P> {
         } = &*self.place.0;
         let now = Instant::now();
         let took = now - began;
-        let cost = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
-        line.cost.store(cost.into(), Ordering::Relaxed);
+        self.permit.cost = u32::try_from(took.as_micros()).unwrap_or(u32::MAX).into();
+        line.cost.store(self.permit.cost, Ordering::Relaxed);
         if self.is_backlog || line.head.try_lock().is_err() {
             return;
         }

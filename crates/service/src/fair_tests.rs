@@ -174,9 +174,36 @@ async fn a_party_with_cheap_turns_gets_more_of_them() {
     drop(turn);
     let mut order = Vec::new();
     for _ in 0..8 {
-        order.push(&waiting.next().await.unwrap().0[..1]);
+        let (party, _turn) = waiting.next().await.unwrap();
+        order.push(&party[..1]);
+        // The next of that party joins the queue during this turn.
+        assert!(waiting.next().now_or_never().is_none());
     }
     assert_eq!(order.concat(), "dcccdccc");
+}
+
+#[tokio::test]
+async fn a_stream_of_newcomers_starves_no_party_that_has_had_a_turn() {
+    let fair = fair(100, 1);
+    let before = fair.enter("before", 1).unwrap();
+    let turn = before.turn().await;
+    let ask = |party| {
+        let place = fair.enter(party, 1).unwrap();
+        async move { (party, place.turn().await) }
+    };
+    let mut waiting = FuturesUnordered::from_iter(["busy", "busy", "a", "b", "c"].map(ask));
+    assert!(waiting.next().now_or_never().is_none());
+    drop(turn);
+    let mut turns_of_busy = 0;
+    for _ in 0..400 {
+        let (party, turn) = waiting.next().await.unwrap();
+        assert!(waiting.next().now_or_never().is_none());
+        // With its last place goes all that is known of a party.
+        drop(turn);
+        turns_of_busy += usize::from(party == "busy");
+        waiting.push(ask(party));
+    }
+    assert!((90..=110).contains(&turns_of_busy), "{turns_of_busy}");
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! The common queue for turns, by start-time fair queueing: the party that has used least goes first.
 //!
-//! Use is measured on a virtual clock, which stands at the start of the latest turn. A party that was idle starts at
-//! the clock, so it cannot save up, and goes before every party that has just had a turn.
+//! Use is measured on a virtual clock. A party that was idle starts at the clock, so it cannot save up, and goes before
+//! every party that has just had a turn. Each turn also advances the clock by an equal share of its cost. Otherwise a
+//! stream of newcomers would stop the clock, and a party that is ahead of it would wait for ever.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +28,8 @@ struct Queue {
 pub(super) struct Permit {
     turns: Arc<Turns>,
     key: (u64, u64),
+    /// The virtual time that the turn has taken.
+    pub(super) cost: u64,
 }
 
 impl Turns {
@@ -43,7 +46,11 @@ impl Turns {
     pub(super) async fn take(self: &Arc<Self>, used: u64) -> (Permit, u64) {
         let (key, granted) = self.join(used);
         let turns = Arc::clone(self);
-        let permit = Permit { turns, key };
+        let permit = Permit {
+            turns,
+            key,
+            cost: 1,
+        };
         if let Some(granted) = granted {
             // Only `Permit::drop` removes the sender, and it grants the turn by dropping it.
             let _ = granted.await;
@@ -77,8 +84,9 @@ impl Drop for Permit {
         if queue.waiting.remove(&self.key).is_some() {
             return;
         }
+        queue.clock += self.cost.div_ceil(queue.waiting.len() as u64 + 1);
         match queue.waiting.pop_first() {
-            Some(((start, _), _grant)) => queue.clock = start,
+            Some(((start, _), _grant)) => queue.clock = start.max(queue.clock),
             None => queue.free += 1,
         }
     }

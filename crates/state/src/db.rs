@@ -14,8 +14,8 @@ use crate::error::StateError;
 
 /// The version of the schema below. Version 4 has the tables of version 3, but a master key may be a part.
 pub(crate) const SCHEMA_VERSION: i64 = 4;
-/// In version 5, a part may have its order. Only [`raise_version_for`] sets it, so that earlier releases open all that
-/// they can read, and call the rest newer and not damaged.
+/// In version 5, a part may have its order. Only [`raise_version_for`] sets it, so that a database without an order
+/// still opens with 0.3.0, which calls one with an order newer and not damaged.
 pub(crate) const NEWEST_VERSION: i64 = 5;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;

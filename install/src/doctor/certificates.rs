@@ -35,6 +35,7 @@ impl Visit<'_> {
             .files
             .iter()
             .for_each(|file| self.readable(role, file));
+        self.secret_file(&listener.files[1], Level::Warn);
         let configured = self.attempt(TOPIC, listener.configured());
         let served = listener.served().and_then(|served| {
             let say = |error| {

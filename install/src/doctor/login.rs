@@ -170,9 +170,15 @@ impl Visit<'_> {
         config
             .files()
             .for_each(|path| self.readable("verifier", path));
+        // A verifier that runs has accepted its files. One that does not may have refused them.
+        let level = if config.operator_socket.exists() {
+            Level::Warn
+        } else {
+            Level::Fail
+        };
         config
-            .shared_secrets()
-            .for_each(|error| self.shared_secret(&error));
+            .secret_files()
+            .for_each(|path| self.secret_file(path, level));
         self.data_directory("verifier", &config.state_dir, 100, 0o077);
         for (kind, command) in [("mail", &config.mail_command), ("sms", &config.sms_command)] {
             if let Some(program) = command

@@ -191,6 +191,10 @@ impl Visit<'_> {
             ]
             .into_iter()
             .flatten();
+            proxy
+                .authority_key
+                .iter()
+                .for_each(|key| self.secret_file(key, Level::Warn));
             for path in link {
                 self.readable("proxy", path);
             }
@@ -317,6 +321,7 @@ impl Visit<'_> {
     }
 
     fn hsm(&mut self, config: &hsm::Config) {
+        self.secret_file(Path::new(&config.pin_file.to_string()), Level::Warn);
         let ask = |client: HsmClient| client.random(16).and_then(|_| client.token_info());
         let token = match HsmClient::connect(&config.socket) {
             Err(HsmError::NotRunning { .. }) => {
@@ -354,6 +359,10 @@ impl Visit<'_> {
 
     fn authority(&mut self, config: &authority::Config) {
         self.link_certificates(authority::certificates(config));
+        config
+            .proxy_tls_key
+            .iter()
+            .for_each(|key| self.secret_file(key, Level::Warn));
         for path in [
             &config.proxy_tls_cert,
             &config.proxy_tls_key,
@@ -370,7 +379,7 @@ impl Visit<'_> {
             Resource::Nofile,
             authority::NEEDED_FILES,
         );
-        self.limit("authority", "LimitMEMLOCK", Resource::Memlock, 64 << 10);
+        self.limit("authority", "LimitMEMLOCK", Resource::Memlock, 4 << 20);
         if let Some(address) = config.monitor_listen {
             self.socket_unit("authority", "monitor_listen", address.get());
         }
@@ -510,7 +519,7 @@ impl Visit<'_> {
         if is_running(&own.with_file_name("dta-authority")) || is_running(&own) {
             return self.ok(
                 "program",
-                "the authority runs the installed program, and needs no restart",
+                "the authority runs the installed program, so no upgrade waits for a restart",
             );
         }
         self.say(
@@ -647,13 +656,17 @@ impl Visit<'_> {
         }
     }
 
-    fn shared_secret(&mut self, error: &base::files::FileError) {
-        self.say(
-            Level::Warn,
-            "permissions",
-            error.to_string(),
-            error.remedy().unwrap_or_default(),
-        );
+    /// Reports a secret file that its group can use. The services refuse a worse mode, which is reported with them.
+    fn secret_file(&mut self, path: &Path, level: Level) {
+        if let Err(error @ base::files::FileError::Shared { .. }) = base::files::check_secret(path)
+        {
+            self.say(
+                level,
+                "permissions",
+                error.to_string(),
+                error.remedy().unwrap_or_default(),
+            );
+        }
     }
 
     /// Checks the unit's resource limit, or this shell's if there is no unit.

@@ -134,6 +134,22 @@ impl Watch {
                     say("log-trouble", what.to_owned());
                 }
             }
+            "config-reloaded" => {
+                let waiting = fields.get("waiting").and_then(|keys| keys.as_array());
+                let keys =
+                    Vec::from_iter(waiting.into_iter().flatten().filter_map(|key| key.as_str()));
+                let rest = match keys.is_empty() {
+                    true => String::new(),
+                    false => format!("; these keys wait for a restart: {}", keys.join(", ")),
+                };
+                say(
+                    "other-program",
+                    format!(
+                        "the configuration was reloaded, SHA-256 {}{rest}",
+                        said("config")
+                    ),
+                );
+            }
             "start-refused" => say("refused-start", said("reason")),
             "unlock-share" if !matches!(said("verdict").as_str(), "accepted" | "duplicate") => {
                 let what = format!(

@@ -126,6 +126,10 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
         vector(shards, "log-unblocked"),
         vector(shards, "shard-opened"),
     );
+    let reloaded = format!(
+        r#"{{"event":"config-reloaded","config":"{}","waiting":[]}}"#,
+        "c0".repeat(32)
+    );
     let refused = r#"{"event":"start-refused","reason":"the state directory is an older copy"}"#;
     let not_unlocked = r#"{"event":"unlock-failed","session":"2f1c","reason":"the HSM is away"}"#;
     let expired = r#"{"event":"session-closed","session":"2f1c","reason":"expired"}"#;
@@ -150,7 +154,11 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
         ),
         (
             "other-program",
-            &[&[&one, STOP, &other_program], &[&one, STOP, &other_config]],
+            &[
+                &[&one, STOP, &other_program],
+                &[&one, STOP, &other_config],
+                &[&one, &reloaded],
+            ],
             &[&[&one, STOP, &one]],
         ),
         ("share-refused", &[&[&damaged]], &[&[&accepted, &duplicate]]),

@@ -142,8 +142,8 @@ impl Check<'_> {
         for other in &self.directories[1..] {
             if !client.adopt_checkpoints(dta, other).map_err(unread)? {
                 let text = format!(
-                    "the checkpoints in {0} are left out, because the new log of {dta} was not accepted there; run \
-                     `dta request accept-log --dta {dta} --seen-dir {0}`",
+                    "the checkpoints in {} are left out, because the new log of {dta} was not accepted there; have its \
+                     own machine run `dta request log` too",
                     other.display()
                 );
                 ceremony::terminal::console::print_complaint("warning: ", &text);

@@ -69,9 +69,7 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     let behind = acme.request(&["log", "--seen-dir", &acme.arg("before")]);
     says(&behind.stderr, "was not accepted there");
     behind.ok();
-    acme.sh("dta request accept-log --dta east --yes --without-reason --seen-dir before")
-        .ok();
-    assert_eq!(acme.sh("dta request log --seen-dir before").stderr, "");
+    acme.fetch().ok();
     assert_eq!(acme.sh("cat seen/old-logs/*/evidence-1/fork").ok(), fork);
 }
 

@@ -125,6 +125,7 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
                 .to_compressed(),
         ),
     );
+    let good = site.read(&format!("{ETC}/portal.toml"));
     site.configure("portal", "lisen = 1");
     site.verifier
         .iter()
@@ -149,6 +150,9 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
     for (file, text) in [("ca.pem", ca), ("tls.pem", chain), ("tls.key", key)] {
         site.write(&format!("{ETC}/{file}"), &text);
     }
+    // A certificate of another CA is loaded only on request.
+    site.write(&format!("{ETC}/portal.toml"), &good);
+    site.portal.as_ref().unwrap().signal(Signal::HUP);
     wait_for("the new certificate", || {
         site.log_in("alice", "pin").code == 0
     });

@@ -84,7 +84,7 @@ fn sighup_takes_a_good_configuration_and_keeps_the_old_one_for_a_bad_one() {
     site.proxy().signal(Signal::HUP);
     logs(&site, "did you mean `idle_seconds`?");
     site.issues();
-    assert_eq!(site.metric("dta_reload_failed{file=\"config\""), [1.0]);
+    assert_eq!(site.metric("dta_reload_failed{file=\"config\""), [0.0, 1.0]);
     for (text, status) in [(good.replace("proxy.sock", "other.sock"), 503), (good, 200)] {
         write_private(&path, &text);
         site.proxy().signal(Signal::HUP);

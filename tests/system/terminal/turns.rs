@@ -13,9 +13,11 @@ use crate::common::customer::Customer;
 use crate::reshare_two_hsms::started_hsm;
 
 /// The commands that take a holder's key for no ceremony of their own.
-const NO_CEREMONIES: [&str; 5] = [
+const NO_CEREMONIES: [&str; 6] = [
     // It runs `dta ceremony run` and `dta unlock`.
     "found",
+    // It runs `dta ceremony restore` and `dta unlock`.
+    "restore",
     // A holder's own files. They sign nothing for anybody else.
     "holder duplicate",
     "holder forget-log",

@@ -44,7 +44,14 @@ async fn the_latest_checkpoint_is_kept_as_it_was_signed_for_its_owner_only() {
     // The same checkpoint again is accepted.
     ask(&client).await.unwrap();
     let files = std::fs::read_dir(path.parent().unwrap()).unwrap();
-    assert_eq!(files.count(), 2, "that of the response key, and no draft");
+    let mut names =
+        Vec::from_iter(files.map(|file| file.unwrap().file_name().display().to_string()));
+    names.retain(|name| !["evidence", "notes"].contains(&name.as_str()));
+    assert_eq!(
+        names.len(),
+        2,
+        "that of the response key, and no draft: {names:?}"
+    );
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ pub(super) const DEEDS: [Deed; 5] = [
 ];
 
 /// Files and directories, relative to the disk. The empty path means state and anchor together.
-pub(super) const PLACES: [&str; 15] = [
+pub(super) const PLACES: [&str; 19] = [
     "",
     "anchor",
     "state",
@@ -43,6 +43,10 @@ pub(super) const PLACES: [&str; 15] = [
     "state/audit/reserve",
     "state/audit/blocked",
     "state/audit/journal.new",
+    "state/audit/checkpoint.new",
+    "state/state.db-shm",
+    "state/state.db.new",
+    "state/state.db.new-journal",
 ];
 const JOURNAL: &str = "state/audit/journal";
 

@@ -299,11 +299,11 @@ pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileEr
     }
 }
 
-/// The check of every secret file: only its owner has access. If that is root, one group may read it too, which is how
+/// The check of a secret file: only its owner has access. If that is root, one group may read it too, which is how
 /// root hands a secret to a service. A file that cannot be found passes, and fails when it is read.
 ///
 /// # Errors
-/// [`FileError::Exposed`], or the milder [`FileError::Shared`]. A caller that once accepted such a file only warns of it.
+/// [`FileError::Exposed`], or the milder [`FileError::Shared`]. A service that once accepted such a file only warns of it.
 pub fn check_secret(path: &Path) -> Result<(), FileError> {
     let Ok(facts) = path.metadata() else {
         return Ok(());

@@ -249,7 +249,7 @@ pub(crate) fn open_masters<E>(
 
 /// The first lines that a backup of this document may have. The last is the one to write.
 ///
-/// A backup has the lowest version that can hold it, so that earlier releases read all that they can. Version 2 allows
+/// A backup has the lowest version that can hold it, so that earlier releases read most backups. Version 2 allows
 /// parts, and version 3 their orders. Release 0.4.0 wrote orders into version 2.
 fn first_lines(document: &[u8]) -> &'static [&'static [u8]] {
     // Rows are JSON inside JSON strings, and no other row has members of these names.

@@ -192,7 +192,16 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
         members::<split::Order>(),
         members::<Document>(),
     ];
-    let known = [""];
+    let known = [
+        "id status policy created",
+        "operations permit_window_days max_batch suites rates ip_ranges require_sealed origins",
+        "keyid customer algorithm public_key roles created not_before not_after revoked_at",
+        "customer version suite commitment proof state created retired_at part order sealed escrow",
+        "from at points",
+        "split transcript created number threshold commitment generation replaces finished_at",
+        "id created expires suite threshold commitment members dealers",
+        "v created tool node chain admin wraps log_key backup_key registry checkpoint",
+    ];
     assert_eq!(
         (
             crate::db::NEWEST_VERSION,

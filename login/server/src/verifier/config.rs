@@ -296,14 +296,13 @@ impl Config {
             )
     }
 
-    /// What is wrong with the modes of its secret files. The client checks the signing keys when it reads them.
-    pub fn shared_secrets(&self) -> impl Iterator<Item = files::FileError> {
+    /// Its secret files, except the signing keys, which the client checks when it reads them.
+    pub fn secret_files(&self) -> impl Iterator<Item = &PathBuf> {
         std::iter::once(&self.server_share)
             .chain(&self.id_token_keys)
             .chain(self.previous.iter().map(|key| &key.server_share))
             .chain(&self.stock_server_share)
             .chain(self.database.iter().flat_map(|it| &it.password_file))
-            .filter_map(|path| files::check_secret(path).err())
     }
 
     /// OpenID Connect itself requires RS256. Another algorithm is required only if an application uses it.

@@ -63,7 +63,8 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
 /// Refuses a secret file that its group can use. A login that an earlier release has set up only gets a warning, because
 /// it used to start.
 pub(super) fn check_secret_files(database: &Database, loaded: &Loaded) -> Result {
-    for error in loaded.config.shared_secrets() {
+    let files = loaded.config.secret_files();
+    for error in files.filter_map(|path| files::check_secret(path).err()) {
         let login = Login::new(database, &loaded.settings, "").map_err(explained)?;
         if login.demands_private_files().map_err(explained)? {
             return Err(error.into());
