@@ -79,7 +79,8 @@ pub(crate) enum AuditCommand {
     Vkey(vkey::VkeyArgs),
     /// Follow a log over the network, check that it only grows, and have witnesses cosign it. Run it from a timer.
     ///
-    /// Example: `dta audit follow --url https://east.example --vkey authority.vkey --dir followed`
+    /// Example: dta audit follow --url https://east.example --vkey authority.vkey --dir followed
+    #[allow(rustdoc::bare_urls)]
     Follow(follow::FollowArgs),
     /// Create a witness key, and cosign checkpoints as a witness.
     #[command(subcommand)]

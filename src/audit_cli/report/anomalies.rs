@@ -26,7 +26,7 @@ pub(super) const RULES: [(&str, &str); 13] = [
     ),
     (
         "other-program",
-        "the program or the configuration changed since the authority's previous start",
+        "the program or the configuration changed since the authority's previous start, or a changed configuration was reloaded",
     ),
     (
         "share-refused",
