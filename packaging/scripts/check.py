@@ -43,7 +43,8 @@ ALWAYS = "docs formats boundaries audit_scope"
 # These are about a D-TA's servers and libraries, or have only helpers. No area below reaches them.
 ELSEWHERE = """bounds bulk cheap_keys clocks documents evil_proxy hsm_faults http2 independent key_orders lane
     limits milagro monitoring negative openapi pages remote_proxy requests rotate rotate_faults sdk sharing state_faults
-    start_reads stays_up tickets two_servers whole_path reshare_room ceremony/admin_room ceremony/lost ceremony/machine"""
+    start_reads stays_up tickets two_servers whole_path reshare_room ceremony/admin_room ceremony/lost
+    ceremony/machine"""
 
 
 @dataclass(frozen=True)
