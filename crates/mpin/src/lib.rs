@@ -50,7 +50,6 @@ mod share;
 mod suite;
 #[cfg(all(feature = "blst", feature = "login"))]
 pub mod two_servers;
-#[cfg(feature = "login")]
 mod unchecked;
 
 pub use commitment::Commitment;
@@ -72,5 +71,4 @@ pub use proof::{
 pub use random::RandomError;
 pub use share::{ClientShare, CombineError, ServerShare, ShareMismatch, TimePermit};
 pub use suite::{Suite, UnknownSuite};
-#[cfg(feature = "login")]
 pub use unchecked::UncheckedPermit;
