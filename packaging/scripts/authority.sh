@@ -21,7 +21,7 @@ tr ' ' '\n' <"$target/release/dta-authority.d" | grep '\.rs$' | xargs awk '
   !/^#/ { for_tests = 0 }
   !in_tests && !/^ *(\/\/|$)/ { lines++ }
   END { print lines, "lines of ours" }'
-echo "$(cargo tree --locked --package authority --edges normal --prefix none | grep -v ' (/' | cut -d' ' -f1,2 | sort -u | wc -l) outside crates"
+echo "$(cargo tree --locked --package authority --edges normal,no-proc-macro --prefix none | grep -v ' (/' | cut -d' ' -f1,2 | sort -u | wc -l) outside crates"
 [ "${1:-}" = same ] || exit 0
 
 for file in login/{core,server,console}/src/lib.rs {.,install,ceremony,hsm,crates/proxy}/src/lib.rs; do echo 'pub const CHANGED: u8 = 1;' >>"$file"; done

@@ -12,6 +12,8 @@
 //!
 //! It holds no audit log, and uses the HSM only to wrap and open `k_hsm`.
 #![forbid(unsafe_code)]
+// Some helpers serve only a restore.
+#![cfg_attr(not(feature = "restore"), allow(dead_code))]
 
 mod admin;
 mod anchor;
@@ -35,6 +37,7 @@ mod names;
 mod origin;
 mod pending;
 mod policy;
+#[cfg(feature = "restore")]
 mod recover;
 mod registry;
 mod revocation;
@@ -66,6 +69,7 @@ pub use names::{
 pub use origin::{GenerationCheck, Logged, Roots, SessionId};
 pub use pending::PendingObject;
 pub use policy::{IpRange, Operation, PermitWindow, Policy, PolicyError, Rate, WebOrigin};
+#[cfg(feature = "restore")]
 pub use recover::{OpenedBackup, Recovery};
 pub use registry::Registry;
 pub use revocation::{PointMark, Revocation, RevocationChange, RevocationStep, Revocations};

@@ -15,6 +15,7 @@ mod document;
 mod error;
 mod key;
 mod make;
+#[cfg(feature = "restore")]
 mod restore;
 
 use mpin::MasterSecret;
@@ -25,6 +26,7 @@ use self::document::{Document, Trailer};
 pub use self::error::{BackupError, MakeBackupError};
 pub use self::key::BackupKey;
 pub use self::make::BackupFacts;
+#[cfg(feature = "restore")]
 pub use self::restore::RestoreError;
 use crate::customer::MasterKey;
 use crate::khsm::Wrap;
