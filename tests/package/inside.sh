@@ -65,6 +65,7 @@ install -dm700 -o nobody /etc/dta/nobody/seen
 systemctl start dta-log@nobody.service
 ls /etc/dta/nobody/seen/*.statement >/dev/null
 echo "FLAGS=--url $(sed -n 's/^url = "\(.*\)"/\1/p' customer.toml) --ca-file /etc/dta/east/ca.pem" >/etc/dta/east/follow.env
+install -m644 ceremony/authority.vkey /etc/dta/east
 systemctl start dta-follow@east.service
 dta audit verify --log /var/lib/dta/east/audit --vkey /etc/dta/east/authority.vkey --seen /var/lib/dta-follow/east
 ok "a customer's timer checks the log, and an outsider's follows it"

@@ -11,7 +11,8 @@ share() { on east "dta request server-share >share; [ -e first ] || cp share fir
 
 on east 'dpkg --install old.deb; cp /usr/bin/dta old-dta; [ ! -e /usr/bin/dta-authority ]' >"$work/old.log" 2>&1
 found "$(sed -n 's/^east# dta found east *//p' "$source/docs/tutorial.md" | head -n 1)"
-on east 'dta request new-key --out acme.key; dta customer add acme --key acme.pub --key-file acme.key >customer.toml' >"$work/customer.log" 2>&1
+on east 'dta request new-key --out acme.key; dta customer add acme --key acme.pub --key-file acme.key >customer.toml
+  sed -i "/^url = /a ca_file = \"/etc/dta/east/ca.pem\"" customer.toml' >"$work/customer.log" 2>&1
 share
 ok "a D-TA of 0.4.0 issues"
 

@@ -103,8 +103,7 @@ impl Life {
     fn work(&mut self) {
         self.wake_until("the D-TAs", |status| {
             let dtas = status["dtas"].as_object();
-            status["health"]["reason"].is_null()
-                && dtas.is_some_and(|all| all.values().all(Value::is_null))
+            status["reason"].is_null() && dtas.is_some_and(|all| all.values().all(Value::is_null))
         });
         self.users += 1;
         let name = format!("user{}", self.users);
@@ -229,6 +228,8 @@ impl Life {
             .ok();
         // The shop goes on with both of its keys.
         self.shop.sh("sed s/all.key/next.key/ customer.toml >next.toml; dta request log --config next.toml --declare; dta request server-share --config next.toml").ok();
+        // A killed verifier would keep the old key in force until the others miss it.
+        self.site.verifier.take().unwrap().terminate();
         self.site.start_verifier();
     }
 
