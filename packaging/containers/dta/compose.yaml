@@ -36,8 +36,6 @@ services:
     <<: *server
     user: dta-authority
     entrypoint: [/usr/bin/dta-authority]
-    # Enough to lock 250,000 master secrets.
-    ulimits: { memlock: 8388608 }
     command: [--config, "/etc/dta/${DTA_NAME:-east}/authority.toml"]
     depends_on: [hsm]
     network_mode: none
