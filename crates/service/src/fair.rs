@@ -20,6 +20,9 @@ use thiserror::Error;
 use crate::lull::Lull;
 use crate::turns::{Permit, Turns};
 
+/// A party with more places than this has a backlog.
+const FEW: u32 = 4;
+
 thread_local! {
     /// Whether this worker has run out of tasks since its last turn.
     static HAS_RESTED: Cell<bool> = const { Cell::new(false) };
@@ -171,7 +174,7 @@ pub struct Turn<P: Clone + Eq + Hash> {
     place: Active<P>,
     /// When a core's turn began. Such a turn ends before the next `await`.
     began: Option<Instant>,
-    /// Whether it waited behind another request of its party.
+    /// Whether its party had a backlog when it arrived.
     is_backlog: bool,
     permit: Permit,
 }
@@ -218,10 +221,12 @@ impl<P: Clone + Eq + Hash> Place<P> {
     /// Waits for this party's turn. A cancelled wait leaves nothing in the queues.
     pub async fn turn(&self) -> Turn<P> {
         let taken = &self.0;
-        let (mut head, is_backlog) = match taken.line.head.try_lock() {
+        let (mut head, has_waited) = match taken.line.head.try_lock() {
             Ok(head) => (head, false),
             Err(_) => (taken.line.head.lock().await, true),
         };
+        // Most of a flood waits elsewhere, such as for the disk, so its own queue is often empty.
+        let is_backlog = taken.fair.cores && (has_waited || self.held_by_its_party() > FEW);
         if is_backlog && let Some(end) = taken.pause() {
             tokio::time::sleep_until(end.into()).await;
         }

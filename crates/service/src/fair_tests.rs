@@ -230,6 +230,10 @@ async fn only_a_party_without_a_backlog_causes_a_pause() {
     drop(turn);
     assert!(fair.book().lull.is_none());
     drop(waiting);
+    let elsewhere = fair.enter("one", FEW).unwrap();
+    drop(place.turn().await);
+    assert!(fair.book().lull.is_none());
+    drop(elsewhere);
     drop(place.turn().await);
     assert!(fair.book().lull.is_some());
 }

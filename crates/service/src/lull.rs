@@ -6,10 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-/// The core time that is left free, as a multiple of the turn's own time.
-const FACTOR: u32 = 8;
+/// The core time that is left free, as a multiple of the turn's own time. A turn is a small part of its request.
+const FACTOR: u32 = 48;
 /// The longest pause. A request is answered within this time.
-const LONGEST: Duration = Duration::from_millis(4);
+const LONGEST: Duration = Duration::from_millis(6);
 /// A pause is followed by 1/`GAP` of its length without one, so no mix of requests can stop a busy party.
 const GAP: u32 = 4;
 
@@ -65,14 +65,14 @@ mod tests {
     #[test]
     fn a_busy_party_pauses_in_proportion_to_what_others_use() {
         assert_eq!(left(100, 500_000, 1, "stranger"), 99);
-        assert_eq!(left(1_500, 100_000, 1, "customer"), 96);
-        assert_eq!(left(1_500, 10_000, 2, "customer"), 60);
-        assert_eq!(left(1_500, 10_000, 12, "customer"), 90);
+        assert_eq!(left(250, 100_000, 1, "customer"), 94);
+        assert_eq!(left(250, 10_000, 2, "customer"), 40);
+        assert_eq!(left(250, 10_000, 12, "customer"), 90);
     }
 
     #[test]
     fn a_busy_party_keeps_a_fifth_of_the_time_and_never_pauses_for_itself() {
-        assert_eq!(left(1_500, 10, 1, "many others"), 20);
+        assert_eq!(left(100, 10, 1, "many others"), 19);
         assert_eq!(left(1_500, 10, 1, "busy"), 100);
     }
 }

@@ -89,12 +89,9 @@ impl Life {
         wait_for(what, || {
             self.site.verifier.as_ref().unwrap().signal(Signal::HUP);
             std::thread::sleep(std::time::Duration::from_millis(200));
-            status = self
-                .site
-                .run("user status --json")
-                .stdout
-                .parse()
-                .unwrap_or_default();
+            let said = self.site.run("user status --json").stdout;
+            status = said.parse().unwrap_or_default();
+            println!("waiting for {what}: {} {}", status["reason"], status["dtas"]);
             is_so(&status)
         });
         status
@@ -140,6 +137,10 @@ impl Life {
         self.site.enrolled("far");
         two.run(&self.site, "user revoke far --all").ok();
         assert_eq!(Visitor::at(&self.site, two.port).get("/health").status, 200);
+        drop(two);
+        // For three minutes after its last report, a verifier that is gone holds a new signing key back.
+        let later = "UPDATE verifier SET seen_at = seen_at - 600";
+        self.site.cluster().sql("login", later);
     }
 
     fn redeem_a_ticket(&mut self) {
@@ -228,8 +229,6 @@ impl Life {
             .ok();
         // The shop goes on with both of its keys.
         self.shop.sh("sed s/all.key/next.key/ customer.toml >next.toml; dta request log --config next.toml --declare; dta request server-share --config next.toml").ok();
-        // A killed verifier would keep the old key in force until the others miss it.
-        self.site.verifier.take().unwrap().terminate();
         self.site.start_verifier();
     }
 
