@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod audit_cli;
+mod csv;
 mod customer_keys;
 mod demo;
 pub mod device;

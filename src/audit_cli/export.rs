@@ -12,7 +12,8 @@ use serde_json::{Map, Value, json};
 use super::filter::FilterArgs;
 use super::out::{as_text, print_json, say};
 use super::reading::{Bar, Read, next, refusal_with, signed_entries};
-use super::{csv, input, words};
+use super::{input, words};
+use crate::csv;
 
 /// Arguments of `dta audit export`.
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,6 @@
 //! `export-key` and `vkey` ask the authority for a key, and `follow` calls its proxy.
 
 mod archive;
-mod csv;
 mod export;
 mod export_key;
 mod filter;

@@ -7,7 +7,7 @@ use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
-use login::settings::{App, ClaimRule};
+use login::settings::{App, ClaimRule, ScopeRule};
 use login_server::verifier::standing::behind;
 use serde_json::json;
 
@@ -127,13 +127,31 @@ struct Terms {
     /// The application is an API, and others ask for its tokens by this URI.
     #[arg(long, value_name = "URI")]
     resource: Option<String>,
+    /// A scope of this API, such as orders:read; repeat for several. It needs --resource.
+    #[arg(long = "api-scope", value_name = "SCOPE")]
+    api_scopes: Option<Vec<String>>,
     /// Let it ask at /introspect about the access tokens that are meant for it.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     introspect: Option<bool>,
     /// Let it get access tokens for the API with this resource; repeat for several.
     #[arg(long, value_name = "URI")]
     may_call: Option<Vec<String>>,
-    /// Let it get those tokens in its own name, without a person. It needs --may-call.
+    /// Treat its requests that name no resource as if they named this one of --may-call.
+    #[arg(long, value_name = "URI")]
+    default_resource: Option<String>,
+    /// Let it have SCOPE at the API with the resource URI; repeat for several.
+    #[arg(long, num_args = 2, value_names = ["URI", "SCOPE"])]
+    allow_scope: Vec<String>,
+    /// Like --allow-scope, but only for members of GROUP. Either flag replaces the earlier rules of both.
+    #[arg(long, num_args = 3, value_names = ["URI", "SCOPE", "GROUP"])]
+    allow_group_scope: Vec<String>,
+    /// Remove the scopes that --allow-scope and --allow-group-scope have given it before.
+    #[arg(long)]
+    no_allowed_scopes: bool,
+    /// The service is in this group, for the claims and the scopes of its APIs; repeat for several.
+    #[arg(long = "service-group", value_name = "GROUP")]
+    service_groups: Option<Vec<String>>,
+    /// Let it get tokens for APIs in its own name, without a person. It needs --may-call.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     client_credentials: Option<bool>,
     /// Give it refresh tokens, so that people stay signed in.
@@ -180,6 +198,18 @@ impl Terms {
             None if self.no_claims => Vec::new(),
             None => old,
         };
+        let given = self
+            .allow_scope
+            .chunks(2)
+            .chain(self.allow_group_scope.chunks(3));
+        let mut allowed_scopes = Vec::from_iter(given.map(|words| ScopeRule {
+            resource: words[0].clone(),
+            scope: words[1].clone(),
+            group: words.get(2).cloned(),
+        }));
+        if allowed_scopes.is_empty() && !self.no_allowed_scopes {
+            allowed_scopes = old.allowed_scopes;
+        }
         App {
             redirect: list(self.redirect).unwrap_or(old.redirect),
             logout_redirect: list(self.logout_redirect).unwrap_or(old.logout_redirect),
@@ -197,6 +227,10 @@ impl Terms {
             resource: text(self.resource, old.resource),
             introspect: self.introspect.unwrap_or(old.introspect),
             may_call: list(self.may_call).unwrap_or(old.may_call),
+            api_scopes: list(self.api_scopes).unwrap_or(old.api_scopes),
+            default_resource: text(self.default_resource, old.default_resource),
+            allowed_scopes,
+            service_groups: list(self.service_groups).unwrap_or(old.service_groups),
             client_credentials: self.client_credentials.unwrap_or(old.client_credentials),
             refresh_tokens: self.refresh_tokens.unwrap_or(old.refresh_tokens),
             algorithm: self.es256.map_or(old.algorithm, algorithm),
@@ -322,6 +356,10 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
         ("may_sign", app.may_sign),
         ("introspect", app.introspect),
         ("client_credentials", app.client_credentials),
+        ("api_scopes", !app.api_scopes.is_empty()),
+        ("default_resource", app.default_resource.is_some()),
+        ("allowed_scopes", !app.allowed_scopes.is_empty()),
+        ("service_groups", !app.service_groups.is_empty()),
         ("visible_groups", app.visible_groups.is_some()),
         ("claims", !app.claims.is_empty()),
         ("list_claims", !app.list_claims.is_empty()),

@@ -65,13 +65,13 @@ pub(super) fn change(
     let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
     let path = named.canonicalize().map_err(cannot)?;
     let turn = take_turn_to_reload(common)?;
-    let mut config = common.config()?;
+    let (mut config, doubts) = (common.config()?, common.doubts_about_settings());
     // What somebody has changed in the file by hand comes first. If that has a mistake, this change may be its mend.
     let reload = |config: &Config| ask::<()>(config, &Order::Reload);
     let is_reload_owed = is_running(&config) && reload(&config).is_err();
     let (way, site) = reach(common, &config)?;
     let old = site.apps.iter().find(|app| app.id == id).cloned();
-    let (new, old_groups) = (decide(old.clone())?, old.clone().unwrap_or_default().groups);
+    let new = decide(old.clone())?;
     App::check_all(new.as_slice()).map_err(refused)?;
     let clash = |apps: &Vec<App>| new.as_ref()?.clash_with(apps);
     if let Some(clash) = [&site.apps, &config.app].into_iter().find_map(clash) {
@@ -136,9 +136,8 @@ pub(super) fn change(
         let turn = outcome.and_then(|()| take_turn_to_reload(common));
         outcome = turn.and_then(|_turn| reload(&config));
     }
-    if let Some(new) = new.as_ref().filter(|new| new.groups != old_groups) {
-        common.doubts(&new.groups).warn();
-    }
+    // The change may concern other applications too, such as the callers of an API that is gone.
+    common.doubts_about_settings().since(&doubts).warn();
     if (config.help_desk.iter()).any(|desk| desk.settings().application == id) && !is_new {
         common.check_administrators();
     }

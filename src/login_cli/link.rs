@@ -26,6 +26,12 @@ pub(crate) struct Common {
 pub(super) struct Doubts(Vec<String>);
 
 impl Doubts {
+    /// Those that `earlier` lacks.
+    pub(super) fn since(mut self, earlier: &Self) -> Self {
+        self.0.retain(|doubt| !earlier.0.contains(doubt));
+        self
+    }
+
     pub(super) fn warn(self) {
         self.0
             .iter()
@@ -62,6 +68,11 @@ impl Common {
             [] => Doubts(Vec::new()),
             _ => self.doubts_by(&Order::Doubts(groups.to_vec())),
         }
+    }
+
+    /// About the groups, resources and scopes that the settings name, and that do not exist.
+    pub(super) fn doubts_about_settings(&self) -> Doubts {
+        self.doubts_by(&Order::CheckSettings)
     }
 
     /// After a change that may have shut out the last one. An operator may have to, so it is not refused.

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use base::error::failed;
-use login::api::DeviceView;
+use login::api::{DeviceView, SessionView};
 use login::dta_logs::Findings;
 use login::imports::shared_address;
 use login::mail::moment;
@@ -126,6 +126,23 @@ pub(super) fn owner(
     }
 }
 
+pub(super) fn sessions(sessions: &[SessionView]) {
+    for one in sessions {
+        println!(
+            "{}  {:<11}  {:<20}  last used {}, PIN at {} on {}",
+            one.id,
+            one.kind,
+            one.application.as_deref().unwrap_or("-"),
+            moment(one.last_used),
+            moment(one.began),
+            one.device
+        );
+    }
+    if sessions.is_empty() {
+        eprintln!("this user is signed in nowhere");
+    }
+}
+
 pub(super) fn removed(Owner { user, .. }: &Owner) {
     println!("removed {}, whose sub was {}", user.name, user.id);
 }
@@ -221,7 +238,7 @@ pub(super) fn import(
         println!("name,email,invitation");
     }
     for row in &by_hand {
-        println!("{}", row.map(cell).join(","));
+        println!("{}", row.map(crate::csv::quoted).join(","));
     }
     for line in &changes.details {
         eprintln!("{line}");
@@ -451,14 +468,4 @@ fn line(device: &DeviceView) -> String {
 
 fn short(identity: impl ToString) -> String {
     identity.to_string().chars().take(12).collect()
-}
-
-/// Escapes text so that a spreadsheet does not treat it as a formula.
-fn cell(text: &str) -> String {
-    let guard = if text.starts_with(['=', '+', '-', '@']) {
-        "'"
-    } else {
-        ""
-    };
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
 }

@@ -13,7 +13,7 @@ use login::settings::Origin;
 use login::users::Person;
 use login::{HOUR, Seconds, Trust, roster};
 use login_server::portal::files::{FILES, POLICY, epoch_of, page};
-use login_server::verifier::operator::{Delivery, Order, Outcome, Owner};
+use login_server::verifier::operator::{Delivery, Order, Outcome, Owner, UNKNOWN_ORDER};
 use login_server::verifier::{Loaded, back_up, database};
 use serde_json::json;
 use time::OffsetDateTime;
@@ -71,6 +71,20 @@ enum Command {
     Show {
         /// The user's name.
         name: String,
+    },
+    /// List where a user is signed in: browsers, applications and terminals.
+    #[command(after_help = "Example: dta user sessions alice")]
+    Sessions {
+        /// The user's name.
+        name: String,
+    },
+    /// End one of a user's sessions, and list those that remain.
+    #[command(after_help = "Example: dta user sign-out alice 5be1c07a94d2")]
+    SignOut {
+        /// The user's name.
+        name: String,
+        /// The session's id, as shown by `dta user sessions`.
+        session: String,
     },
     /// Change a user's mail address, groups, language or real name. An empty value clears the field.
     ///
@@ -361,6 +375,10 @@ fn carry_out(common: &Common, command: Command) -> Result {
             .order(&Order::List, |all: &Vec<_>| report::list(all))
             .map(drop),
         Command::Show { name } => about_one(Order::Show(name)),
+        Command::Sessions { name } => sessions(common, &Order::Show(name)),
+        Command::SignOut { name, session } => {
+            sessions(common, &Order::EndSession { name, id: session })
+        }
         Command::Set {
             person,
             add_group,
@@ -392,9 +410,14 @@ fn carry_out(common: &Common, command: Command) -> Result {
             })
             .map(drop),
         Command::Events { name, last } => common
-            .order(&Order::Events { name, most: last }, |all: &Vec<_>| {
-                report::events(all)
-            })
+            .order(
+                &Order::Events {
+                    name,
+                    most: last,
+                    filter: None,
+                },
+                |all: &Vec<_>| report::events(all),
+            )
             .map(drop),
         Command::Status => report::verdict(&common.order(&Order::Status, report::status)?),
         Command::Backup { out } => {
@@ -426,6 +449,12 @@ fn carry_out(common: &Common, command: Command) -> Result {
             check_page(common, &url, Agent::new(ca_file.as_deref())?)
         }
     }
+}
+
+fn sessions(common: &Common, order: &Order) -> Result {
+    let owner: Owner = ask(&common.config()?, order)?;
+    let sessions = owner.sessions.ok_or_else(|| failed(UNKNOWN_ORDER))?;
+    common.print(&sessions, |all| report::sessions(all))
 }
 
 fn set(

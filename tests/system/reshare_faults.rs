@@ -283,8 +283,18 @@ impl Dice {
     pub(crate) fn new() -> Self {
         let seed = std::env::var("DTA_TEST_SEED").ok();
         // The gate throws the same numbers every time. The long run looks for new ones.
-        let fresh = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos() as u64 | 1;
-        let usual = if long() { fresh() } else { 0x9e37_79b9_7f4a_7c15 };
+        let fresh = || {
+            SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap()
+                .as_nanos() as u64
+                | 1
+        };
+        let usual = if long() {
+            fresh()
+        } else {
+            0x9e37_79b9_7f4a_7c15
+        };
         let seed = seed.and_then(|seed| seed.parse().ok()).unwrap_or(usual);
         println!("DTA_TEST_SEED={seed}");
         Self(seed)

@@ -33,7 +33,7 @@ const SESSION: &str = "session";
 /// Where an administrator sets out to type the PIN for an order. They come back to its review.
 const CONFIRM: &str = "/confirm";
 /// As an order, such a form still fits into what the verifier reads.
-const LONGEST_FORM: usize = 60 << 10;
+const LONGEST_FORM: usize = 1 << 20;
 const FORM_WITHIN: Duration = Duration::from_secs(15);
 const ALWAYS: [(&str, &str); 4] = [
     (
@@ -169,6 +169,7 @@ impl Console {
             verifier: &self.verifier,
             access_token: &session.entered.access_token,
             desk: &member.desk,
+            admin_group: member.admin_group.as_deref(),
             frame: Frame {
                 name: &member.name,
                 administers: member.administers,

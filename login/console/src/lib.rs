@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod entry;
+mod events;
 mod orders;
 mod pages;
 pub mod party;

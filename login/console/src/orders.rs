@@ -65,6 +65,7 @@ impl Asked {
             "/disable" => change(Change::Disable),
             "/enable" => change(Change::Enable),
             "/address" => change(Change::ConfirmAddress(field("email"))),
+            "/end-session" => change(Change::EndSession(field("session"))),
             "/revoke" => change(Change::Revoke {
                 device: form.get("device")?.to_owned(),
                 lost: is_ticked("lost"),

@@ -2,12 +2,13 @@
 //! sends back exactly what it was filled with. Text that no rule has checked is shown without its invisible characters.
 
 pub(crate) mod administration;
-mod powers;
+pub(crate) mod app_form;
+pub(crate) mod powers;
 pub(crate) mod review;
 
 use std::collections::BTreeMap;
 
-use login::api::DeviceView;
+use login::api::{DeviceView, SessionKind, SessionView};
 use login::applications::Form;
 use login::help_desk::Newcomer;
 use login::ids::UserId;
@@ -26,6 +27,8 @@ use qrcode::QrCode;
 use qrcode::render::svg;
 use service::http::{Reply, reply};
 
+/// For one field. A browser becomes slow with more.
+pub(crate) const MOST_SUGGESTED: usize = 500;
 const NO_EVENTS: &str = "Nothing has happened yet.";
 
 /// What every page of a session has.
@@ -141,6 +144,7 @@ impl Frame<'_> {
             (chart(days))
             h2 { "Latest events" }
             (self.event_table(events, NO_EVENTS))
+            p { a href="/events" { "All events" } }
         };
         self.page(200, "Overview", content)
     }
@@ -171,8 +175,14 @@ impl Frame<'_> {
         self.page(200, "Users", content)
     }
 
-    /// `shield` is the group that puts the user out of the help desk's reach.
-    pub(crate) fn user(&self, owner: &Owner, events: &[Event], shield: Option<&String>) -> Reply {
+    /// `shield` is the group that puts the user out of the help desk's reach. `groups` are those to suggest.
+    pub(crate) fn user(
+        &self,
+        owner: &Owner,
+        events: &[Event],
+        shield: Option<&String>,
+        groups: &[String],
+    ) -> Reply {
         let Owner {
             user,
             devices,
@@ -236,13 +246,76 @@ impl Frame<'_> {
                     (self.actions_on(owner))
                 }
             }
-            @if self.administers { (self.administration_of(user)) }
+            @if self.administers { (self.administration_of(user, groups)) }
             h2 { "Devices" }
             (devices)
+            @if let Some(sessions) = &owner.sessions {
+                h2 { "Sessions" }
+                (self.sessions(user, sessions, shield.is_none()))
+            }
             h2 { "Events" }
             (self.event_table(events, NO_EVENTS))
+            p { a href={ "/events?name=" (in_query(&user.name)) } { "All events of this user" } }
         };
         self.page(200, &user.name, content)
+    }
+
+    fn sessions(&self, user: &User, sessions: &[SessionView], may_end: bool) -> Markup {
+        let row = |session: &SessionView| {
+            let app = session.name.as_ref().or(session.application.as_ref());
+            let app = app.map_or("", String::as_str);
+            let place = match session.kind {
+                SessionKind::Browser => "The login, in a browser".to_owned(),
+                SessionKind::Application => app.to_owned(),
+                SessionKind::Screen => format!("{app}, on another screen"),
+                SessionKind::Terminal => format!("{app}, in a terminal"),
+            };
+            let end = html! { (naming(user)) (hidden("session", &session.id)) button aria-label={ "End: " (place) } { "End" } };
+            vec![
+                html! { (place) },
+                html! { (moment(session.began)) " on " (session.device) },
+                html! { (moment(session.last_used)) },
+                html! { @if may_end { (self.form("/end-session", end)) } },
+            ]
+        };
+        let titles = ["Signed in to", "PIN typed", "Last used", "Action"];
+        table(
+            "Sessions",
+            &titles,
+            sessions.iter().map(row),
+            "This user is signed in nowhere.",
+        )
+    }
+
+    /// `older` is the address of the next page, and `names` are users to suggest.
+    pub(crate) fn events(
+        &self,
+        query: &Form,
+        events: &[Event],
+        older: Option<String>,
+        names: &[String],
+    ) -> Reply {
+        let typed = |name| query.get(name).unwrap_or_default();
+        let content = html! {
+            form role="search" action="/events" {
+                label { "User name" input name="name" value=(typed("name")) list="name" autocomplete="off"; }
+                label { "Client id" input name="app" value=(typed("app")) list="app" autocomplete="off"; }
+                label {
+                    "Kind"
+                    select name="what" {
+                        option value="" { "all" }
+                        @for kind in Event::KINDS { option selected[*kind == typed("what")] { (kind) } }
+                    }
+                }
+                label { "Up to this day (UTC)" input type="date" name="day" value=(typed("day")); }
+                button.main { "Filter" }
+                (suggestions("name", names))
+                (suggestions("app", self.apps.keys()))
+            }
+            (self.event_table(events, "No event fits this filter."))
+            @if let Some(older) = older { p { a href=(older) { "Older events" } } }
+        };
+        self.page(200, "Events", content)
     }
 
     fn actions_on(&self, owner: &Owner) -> Markup {
@@ -356,6 +429,7 @@ impl Frame<'_> {
                 a href="/" { "Overview" }
                 a href="/users" { "Users" }
                 a href="/add" { "Add a user" }
+                a href="/events" { "Events" }
                 @if self.administers {
                     a href="/groups" { "Groups" }
                     a href="/apps" { "Applications" }
@@ -462,7 +536,7 @@ fn chart(days: &[Tally]) -> Markup {
     }
 }
 
-/// On a narrow screen the table scrolls, also by keyboard.
+/// On a narrow screen each row becomes a block, in which `data-title` names the cells.
 fn table(
     name: &str,
     titles: &[&str],
@@ -474,10 +548,10 @@ fn table(
         @if rows.is_empty() {
             p { (if_empty) }
         } @else {
-            section.table tabindex="0" aria-label=(name) {
+            section.table aria-label=(name) {
                 table {
                     thead { tr { @for title in titles { th scope="col" { (title) } } } }
-                    @for cells in rows { tr { @for cell in cells { td { (cell) } } } }
+                    @for cells in rows { tr { @for (cell, title) in cells.iter().zip(titles) { td data-title=(title) { (cell) } } } }
                 }
             }
         }
@@ -534,6 +608,15 @@ enum Need {
 
 fn input(name: &str, label: &str, value: &str, need: Need) -> Markup {
     html! { label { (label) input name=(name) value=(value) autocomplete="off" required[need == Need::Required]; } }
+}
+
+/// An empty field that is required, and for which the browser suggests these values.
+fn suggesting(name: &str, label: &str, values: &[String]) -> Markup {
+    html! { label { (label) input name=(name) list=(name) autocomplete="off" required; } (suggestions(name, values)) }
+}
+
+fn suggestions<'v>(id: &str, values: impl IntoIterator<Item = &'v String>) -> Markup {
+    html! { datalist id=(id) { @for value in values.into_iter().take(MOST_SUGGESTED) { option value=(value) {} } } }
 }
 
 fn tick(name: &str, label: &str, is_set: bool) -> Markup {

@@ -4,15 +4,16 @@ mod administration;
 
 use base::Exit;
 use base::error::refused;
-use login::Secret;
 use login::applications::Form;
 use login::help_desk::Change;
 use login::settings::HelpDesk;
+use login::{Event, Secret};
 use login_server::verifier::help_desk::Order;
 use login_server::verifier::operator::Owner;
 use serde::de::DeserializeOwned;
 use service::http::{Reply, see_other};
 
+use crate::events::{self, EVENTS_AT_ONCE};
 use crate::orders::Asked;
 use crate::pages::{self, Frame};
 use crate::verifier::{Declined, Verifier};
@@ -29,6 +30,7 @@ pub(crate) struct Visit<'a> {
     pub(crate) access_token: &'a Secret,
     /// Only to leave out the buttons that the verifier would refuse.
     pub(crate) desk: &'a HelpDesk,
+    pub(crate) admin_group: Option<&'a str>,
     pub(crate) frame: Frame<'a>,
 }
 
@@ -49,6 +51,7 @@ impl Visit<'_> {
                     let latest = Order::Events {
                         name: None,
                         most: 15,
+                        filter: None,
                     };
                     let (days, events): (Vec<_>, Vec<_>) = (
                         self.order(Order::Days(DAYS)).await?,
@@ -70,11 +73,22 @@ impl Visit<'_> {
                         .order(Order::Events {
                             name: Some(owner.user.name.clone()),
                             most: 50,
+                            filter: None,
                         })
                         .await?;
                     let shield = self.desk.shield_of(&owner.user);
-                    frame.user(&owner, &events, shield.filter(|_| !frame.administers))
+                    let groups = match frame.administers {
+                        true => self.group_names().await,
+                        false => Vec::new(),
+                    };
+                    frame.user(
+                        &owner,
+                        &events,
+                        shield.filter(|_| !frame.administers),
+                        &groups,
+                    )
                 }
+                "/events" => self.events(query).await?,
                 "/revoke" => {
                     let owner = self.owner(field("name")).await?;
                     let device = owner
@@ -93,6 +107,32 @@ impl Visit<'_> {
             })
         };
         self.explained(page.await)
+    }
+
+    async fn events(&self, query: &Form) -> Page {
+        let no_date = || Declined::Other(refused("the day must be a date such as 2030-01-31"));
+        let filter = events::filter_of(query).ok_or_else(no_date)?;
+        let order = Order::Events {
+            name: query.get("name").map(|name| name.trim().to_owned()),
+            most: EVENTS_AT_ONCE as u32 + 1,
+            filter: Some(filter.clone()),
+        };
+        let found: Vec<Event> = self.order(order).await?;
+        let (more, shown) = found.split_at(found.len().saturating_sub(EVENTS_AT_ONCE));
+        let older = events::older_than(shown, query, &filter).filter(|_| !more.is_empty());
+        Ok(self
+            .frame
+            .events(query, shown, older, &self.user_names().await))
+    }
+
+    /// For a field's suggestions, without which a page is still of use.
+    async fn user_names(&self) -> Vec<String> {
+        let (text, most) = (String::new(), pages::MOST_SUGGESTED as u32);
+        let found: Vec<Owner> = self
+            .order(Order::Search { text, most })
+            .await
+            .unwrap_or_default();
+        found.into_iter().map(|owner| owner.user.name).collect()
     }
 
     /// Says what `asked` would do, and offers a button that carries it out. `ticket` ties that button to this order.

@@ -74,6 +74,34 @@ pub struct DeviceView {
     pub old_key: bool,
 }
 
+/// One place where a user is signed in, as that user, the console and the operator see it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SessionView {
+    /// It names the session, and opens nothing.
+    pub id: String,
+    pub kind: SessionKind,
+    /// The client id. A browser's session at the login itself has none.
+    pub application: Option<String>,
+    /// What people know the application by, if not by its id.
+    pub name: Option<String>,
+    /// The label of the device on which the PIN was typed.
+    pub device: String,
+    pub began: Seconds,
+    /// When it last got a code or a token.
+    pub last_used: Seconds,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum SessionKind {
+    Browser,
+    Application,
+    /// Another screen, which a phone has signed in.
+    Screen,
+    Terminal,
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Code {
@@ -284,6 +312,9 @@ pub struct Terminal {
 pub struct Api {
     pub name: String,
     pub resource: String,
+    /// The API's scopes that the terminal gets, as far as the person's groups allow them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scopes: Vec<String>,
 }
 
 #[derive(Serialize)]

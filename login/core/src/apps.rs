@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use subtle::ConstantTimeEq;
 use url::{Host, Url};
 
-use crate::access::{ACR, OFFLINE};
+use crate::access::{ACR, SERVICE};
 use crate::claims::ClaimRule;
 use crate::id_tokens::Algorithm;
 use crate::names::is_name;
 use crate::records::{Grant, User};
-use crate::settings::{SCOPES, is_safe};
+use crate::settings::{SCOPES, ScopeRule, is_safe};
 
 /// A browser handles these itself, so no application on the device can own them.
 const BROWSERS_SCHEMES: [&str; 13] = [
@@ -59,12 +59,20 @@ pub struct App {
     #[serde(default)]
     pub list_claims: Vec<ClaimRule>,
     pub resource: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub api_scopes: Vec<String>,
     #[serde(default)]
     pub introspect: bool,
     #[serde(default)]
     pub may_call: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_resource: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowed_scopes: Vec<ScopeRule>,
     #[serde(default)]
     pub client_credentials: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub service_groups: Vec<String>,
     #[serde(default)]
     pub algorithm: Algorithm,
     #[serde(default)]
@@ -113,12 +121,19 @@ impl App {
         if self.client_credentials && self.may_call.is_empty() {
             return Some("`client_credentials` needs `may_call`, to name its APIs".to_owned());
         }
+        let is_foreign = |resource: &&String| !self.may_call.contains(resource);
+        if let Some(resource) = self.default_resource.iter().find(is_foreign) {
+            return Some(format!(
+                "its `default_resource` {resource:?} must be in `may_call` too"
+            ));
+        }
         // RFC 8707, section 2. Such a URI has a colon, so it is no application's id, and no ID token's audience.
         let is_resource = |text: &str| {
             let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#*".contains(&byte);
             is_name(text) && text.bytes().all(is_plain) && Url::parse(text).is_ok()
         };
-        let mut resources = self.resource.iter().chain(&self.may_call);
+        let of_rules = self.allowed_scopes.iter().map(|rule| &rule.resource);
+        let mut resources = self.resource.iter().chain(&self.may_call).chain(of_rules);
         let bad = resources.find(|text| !is_resource(text))?;
         Some(format!(
             "the resource {bad:?} must be a full URI such as https://api.example, of at most 254 characters, without # or *"
@@ -148,6 +163,7 @@ impl App {
         if let Some(mistake) = self
             .mistake_about_apis()
             .or_else(|| self.mistake_in_claims())
+            .or_else(|| self.mistake_in_scopes())
         {
             return Some(mistake);
         }
@@ -175,8 +191,7 @@ impl App {
         if let Some(bad) = self
             .name
             .iter()
-            .chain(&self.groups)
-            .chain(self.visible_groups.iter().flatten())
+            .chain(self.named_groups().map(|(_, group)| group))
             .find(|text| !is_name(text))
         {
             return Some(format!("{bad:?} is not a valid name"));
@@ -187,13 +202,36 @@ impl App {
             .flatten()
             .find(|scope| !SCOPES.contains(&scope.as_str()))?;
         Some(format!(
-            "unknown scope {unknown:?}; the scopes are {}",
+            "unknown scope {unknown:?}; the scopes are {}, and those of an API belong in `api_scopes` and `allowed_scopes`",
             SCOPES.join(", ")
         ))
     }
 
+    /// Each group that the application's settings name, with the key that names it.
+    pub(crate) fn named_groups(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        fn under<'g>(
+            key: &'static str,
+            groups: impl IntoIterator<Item = &'g String>,
+        ) -> impl Iterator<Item = (&'static str, &'g String)> {
+            groups.into_iter().map(move |group| (key, group))
+        }
+        let of_scopes = self.allowed_scopes.iter().flat_map(|rule| &rule.group);
+        under("groups", &self.groups)
+            .chain(under(
+                "visible_groups",
+                self.visible_groups.iter().flatten(),
+            ))
+            .chain(under("claims", self.claims.iter().map(|rule| &rule.group)))
+            .chain(under(
+                "list_claims",
+                self.list_claims.iter().map(|rule| &rule.group),
+            ))
+            .chain(under("allowed_scopes", of_scopes))
+            .chain(under("service_groups", &self.service_groups))
+    }
+
     /// What the page calls the application.
-    pub(crate) fn title(&self) -> &str {
+    pub fn title(&self) -> &str {
         self.name.as_ref().unwrap_or(&self.id)
     }
 
@@ -240,7 +278,7 @@ impl App {
 
     /// What the application may know of `user` by these scopes.
     pub(crate) fn claims(&self, user: &User, scopes: &[String]) -> Value {
-        let mut claims = self.own_claims(user);
+        let mut claims = self.own_claims(&user.groups);
         claims["sub"] = json!(user.id);
         for scope in scopes.iter().filter(|scope| self.may_see(scope)) {
             match (scope.as_str(), &user.email) {
@@ -272,10 +310,18 @@ impl App {
     }
 
     /// What this application may know of a user for whom `client` calls it. The client can read a JWT, so it holds only
-    /// the scopes and groups that both may see.
-    pub(crate) fn claims_of_a_call(&self, client: &Self, user: &User, grant: &Grant) -> Value {
-        let mut scopes = grant.authorization.scopes_of_token().to_vec();
-        scopes.retain(|scope| scope != OFFLINE && self.may_see(scope) && client.may_see(scope));
+    /// the scopes and groups that both may see. `asked` are the scopes of the login and of this API that the token is for.
+    pub(crate) fn claims_of_a_call(
+        &self,
+        client: &Self,
+        user: &User,
+        grant: &Grant,
+        asked: &[&str],
+    ) -> Value {
+        let is_seen =
+            |scope: &&str| asked.contains(scope) && self.may_see(scope) && client.may_see(scope);
+        let mut scopes = Vec::from_iter(SCOPES.into_iter().filter(is_seen).map(str::to_owned));
+        scopes.extend(client.granted_at(self, &user.groups, asked));
         let mut claims = self.claims(user, &scopes);
         if let Some(Value::Array(groups)) = claims.get_mut("groups") {
             groups.retain(|group| group.as_str().is_some_and(|group| client.sees_group(group)));
@@ -285,6 +331,23 @@ impl App {
         claims["auth_time"] = json!(grant.began);
         claims["acr"] = json!(ACR);
         claims["amr"] = grant.methods();
+        claims
+    }
+
+    /// What this API may know of `service`, which has asked for these scopes. Its groups need no scope, because many
+    /// programs cannot send one for a service.
+    pub(crate) fn claims_of_a_service(&self, service: &Self, asked: &[&str]) -> Value {
+        let groups = &service.service_groups;
+        let mut claims = self.own_claims(groups);
+        claims["sub"] = json!(format!("{SERVICE}{}", service.id));
+        claims["client_id"] = json!(service.id);
+        if !groups.is_empty() && self.may_see("groups") {
+            let visible = groups.iter().filter(|group| self.sees_group(group));
+            claims["groups"] = json!(Vec::from_iter(visible));
+        }
+        if !asked.is_empty() {
+            claims["scope"] = json!(service.granted_at(self, groups, asked).join(" "));
+        }
         claims
     }
 

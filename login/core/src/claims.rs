@@ -1,10 +1,9 @@
-//! An application's own claims, which follow from a user's groups.
+//! An application's own claims, which follow from the groups of a user or a service.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::names::{composed, is_name};
-use crate::records::User;
+use crate::names::{is_among, is_name};
 use crate::settings::App;
 
 const MOST_RULES: usize = 200;
@@ -77,12 +76,12 @@ impl App {
 
     pub(crate) fn sees_group(&self, group: &str) -> bool {
         let visible = self.visible_groups.as_ref();
-        visible.is_none_or(|visible| visible.iter().any(|one| composed(one) == composed(group)))
+        visible.is_none_or(|visible| is_among(visible, group))
     }
 
     /// In `claims` the first rule that fits gives the value. In `list_claims` each adds its own.
-    pub(crate) fn own_claims(&self, user: &User) -> Value {
-        let (mut own, fits) = (json!({}), |rule: &&ClaimRule| user.is_in(&rule.group));
+    pub(crate) fn own_claims(&self, groups: &[String]) -> Value {
+        let (mut own, fits) = (json!({}), |rule: &&ClaimRule| is_among(groups, &rule.group));
         for rule in self.claims.iter().rev().filter(fits) {
             own[&rule.name] = json!(rule.value);
         }

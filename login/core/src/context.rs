@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use sql::{Access, End, Unconfirmed};
 
 use crate::access::Flow;
-use crate::events::What;
+use crate::events::{EventFilter, What};
 use crate::ids::{DeviceId, Epoch, Era, UserId};
 use crate::records::{Event, Tally};
 use crate::secrets::Label;
@@ -132,7 +132,17 @@ impl<'a> Login<'a> {
 
     /// The last `most` events, for all users or for this one, oldest first.
     pub fn events(&self, user: Option<UserId>, most: u32) -> Result<Vec<Event>> {
-        self.store.events(user, most)
+        self.events_by(user, &EventFilter::default(), most)
+    }
+
+    /// As [`Self::events`], with only those that pass the filter.
+    pub fn events_by(
+        &self,
+        user: Option<UserId>,
+        filter: &EventFilter,
+        most: u32,
+    ) -> Result<Vec<Event>> {
+        self.store.events(user, filter, most)
     }
 
     /// The last `count` days in UTC, oldest first.

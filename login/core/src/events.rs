@@ -1,8 +1,26 @@
 //! The kinds of event. Operators' programs read their names, which `docs/formats/login.md` explains.
 
+use serde::{Deserialize, Serialize};
+
+use crate::Seconds;
 use crate::records::Event;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumString)]
+/// Which events to list. The default takes all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EventFilter {
+    /// One of [`Event::KINDS`].
+    pub what: Option<String>,
+    pub client: Option<String>,
+    /// The time of the newest event to list.
+    pub until: Option<Seconds>,
+    /// How many of the newest events to leave out, because an earlier page has shown them.
+    pub skip: u32,
+}
+
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumString, strum::VariantNames,
+)]
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum What {
     UserAdded,
@@ -47,6 +65,7 @@ pub(crate) enum What {
     Signed,
     NotAllowed,
     Logout,
+    SessionEnded,
     LogoutSent,
     LogoutDropped,
 
@@ -111,6 +130,7 @@ impl What {
             Self::Signed => "{user} signed a text for {app}",
             Self::NotAllowed => "{user} is in no group that {app} lets in",
             Self::Logout => "{user} signed out",
+            Self::SessionEnded => "A session of {user} at {app} was ended",
             Self::LogoutSent => "{app} was told that {user} has signed out",
             Self::LogoutDropped => "{app} could not be told that {user} has signed out",
             Self::UnknownApplication => "An unknown application called",
@@ -130,12 +150,17 @@ impl What {
 }
 
 impl Event {
+    pub const KINDS: &[&str] = <What as strum::VariantNames>::VARIANTS;
+
     /// What has happened, with `{user}` and `{app}` in the place of those names. `None` for a later release's event.
     pub fn sentence(&self) -> Option<&'static str> {
         Some(match (self.what.parse().ok()?, self.user.is_empty()) {
             (What::AppAdded, true) => "An operator added the application {app}",
             (What::AppChanged, true) => "An operator changed the application {app}",
             (What::AppRemoved, true) => "An operator removed the application {app}",
+            (What::SessionEnded, _) if self.client.is_none() => {
+                "A browser of {user} was signed out"
+            }
             (what, _) => what.sentence(),
         })
     }

@@ -154,6 +154,11 @@ pub(crate) fn composed(group: &str) -> Cow<'_, str> {
     (composed.filter(|text| !text.is_ascii())).map_or(Cow::Borrowed(group), Cow::Owned)
 }
 
+pub fn is_among(groups: &[String], group: &str) -> bool {
+    let group = composed(group);
+    groups.iter().any(|one| composed(one) == group)
+}
+
 /// What releases up to `1edc691` stored as a user's `folded`. It differs only for rare characters.
 pub(crate) fn folded_as_before(name: &str) -> String {
     let lower = name.trim().to_lowercase();

@@ -58,8 +58,7 @@ impl User {
     }
 
     pub fn is_in(&self, group: &str) -> bool {
-        let group = crate::names::composed(group);
-        (self.groups.iter()).any(|own| crate::names::composed(own) == group)
+        crate::names::is_among(&self.groups, group)
     }
 }
 
@@ -247,23 +246,42 @@ pub(crate) struct Authorization {
     /// The scopes of the access token, if its refresh has asked for fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) narrowed: Option<Vec<String>>,
-    /// Only for a terminal, and not from a verifier of 0.4.0.
+    /// The scopes of APIs that the request has asked for, until its [`Offer`] has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) api_scopes: Vec<String>,
+    /// A browser's request has none yet, and neither has a grant that a verifier of 0.4.0 has written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) offer: Option<Offer>,
 }
 
-/// What a terminal's application could have when the terminal asked. The person sees all of this, and the terminal
-/// gets no more, whatever its application is given later.
+/// What an application could have when it got its code, or when its terminal asked. The grant gets no more, whatever the
+/// application is given later (RFC 9700, section 4.14.2). Whoever approves a terminal sees all of this.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Offer {
     pub(crate) resources: Vec<String>,
-    /// For how long refresh tokens work. `None` if the terminal gets none.
+    /// For how long refresh tokens work. `None` if the grant gets none.
     pub(crate) refresh_life: Option<Seconds>,
+    /// For each resource, the scopes that were asked for, and that a rule allowed to somebody.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) scopes: BTreeMap<String, Vec<String>>,
 }
 
 impl Authorization {
     pub(crate) fn scopes_of_token(&self) -> &[String] {
         self.narrowed.as_ref().unwrap_or(&self.scopes)
+    }
+
+    /// A request for an API alone gets no ID token.
+    pub(crate) fn has_openid(&self) -> bool {
+        self.scopes.iter().any(|scope| scope == "openid")
+    }
+
+    pub(crate) fn scopes_at(&self, resource: &str) -> &[String] {
+        let offered = self
+            .offer
+            .as_ref()
+            .and_then(|offer| offer.scopes.get(resource));
+        offered.map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn covers_refreshes(&self) -> bool {

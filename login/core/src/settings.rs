@@ -17,6 +17,7 @@ use crate::id_tokens::IdTokenKeys;
 use crate::ids::MasterId;
 use crate::names::folded;
 use crate::records::User;
+pub use crate::scopes::ScopeRule;
 use crate::secrets::{Key, Label};
 use crate::words::Words;
 
@@ -43,6 +44,8 @@ pub struct Settings {
     pub session_life: Seconds,
     /// From the PIN to the end of a chain of refresh tokens.
     pub refresh_life: Seconds,
+    /// A chain that is not refreshed for so long ends.
+    pub refresh_idle: Seconds,
     pub keep_events: Seconds,
     /// What people know the site by, if not by its host.
     pub site_name: Option<String>,
@@ -59,6 +62,34 @@ pub struct Settings {
 impl Settings {
     pub fn app(&self, id: &str) -> Option<&App> {
         self.apps.iter().find(|app| app.id == id)
+    }
+
+    /// Every place where the settings name a group.
+    pub(crate) fn named_groups(&self) -> impl Iterator<Item = NamedGroup<'_>> {
+        let of_apps = self.apps.iter().flat_map(|app| {
+            let named = app.named_groups();
+            named.map(|(key, group)| (Some(&*app.id), key, group))
+        });
+        let of_the_desk = self.help_desk.iter().flat_map(|desk| {
+            let admins = desk.admin_group.iter().map(|group| ("admin_group", group));
+            let protected = desk
+                .protected_groups
+                .iter()
+                .map(|group| ("protected_groups", group));
+            let all = [("group", &desk.group)]
+                .into_iter()
+                .chain(admins)
+                .chain(protected);
+            all.map(|(key, group)| (None, key, group))
+        });
+        of_apps
+            .chain(of_the_desk)
+            .map(|(app, key, group)| NamedGroup {
+                app,
+                key,
+                group,
+                declares: ["service_groups", "group", "admin_group"].contains(&key),
+            })
     }
 
     pub(crate) fn site(&self) -> &str {
@@ -89,6 +120,16 @@ impl Settings {
         self.masters()
             .flat_map(|master| master.dtas.iter().map(|dta| (master.list_of(dta), dta)))
     }
+}
+
+/// A group that the settings name.
+pub(crate) struct NamedGroup<'s> {
+    /// The id of the application that names it. `None` for `[help_desk]`.
+    pub(crate) app: Option<&'s str>,
+    pub(crate) key: &'static str,
+    pub(crate) group: &'s String,
+    /// Whether the group exists by this key, even while no user has it: a service's group, and the console's own.
+    pub(crate) declares: bool,
 }
 
 /// Who may work in the console, and whom they cannot touch.

@@ -1,6 +1,7 @@
 // Ada administers. Hana is of the help desk, and a group's name is markup.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
 import { DESK, PIN, app, member, said, stopClock, user } from './desk.js';
 import { DTA, ISSUER, PHONE, browser, click, dta, examine, sees, type } from './stage.js';
 
@@ -25,7 +26,7 @@ await sees(ada, 'ada signed in to Console.');
 stopClock(360);
 
 const join = async (group) => {
-  await ada.getByRole('textbox', { name: 'Group' }).fill(group);
+  await ada.getByRole('combobox', { name: 'Group' }).fill(group);
   await click(ada, 'Add to the group');
 };
 await ada.goto(`${DESK}/user?name=kim`);
@@ -151,6 +152,67 @@ assert.equal(notes(), undefined);
 await click(ada, 'site');
 await examine(ada, 'console-powers', 'It may enrol a device for anybody');
 assert.match(await ada.innerText('main'), /role\s+staff\s+Overseer/);
+// Rules are edited in rows, with suggestions. A slip is pointed out, and the group's page says what the group opens.
+const ORDERS = 'https://orders.example';
+dta('app', 'add', 'orders', '--resource', ORDERS, '--api-scope', 'orders:read');
+await ada.goto(`${DESK}/app/add`);
+const suggested = (name) =>
+  ada.locator(`[name="${name}"]`).evaluate(({ list }) => [...list.options].map((one) => one.value));
+assert.deepEqual(await suggested('allowed_scopes.0.resource'), [ORDERS]);
+assert.ok((await suggested('claims.0.group')).includes(ODD));
+await ada.getByLabel('client credentials').check();
+const typed = {
+  id: 'bot',
+  may_call: ORDERS,
+  service_groups: 'staff',
+  'claims.1.name': 'role',
+  'claims.1.group': 'Staff',
+};
+Object.assign(typed, { 'allowed_scopes.0.resource': ORDERS, 'allowed_scopes.0.scope': 'orders:read' });
+for (const [name, value] of Object.entries(typed)) await ada.locator(`[name="${name}"]`).fill(value);
+await click(ada, 'Add');
+await sees(ada, 'the claim "role": "" must be 1 to 254 bytes');
+await ada.locator('[name="claims.0.value"]').fill('Clerk');
+await ada.locator('[name="allowed_scopes.0.group"]').fill('staff');
+await click(ada, 'Add');
+await sees(ada, '`claims`: no user has the group "Staff" so far; did you mean "staff"?');
+assert.deepEqual(app('bot').allowed_scopes, [{ resource: ORDERS, scope: 'orders:read', group: 'staff' }]);
+await click(ada, 'Go to its page');
+for (const member of ['name', 'group', 'value']) await ada.locator(`[name="claims.0.${member}"]`).fill('');
+await click(ada, 'Save');
+await ada.goto(`${DESK}/group?name=staff`);
+await examine(ada, 'console-group-opens', 'The service bot is in this group');
+assert.match(await ada.innerText('main'), /site gives its members Overseer.*bot may get the scope orders:read/s);
+assert.deepEqual([app('bot').claims, await suggested('name')], [[], ['ada', 'hana', 'kim.lee']]);
+
+// A session of somebody else ends, and the events of that kind can be found among many.
+await ada.goto(`${DESK}/user?name=hana`);
+await examine(ada, 'console-sessions', 'The login, in a browser');
+await click(ada, 'End: The login, in a browser');
+await sees(ada, 'This user is signed in nowhere');
+const many = Array.from({ length: 205 }, (_, at) => `u${at}`);
+writeFileSync('many.csv', `name\n${['ada', 'hana', 'kim.lee', ...many].join('\n')}\n`);
+dta('user', 'import', 'many.csv');
+await click(ada, 'Events');
+await ada.getByLabel('Kind').selectOption('user-added');
+await click(ada, 'Filter');
+const added = [];
+for (const length of [100, 100, 8]) {
+  await ada.waitForLoadState();
+  const rows = await ada.locator('tbody a').allInnerTexts();
+  assert.equal(rows.length, length);
+  added.push(...rows);
+  if (length === 100) await click(ada, 'Older events');
+}
+assert.equal(new Set(added).size, 208);
+await ada.getByLabel('Kind').selectOption('session-ended');
+await ada.getByLabel('User name').fill('hana');
+await click(ada, 'Filter');
+await examine(ada, 'console-filtered-events', 'A browser of hana was signed out.');
+await ada.getByLabel('Up to this day').fill('2020-01-31');
+await click(ada, 'Filter');
+await sees(ada, 'No event fits');
+
 // Of two saves of one form, one counts.
 const form = { id: 'site', seen, token: await valueOn('/add', 'token') };
 const saves = await Promise.all(['a', 'b'].map((groups) => post('/app', { ...form, groups })));
@@ -180,7 +242,7 @@ assert.doesNotMatch(doctor(), /has joined the groups/);
 await ada.goto(`${DESK}/user?name=kim.lee`);
 await click(ada, 'Remove this user');
 await click(ada, 'Remove for good');
-await click(ada, 'Overview');
+await ada.goto(`${DESK}/events?app=notes`);
 await examine(ada, 'console-events', 'ada removed the application notes.');
 assert.throws(() => user('kim.lee'));
 assert.match(said('user', 'disable', 'ada'), /no administrator gets into the console/);

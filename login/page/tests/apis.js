@@ -53,5 +53,18 @@ dta('app', 'set', 'nightly', '--may-call', ORDERS, '--may-call', STOCK);
 const other = await oidc.clientCredentialsGrant(nightly, { resource: STOCK });
 assert.equal((await check(other.access_token, STOCK)).protectedHeader.alg, 'ES256');
 assert.equal((await oidc.tokenIntrospection(orders, access_token)).active, true);
+
+// It gets the scopes that it asks for and may have, and the role of its group.
+dta('app', 'set', 'orders', '--api-scope', 'orders:read', '--api-scope', 'orders:write');
+dta('app', 'set', 'nightly', '--default-resource', ORDERS, '--service-group', 'staff');
+dta('app', 'set', 'nightly', '--allow-group-scope', ORDERS, 'orders:read', 'staff');
+const scoped = await oidc.clientCredentialsGrant(nightly, { scope: 'openid orders:read orders:write' });
+const { payload: own } = await check(scoped.access_token, ORDERS);
+assert.deepEqual(
+  [scoped.scope, own.scope, own.groups, own.policy],
+  ['orders:read', 'orders:read', ['staff'], ['read']],
+);
+const tooLong = { error: 'invalid_request', error_description: "the request's body exceeds 64 KiB" };
+await assert.rejects(oidc.tokenIntrospection(orders, 'a'.repeat(70_000)), tooLong);
 dta('app', 'new-secret', 'nightly');
 assert.deepEqual(await oidc.tokenIntrospection(orders, access_token), INACTIVE);

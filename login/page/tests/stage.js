@@ -47,7 +47,7 @@ export async function sees(page, text) {
     });
 }
 
-/** The view has no finding of axe in light or dark, and at 400 % zoom it needs no scrolling sideways. */
+/** The view has no finding of axe in light or dark, and at 400 % zoom nothing needs scrolling sideways. */
 export async function examine(page, name, text) {
   await sees(page, text);
   await page.evaluate(axe.source);
@@ -70,6 +70,8 @@ export async function examine(page, name, text) {
   const size = page.viewportSize();
   await page.setViewportSize({ width: 320, height: 256 });
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth)) <= 320, name);
+  const isOutside = (all) => all.filter((one) => one.getBoundingClientRect().right > 320).map((one) => one.outerHTML);
+  assert.deepEqual(await page.locator('a, button').evaluateAll(isOutside), [], name);
   await shoot('zoom');
   await page.setViewportSize(size);
 }

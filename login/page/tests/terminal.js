@@ -36,7 +36,7 @@ const poll = (asked) => oidc.pollDeviceAuthorizationGrant(config, { ...asked, in
 
 // Somebody has sent Ann the link of his own terminal.
 const sent = await ask();
-await phone.goto(sent.verification_uri_complete);
+await phone.goto(`${sent.verification_uri}?user_code=${sent.user_code}`);
 await examine(phone, 'terminal', 'Sign a terminal in to Cluster?');
 await sees(phone, 'Did somebody send you this code');
 await sees(phone, 'It will stay signed in');
@@ -62,6 +62,26 @@ await type(phone, 'sign the terminal in to Cluster', PIN);
 await examine(phone, 'terminal-done', 'The terminal is signed in to Cluster');
 const tokens = await oidc.refreshTokenGrant(config, (await polling).refresh_token);
 assert.equal((await oidc.fetchUserInfo(config, tokens.access_token, sub)).preferred_username, 'ann');
+
+// She sees the terminal among her sessions, as the operator does, and ends it.
+await click(phone, 'Done');
+await click(phone, 'Where you are signed in');
+await examine(phone, 'sessions', 'Cluster, in a terminal');
+const sessions = () => JSON.parse(dta('user', 'sessions', 'ann', '--json'));
+assert.deepEqual(
+  sessions()
+    .map(({ kind }) => kind)
+    .toSorted(),
+  ['application', 'browser', 'terminal'],
+);
+await click(phone, 'End: Cluster, in a terminal');
+await phone.getByText('in a terminal').waitFor({ state: 'detached' });
+await assert.rejects(oidc.refreshTokenGrant(config, tokens.refresh_token), { error: 'invalid_grant' });
+const { id } = sessions().find(({ kind }) => kind === 'application');
+assert.match(dta('user', 'sign-out', 'ann', id), /^\w{12} {2}browser .* on Chrome on \w+\s*$/);
+assert.throws(() => dta('user', 'sign-out', 'ann', id), /has no session/);
+await click(phone, 'End: This site, in a browser');
+await sees(phone, 'ann, your PIN');
 
 // The page names each API that the terminal can reach, as text, and in each of its languages.
 const [ORDERS, PAYROLL] = ['https://orders.example', 'https://payroll.example'];

@@ -1,6 +1,7 @@
 // A property: whatever an operator has set, an administrator who saves a form unchanged changes nothing.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
+import { appendFileSync } from 'node:fs';
 import { DESK, app, member, stopClock, user } from './desk.js';
 import { browser, click, dta, sees } from './stage.js';
 
@@ -25,7 +26,12 @@ function flagsFor(number) {
   one('--name', text);
   for (const flag of ['--backchannel-logout', '--resource']) one(flag, url);
   for (const flag of ['--redirect', '--logout-redirect', '--may-call']) list(flag, url);
-  for (const flag of ['--group', '--visible-group']) list(flag, text);
+  for (const flag of ['--group', '--visible-group', '--service-group']) list(flag, text);
+  const scope = () => `s:${['<b>', '&amp;', "'", '%0A+,'][below(4)]}`;
+  if (flags.includes('--resource')) list('--api-scope', scope);
+  if (flags.includes('--may-call')) one('--default-resource', () => flags[flags.indexOf('--may-call') + 1]);
+  list('--allow-group-scope', () => [url(), scope(), text()]);
+  if (number > 0) list('--allow-scope', () => [url(), scope()]);
   list('--scope', () => ['profile', 'email', 'groups'][below(3)]);
   list('--claim', () => ['role', text(), text()]);
   list('--list-claim', () => ['roles', text(), text()]);
@@ -46,11 +52,13 @@ const filled = () =>
     .locator('main form')
     .evaluate((form) => [...new FormData(form)].filter(([, value]) => value).map(([name]) => name));
 const fields = () => ada.locator('main form [name]').evaluateAll((all) => all.map(({ name }) => name));
+/** The rows for further rules are empty, so one row stands for all. */
+const kinds = (names) => new Set(names.map((name) => name.replace(/\.\d+\./, '.')));
 async function saveUnchanged(address, number, read) {
   const before = [read(), events()];
   await ada.goto(`${DESK}${address}`);
   // So a new field of a form fails here until the first case fills it.
-  if (number === 0) assert.deepEqual(await filled(), await fields());
+  if (number === 0) assert.deepEqual(kinds(await filled()), kinds(await fields()));
   const answered = ada.waitForResponse((reply) => reply.request().method() === 'POST');
   await click(ada, 'Save');
   assert.equal((await answered).status(), 303, `seed ${SEED}, ${address}`);
@@ -70,6 +78,15 @@ for (let number = 0; number < CASES; number++) {
   dta('user', 'add', name, '--no-mail', ...given.flat());
   await saveUnchanged(`/describe?name=${encodeURIComponent(name)}`, number, () => user(name));
 }
+
+// An empty limit, which only the file can set, is not the absence of a limit.
+appendFileSync(
+  'etc/dta/login/verifier.toml',
+  '\n[[app]]\nid = "blind"\npublic = true\nscopes = []\nvisible_groups = []\n',
+);
+dta('app', 'set', 'blind', '--name', 'Blind');
+await saveUnchanged('/app?id=blind', 1, () => app('blind'));
+assert.deepEqual([app('blind').scopes, app('blind').visible_groups], [[], []]);
 
 // A form that was opened before somebody else's change does not undo that change.
 await ada.goto(`${DESK}/describe?name=ada`);

@@ -15,6 +15,7 @@ import {
 } from './device.js';
 import { isGuessable } from './guessable.js';
 import { askApproval, showDigits, showSignedIn, usePhone } from './phone.js';
+import { showSessions } from './sessions.js';
 import {
   brand,
   button,
@@ -526,6 +527,7 @@ async function account(mine) {
       'main',
     ),
     button(t('change.title'), () => changePin(local, mine)),
+    button(t('sessions.title'), () => showSessions(home)),
     screenOffer(),
     !!context.passwords?.length && button(t('otp.title'), () => password(local, context.passwords ?? [])),
     button(t('out.do'), () => signOut(null)),

@@ -5,7 +5,7 @@ import { button, describeBrowser, digitsForm, h, listed, p, qrCode, show, showCo
 
 /**
  * @typedef {{ code: string, application: string, needs?: string, isTerminal: boolean }} Screen A screen that this phone is about to sign in.
- * @typedef {{ stays: boolean, days?: number, scopes?: string[], roles?: boolean, apis?: { name: string, resource: string }[] }} Powers A verifier of 0.4.0 sends only `stays`.
+ * @typedef {{ stays: boolean, days?: number, scopes?: string[], roles?: boolean, apis?: { name: string, resource: string, scopes?: string[] }[] }} Powers A verifier of 0.4.0 sends only `stays`.
  */
 
 const DIGITS = 6;
@@ -62,9 +62,10 @@ function powersOf({ stays, days, scopes = [], roles, apis = [] }) {
   const known = { profile: t('terminal.profile'), email: t('terminal.email'), groups: t('terminal.groups') };
   const facts = Object.entries(known).flatMap(([scope, fact]) => (scopes.includes(scope) ? [fact] : []));
   if (roles) facts.push(t('terminal.roles'));
-  const rows = apis.map(({ name, resource }) =>
-    h('li', { translate: 'no' }, h('div', {}, h('strong', {}, name), h('small', {}, resource))),
-  );
+  const rows = apis.map(({ name, resource, scopes: own }) => {
+    const more = own && h('small', {}, t('terminal.scopes', { scopes: own.join(', ') }));
+    return h('li', { translate: 'no' }, h('div', {}, h('strong', {}, name), h('small', {}, resource), more));
+  });
   return [
     facts.length > 0 && p(t('terminal.learns', { facts: listed(facts) })),
     ...(rows.length ? [p(t('terminal.apis')), h('ul', {}, ...rows)] : []),

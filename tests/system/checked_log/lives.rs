@@ -91,7 +91,10 @@ impl Life {
             std::thread::sleep(std::time::Duration::from_millis(200));
             let said = self.site.run("user status --json").stdout;
             status = said.parse().unwrap_or_default();
-            println!("waiting for {what}: {} {}", status["reason"], status["dtas"]);
+            println!(
+                "waiting for {what}: {} {}",
+                status["reason"], status["dtas"]
+            );
             is_so(&status)
         });
         status

@@ -62,6 +62,20 @@ fn openid_client_gets_tokens_for_an_api_and_jose_checks_them() {
         assert!(ran.code != 0 && ran.stderr.contains(reason), "{ran:?}");
     }
     assert_eq!(site.read(&file), before);
+    for (change, doubt) in [
+        (
+            "set shop --claim role Staff Viewer",
+            "`claims`: no user has the group \"Staff\" so far; did you mean \"staff\"?",
+        ),
+        (
+            "remove stock",
+            "application \"nightly\", `may_call`: no API has the resource \"https://stock.example\"",
+        ),
+    ] {
+        let ran = site.run(&format!("app {change}"));
+        assert!(ran.code == 0 && ran.stderr.contains(doubt), "{ran:?}");
+        assert!(site.run("doctor --root .").stdout.contains(doubt));
+    }
     site.run("app set shop --no-claims").ok();
     assert!(before.contains("Viewer") && !site.read(&file).contains("Viewer"));
 }

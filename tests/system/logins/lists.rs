@@ -156,3 +156,75 @@ fn the_nightly_import_follows_slapd_and_its_failure_shows() {
     assert!(without_a_list.code != 0 && without_a_list.stderr.contains("the export has failed"));
     assert!(shows_as_failed());
 }
+
+/// Each person is in `groups` of 1,000 groups. Their names have 53 bytes, so five million come to nearly 256 MiB.
+fn posix_directory(people: usize, groups: usize) -> String {
+    let person = |at| {
+        format!(
+            "dn: uid=u{at},dc=example\nuid: u{at}\nmail: u{at}@example.com\nentryUUID: {at:036}\n\n"
+        )
+    };
+    let group = |number: usize| {
+        let members = (0..people).filter(|at| (at + number) % 1_000 < groups);
+        let members = String::from_iter(members.map(|at| format!("memberUid: u{at}\n")));
+        format!("dn: cn={number:039},dc=example\n{members}\n")
+    };
+    (0..people)
+        .map(person)
+        .chain((0..1_000).map(group))
+        .collect()
+}
+
+#[test]
+#[ignore = "takes minutes, and 2 GB of memory"]
+fn a_list_at_each_stated_limit_is_imported_and_one_beyond_is_refused_in_words() {
+    let site = LoginSite::start();
+    let import = |list: &str, flags: &str| {
+        site.write("list", list);
+        site.run(&format!("user import list --no-mail --force {flags}"))
+    };
+    let said = |ran: Ran, code, text: &str| {
+        let end = ran.stderr.lines().rev().take(3).collect::<String>();
+        assert!(
+            ran.code == code && end.contains(text),
+            "{}: {end}",
+            ran.code
+        );
+    };
+    let groups_of = |name| {
+        site.json(&format!("user show {name}"))["groups"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+
+    let mut largest = posix_directory(100_000, 50);
+    largest += &format!("#{}\n", "x".repeat((128 << 20) - largest.len() - 2));
+    said(import(&largest, ""), 0, "100000 added");
+    assert_eq!(groups_of("u99999"), 50);
+    said(
+        import(&posix_directory(100_000, 51), "--dry-run"),
+        4,
+        "at most 5000000 groups together",
+    );
+    said(
+        import(&posix_directory(100_001, 1), "--dry-run"),
+        4,
+        "at most 100000 people",
+    );
+
+    said(
+        import(&posix_directory(5_000, 1_000), ""),
+        0,
+        "5000 changed, 95000 disabled",
+    );
+    assert_eq!(groups_of("u0"), 1_000);
+
+    let titles = String::from_iter((1..500).map(|at| format!(",column{at}")));
+    let lines = String::from_iter((0..100_000).map(|at| format!("u{at}{}\n", ",x".repeat(499))));
+    said(
+        import(&format!("name{titles}\n{lines}"), "--dry-run"),
+        0,
+        "0 added",
+    );
+}

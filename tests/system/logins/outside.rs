@@ -1,4 +1,4 @@
-//! Other people's software: Chromium on the page and the console, and five OpenID clients.
+//! Other people's software: Chromium on the page and the console, clients of OpenID Connect, and servers of APIs.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -340,4 +340,28 @@ fn mod_auth_openidc() {
 #[ignore = "needs Apache"]
 fn mod_auth_openidc_ends_its_session_when_the_back_channel_says_so() {
     with_application("back-channel", apache);
+}
+
+#[test]
+#[ignore = "needs Spring Security"]
+fn spring_security_enforces_a_scope() {
+    in_chromium(&LoginSite::start(), "spring");
+}
+
+#[test]
+#[ignore = "needs go-oidc"]
+fn go_oidc_checks_a_terminals_id_token() {
+    in_chromium(&LoginSite::start(), "go-oidc");
+}
+
+#[test]
+#[ignore = "needs the MCP SDK"]
+fn the_mcp_sdk_reaches_a_server_as_a_person_and_as_a_service() {
+    in_chromium(&LoginSite::start(), "mcp");
+}
+
+#[test]
+#[ignore = "needs kube-apiserver"]
+fn kube_apiserver_gives_a_service_a_role_by_its_group() {
+    in_chromium(&LoginSite::start(), "kubernetes");
 }

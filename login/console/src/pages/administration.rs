@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use login::administration::Terms;
-use login::applications::Form;
 use login::help_desk::{Newcomer, PIN_IS_FRESH};
 use login::names::visible;
 use login::settings::App;
@@ -12,47 +10,16 @@ use login_server::verifier::administration::{Application, Changed, Credentials};
 use login_server::verifier::help_desk::NEEDS_PIN;
 use login_server::verifier::operator::Owner;
 use maud::{Markup, html};
-use serde_json::{Value, json};
 use service::http::Reply;
 
+use super::app_form::{AppForm, Existing};
 use super::powers::powers;
 use super::{
-    Frame, Need, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query,
-    input, link, listed, naming, person_fields, table, tick,
+    Frame, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query, link,
+    listed, naming, person_fields, suggesting, table,
 };
-use crate::terms::{self, FIELDS, Field, Kind};
 
 pub(crate) const MEMBERS_AT_ONCE: u32 = 100;
-
-/// What the form of an application shows.
-pub(crate) struct AppForm<'a> {
-    id: &'a str,
-    public: bool,
-    /// The version of the application that it changes. `None` if it adds one.
-    seen: Option<String>,
-    terms: Terms,
-}
-
-impl<'a> AppForm<'a> {
-    /// As somebody has sent it.
-    pub(crate) fn typed(form: &'a Form, seen: Option<String>) -> Self {
-        Self {
-            id: form.get("id").unwrap_or_default(),
-            public: form.get("public").is_some(),
-            seen,
-            terms: terms::of(form),
-        }
-    }
-
-    fn of(app: &'a App) -> Self {
-        Self {
-            id: &app.id,
-            public: app.public,
-            seen: Some(app.version()),
-            terms: json!(app).as_object().cloned().unwrap_or_default(),
-        }
-    }
-}
 
 pub(crate) fn address_of_app(id: &str) -> String {
     format!("/app?id={}", in_query(id))
@@ -74,11 +41,11 @@ impl Frame<'_> {
     // --- Users and groups
 
     /// A part of the user's page.
-    pub(super) fn administration_of(&self, user: &User) -> Markup {
+    pub(super) fn administration_of(&self, user: &User, groups: &[String]) -> Markup {
         let row = |group: &String| vec![group_link(group), self.leaving(user, group, "user")];
         let join = html! {
             (naming(user))
-            (input("group", "Group", "", Need::Required))
+            (suggesting("group", "Group", groups))
             button { "Add to the group" }
         };
         let name = in_query(&user.name);
@@ -155,8 +122,15 @@ impl Frame<'_> {
         self.page(200, "Groups", content)
     }
 
-    /// `members` has one more than [`MEMBERS_AT_ONCE`] if there are more.
-    pub(crate) fn group(&self, group: &str, skip: u32, members: &[User]) -> Reply {
+    /// `members` has one more than [`MEMBERS_AT_ONCE`] if there are more. `names` are users to suggest.
+    pub(crate) fn group(
+        &self,
+        group: &str,
+        skip: u32,
+        members: &[User],
+        opens: Markup,
+        names: &[String],
+    ) -> Reply {
         let row = |user: &User| {
             let who = html! {
                 (link(&user.name))
@@ -171,10 +145,13 @@ impl Frame<'_> {
         let join = html! {
             (hidden("group", group))
             (hidden("from", "group"))
-            (input("name", "User name", "", Need::Required))
+            (suggesting("name", "User name", names))
             button.main { "Add to the group" }
         };
         let content = html! {
+            h2 { "What it opens" }
+            (opens)
+            h2 { "Members" }
             div.actions { (self.form("/join", join)) }
             (table("Members", &["User", "Action"], shown.iter().map(row), "Nobody is in this group."))
             @if !more.is_empty() {
@@ -219,11 +196,16 @@ impl Frame<'_> {
         self.page(200, "Applications", content)
     }
 
-    pub(crate) fn app(&self, shown: &Application, is_the_console: bool) -> Reply {
+    pub(crate) fn app(
+        &self,
+        shown: &Application,
+        existing: &Existing,
+        is_the_console: bool,
+    ) -> Reply {
         let (app, id) = (&shown.app, in_query(&shown.app.id));
         let kind = match app.public {
-            true => "public, without a secret",
-            false => "has a secret",
+            true => "public client, without a secret",
+            false => "confidential client, with a secret",
         };
         let content = html! {
             (facts([("Client id", html! { (app.id) }), ("Kind", html! { (kind) })]))
@@ -241,21 +223,12 @@ impl Frame<'_> {
             @if !is_the_console {
                 h2 { "Settings" }
                 p { "Only an operator can change what this form lacks." }
-                (self.fields_of(&AppForm::of(app), None))
+                (self.fields_of(&AppForm::of(app), existing, None))
             }
             h2 { "Failed calls" }
             (self.event_table(&shown.failed_calls, "No call of this application has failed lately."))
         };
-        self.page(200, name_of(app), content)
-    }
-
-    pub(crate) fn app_form(&self, form: &AppForm<'_>, mistake: Option<&str>) -> Reply {
-        let title = match form.seen {
-            Some(_) => format!("Change {}", form.id),
-            None => "Add an application".to_owned(),
-        };
-        let status = mistake.map_or(200, |_| 409);
-        self.page(status, &title, self.fields_of(form, mistake))
+        self.page(200, app.title(), content)
     }
 
     pub(crate) fn credentials(&self, id: &str, made: &Credentials) -> Reply {
@@ -286,11 +259,7 @@ impl Frame<'_> {
             (powers(shown))
             (self.form("/app/secret", fields))
         };
-        self.page(
-            200,
-            &format!("Give {} a new secret?", name_of(app)),
-            content,
-        )
+        self.page(200, &format!("Give {} a new secret?", app.title()), content)
     }
 
     pub(crate) fn removing_app(&self, shown: &Application) -> Reply {
@@ -300,57 +269,7 @@ impl Frame<'_> {
             p { "Nobody can sign in to " (app_link(app)) " any more, and its tokens end." }
             (self.form("/app/remove", fields))
         };
-        self.page(200, &format!("Remove {}?", name_of(app)), content)
-    }
-
-    fn fields_of(&self, form: &AppForm<'_>, mistake: Option<&str>) -> Markup {
-        let field = |Field {
-                         key,
-                         kind,
-                         label,
-                         hint,
-                     }: &Field| {
-            let value = form.terms.get(*key).unwrap_or(&Value::Null);
-            match kind {
-                Kind::Text => input(
-                    key,
-                    label,
-                    value.as_str().unwrap_or_default(),
-                    Need::Optional,
-                ),
-                Kind::Switch => tick(key, label, value.as_bool().unwrap_or_default()),
-                Kind::List => {
-                    let lines = value.as_array().into_iter().flatten();
-                    let lines = Vec::from_iter(lines.filter_map(Value::as_str));
-                    // The box has room for every line, so that nobody saves one that is scrolled out of sight.
-                    let rows = (lines.len() + 1).max(2);
-                    html! { label { (label) (hint) textarea name=(key) rows=(rows) spellcheck="false" { (lines.join("\n")) } } }
-                }
-            }
-        };
-        let fields = html! { @for one in FIELDS { (field(one)) } };
-        match &form.seen {
-            Some(seen) => {
-                let fields = html! {
-                    (alert(mistake))
-                    (hidden("id", form.id))
-                    (hidden("seen", seen))
-                    (fields)
-                    button.main { "Save" }
-                };
-                self.form("/app", fields)
-            }
-            None => {
-                let fields = html! {
-                    (alert(mistake))
-                    (input("id", "Client id", form.id, Need::Required))
-                    (fields)
-                    (tick("public", "It runs in a browser or on a phone, and can keep no secret", form.public))
-                    button.main { "Add" }
-                };
-                self.form("/app/add", fields)
-            }
-        }
+        self.page(200, &format!("Remove {}?", app.title()), content)
     }
 }
 
@@ -359,12 +278,8 @@ fn naming_app(shown: &Application) -> Markup {
     html! { (hidden("id", &shown.app.id)) @if let Some(seen) = &shown.version { (hidden("seen", seen)) } }
 }
 
-fn name_of(app: &App) -> &str {
-    app.name.as_ref().unwrap_or(&app.id)
-}
-
-fn app_link(app: &App) -> Markup {
-    html! { a href=(address_of_app(&app.id)) { (name_of(app)) } }
+pub(super) fn app_link(app: &App) -> Markup {
+    html! { a href=(address_of_app(&app.id)) { (app.title()) } }
 }
 
 fn warning_list(warnings: &[String]) -> Markup {

@@ -1,10 +1,13 @@
-//! All that an application may do, in words. That includes the settings which only an operator can change.
+//! All that an application may do, and all that a group opens, in words. That includes the settings which only an
+//! operator can change.
 
 use login::id_tokens::Algorithm;
-use login::settings::{App, ClaimRule};
+use login::names::is_among;
+use login::settings::{App, ClaimRule, HelpDesk, ScopeRule};
 use login_server::verifier::administration::Application;
 use maud::{Markup, html};
 
+use super::administration::app_link;
 use super::{badge, group_link, listed, table};
 
 pub(super) fn powers(shown: &Application) -> Markup {
@@ -29,6 +32,10 @@ pub(super) fn powers(shown: &Application) -> Markup {
         resource,
         introspect,
         may_call,
+        api_scopes,
+        default_resource,
+        allowed_scopes,
+        service_groups,
         client_credentials,
         algorithm,
         may_enrol,
@@ -80,6 +87,11 @@ pub(super) fn powers(shown: &Application) -> Markup {
         ),
         ("It is the API", resource.as_slice()),
         ("In the name of whoever signs in, it may call", may_call),
+        (
+            "Unless it names another API, its tokens are for",
+            default_resource.as_slice(),
+        ),
+        ("As an API, it has the scopes", api_scopes),
     ];
     html! {
         ul.powers {
@@ -106,6 +118,13 @@ pub(super) fn powers(shown: &Application) -> Markup {
             @for (words, all) in addresses.iter().filter(|(_, all)| !all.is_empty()) {
                 li { (words) " " (listed(all, code)) "." }
             }
+            @for ScopeRule { resource, scope, group } in allowed_scopes {
+                li {
+                    "It may get the scope " (code(scope)) " at " (code(resource))
+                    @match group { Some(group) => { ", for members of " (group_link(group)) "." }, None => ", for everybody." }
+                }
+            }
+            @if !service_groups.is_empty() { li { "As a service, it is in the groups " (listed(service_groups, group_link)) "." } }
             li {
                 "Its tokens are signed with "
                 @match algorithm { Algorithm::Rs256 => "RS256.", Algorithm::Es256 => "ES256." }
@@ -113,6 +132,43 @@ pub(super) fn powers(shown: &Application) -> Markup {
         }
         (rules("Claims: the first rule that fits a person gives the value", claims))
         (rules("Claims that are lists: each rule that fits adds its value", list_claims))
+    }
+}
+
+pub(crate) fn of_a_group(
+    group: &str,
+    apps: &[App],
+    desk: &HelpDesk,
+    admin_group: Option<&str>,
+) -> Markup {
+    let is_it = |other: &String| is_among(std::slice::from_ref(other), group);
+    let rules = |app: &App| {
+        Vec::from_iter(
+            app.claims
+                .iter()
+                .chain(&app.list_claims)
+                .filter(|rule| is_it(&rule.group))
+                .cloned(),
+        )
+    };
+    let all = html! {
+        @if admin_group.is_some_and(|admins| is_it(&admins.to_owned())) { li { "Its members administer in this console." } }
+        @if is_it(&desk.group) { li { "Its members are the help desk." } }
+        @if desk.shields().any(is_it) { li { "The help desk cannot change its members." } }
+        @for app in apps {
+            @if app.groups.iter().any(is_it) { li { "Its members may enter " (app_link(app)) "." } }
+            @for ClaimRule { name, value, .. } in rules(app) {
+                li { "A rule of " (app_link(app)) " gives its members " (code(&value)) " in the claim " (code(&name)) "." }
+            }
+            @for rule in app.allowed_scopes.iter().filter(|rule| rule.group.iter().any(is_it)) {
+                li { (app_link(app)) " may get the scope " (code(&rule.scope)) " at " (code(&rule.resource)) " for its members." }
+            }
+            @if app.service_groups.iter().any(is_it) { li { "The service " (app_link(app)) " is in this group." } }
+        }
+    };
+    html! {
+        @if !all.0.is_empty() { ul.powers { (all) } } @else { p { "No setting of the login names this group." } }
+        p { "An application that reads a person's groups may give this group further rights of its own." }
     }
 }
 

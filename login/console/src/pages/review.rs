@@ -17,7 +17,7 @@ use service::http::Reply;
 
 use super::powers::powers;
 use super::{Frame, address_with_source, badge, facts, hidden};
-use crate::terms::{FIELDS, Field, Kind};
+use crate::terms::{self, Field, Kind};
 
 /// The page's address. Its form leads there too.
 pub(crate) const REVIEW: &str = "/confirmed";
@@ -82,6 +82,7 @@ pub(crate) fn of_change(owner: &Owner, change: &Change) -> Review {
         Change::ConfirmAddress(address) => {
             format!("Confirm that {address} belongs to {name}, so that invitations can go there.")
         }
+        Change::EndSession(id) => format!("End the session {id} of {name}."),
         Change::Revoke { device, .. } => format!("Revoke the device {device} of {name}."),
     };
     Review::new(sentence, who(owner))
@@ -195,21 +196,36 @@ fn doubts(owner: &Owner) -> Markup {
 
 fn settings(old: &App, terms: &Terms) -> Markup {
     let old = json!(old);
-    let changes = differences(FIELDS.iter().filter_map(
-        |Field {
-             key, kind, label, ..
-         }| {
-            // A switch that is off may be left out of an application's table.
-            let before = match kind {
-                Kind::Switch => json!(old[key] == true),
-                _ => old[key].clone(),
-            };
-            Some((*label, before, terms.get(*key)?.clone()))
-        },
-    ));
+    let changes = differences(terms::fields().filter_map(|field| {
+        let new = terms.get(field.key)?;
+        Some((
+            field.label,
+            in_words(field, &old[field.key]),
+            in_words(field, new),
+        ))
+    }));
     html! {
         (changes)
         @if terms.get("groups").is_some_and(is_nothing) { p { "Without a group, everybody may enter." } }
+    }
+}
+
+/// A key that is not set may be left out of an application's table, and then reads like its default.
+fn in_words(field: &Field, value: &Value) -> Value {
+    let items = value.as_array().into_iter().flatten();
+    match field.kind {
+        Kind::Text => value.clone(),
+        Kind::Switch => json!(*value == true),
+        Kind::Limit if value.is_null() => json!("no limit"),
+        Kind::List | Kind::Limit => items.cloned().collect(),
+        Kind::Rules(members) => items
+            .map(|rule| {
+                let given = members.iter().filter_map(|one| {
+                    Some(format!("{}: {:?}", one.label, rule[one.key].as_str()?))
+                });
+                Vec::from_iter(given).join("; ")
+            })
+            .collect(),
     }
 }
 

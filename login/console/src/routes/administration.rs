@@ -1,16 +1,21 @@
 //! The addresses and forms that only an administrator can use. The verifier refuses everybody else.
 
+use std::collections::BTreeMap;
+
 use base::Exit;
 use login::administration::{AppOrder, UserOrder};
 use login::applications::Form;
 use login::help_desk::Newcomer;
+use login::settings::App;
 use login_server::verifier::administration::{Application, Changed, Credentials, Order};
 use login_server::verifier::help_desk;
 use serde::de::DeserializeOwned;
 use service::http::{Reply, see_other};
 
 use super::{NOTHING_HERE, Page, Visit};
-use crate::pages::administration::{AppForm, MEMBERS_AT_ONCE, address_of_app};
+use crate::pages::administration::{MEMBERS_AT_ONCE, address_of_app};
+use crate::pages::app_form::{AppForm, Existing};
+use crate::pages::powers;
 use crate::pages::review::{self, Review};
 use crate::pages::{address_of, address_of_group};
 use crate::verifier::Declined;
@@ -28,18 +33,26 @@ impl Visit<'_> {
                     most: MEMBERS_AT_ONCE + 1,
                 };
                 let members: Vec<_> = self.administer(members).await?;
-                frame.group(group, skip, &members)
+                let opens =
+                    powers::of_a_group(group, &self.apps().await?, self.desk, self.admin_group);
+                frame.group(group, skip, &members, opens, &self.user_names().await)
             }
-            "/apps" => frame.apps(&self.administer::<Vec<_>>(Order::Apps).await?),
+            "/apps" => frame.apps(&self.apps().await?),
             "/app" | "/app/secret" | "/app/remove" => {
                 let shown = self.application(field("id")).await?;
                 match path {
-                    "/app" => frame.app(&shown, field("id") == self.desk.application),
+                    "/app" => frame.app(
+                        &shown,
+                        &self.existing().await?,
+                        field("id") == self.desk.application,
+                    ),
                     "/app/secret" => frame.renewing_secret(&shown),
                     _ => frame.removing_app(&shown),
                 }
             }
-            "/app/add" if frame.administers => frame.app_form(&AppForm::typed(query, None), None),
+            "/app/add" if frame.administers => {
+                frame.app_form(&AppForm::typed(query, None), &self.existing().await?, None)
+            }
             "/describe" if frame.administers => {
                 let owner = self.owner(field("name")).await?;
                 frame.describing(
@@ -129,9 +142,9 @@ impl Visit<'_> {
             seen,
         };
         match (self.administer(order).await, typed) {
-            (Err(Declined::Other(error)), Some(typed)) if error.exit() == Exit::Refused => {
-                Ok(self.frame.app_form(&typed, Some(&error.to_string())))
-            }
+            (Err(Declined::Other(error)), Some(typed)) if error.exit() == Exit::Refused => Ok(self
+                .frame
+                .app_form(&typed, &self.existing().await?, Some(&error.to_string()))),
             (done, _) => Ok(shown(self, id, &done?)),
         }
     }
@@ -140,6 +153,25 @@ impl Visit<'_> {
         self.administer(Order::Acknowledge(last))
             .await
             .map(|()| see_other("/"))
+    }
+
+    /// For a field's suggestions, without which a page is still of use.
+    pub(super) async fn group_names(&self) -> Vec<String> {
+        let sizes: BTreeMap<String, u32> = self.administer(Order::Groups).await.unwrap_or_default();
+        sizes.into_keys().collect()
+    }
+
+    async fn existing(&self) -> Result<Existing, Declined> {
+        let (mut groups, apps) = (self.group_names().await, self.apps().await?);
+        groups.extend(apps.iter().flat_map(|app| app.service_groups.clone()));
+        groups.sort();
+        groups.dedup();
+        let resources = apps.into_iter().filter_map(|app| app.resource).collect();
+        Ok(Existing { groups, resources })
+    }
+
+    async fn apps(&self) -> Result<Vec<App>, Declined> {
+        self.administer(Order::Apps).await
     }
 
     async fn application(&self, id: &str) -> Result<Application, Declined> {

@@ -13,13 +13,13 @@
 //! Their fields are private, so only this file makes them. The same rules also answer without a lock, for callers that
 //! make nothing: before a PIN is typed, and at `/userinfo`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ApiToken;
 use super::grants::SERVICE;
 use crate::events::What;
 use crate::ids::{Channel, DeviceId, Maker, MasterId, UserId};
-use crate::records::{Device, GivenAddress, SingleUse, State, User};
+use crate::records::{Authorization, Device, GivenAddress, Offer, SingleUse, State, User};
 use crate::secrets::Label;
 use crate::settings::{App, HelpDesk, Master};
 use crate::{Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, budgets};
@@ -587,6 +587,30 @@ impl<'s> Login<'s> {
             .ok_or(OAuth::InvalidTarget.because("no application has this resource"))
     }
 
+    /// All that `client` could have now by this request.
+    pub(crate) fn offer_to(&self, client: &App, asked: &Authorization) -> Offer {
+        let (mut resources, mut scopes) = (Vec::new(), BTreeMap::new());
+        for resource in client.may_call.iter().filter(|one| asked.covers(one)) {
+            let Ok(api) = self.check_call(client, resource) else {
+                continue;
+            };
+            resources.push(resource.clone());
+            let allowed = client.scopes_at(api, |_| true);
+            let own = Vec::from_iter(
+                allowed
+                    .filter(|one| asked.api_scopes.contains(one))
+                    .cloned(),
+            );
+            scopes.extend((!own.is_empty()).then(|| (resource.clone(), own)));
+        }
+        let has_chains = Flow::Refresh.is_on_at(client, self);
+        Offer {
+            resources,
+            refresh_life: has_chains.then_some(self.settings.refresh_life),
+            scopes,
+        }
+    }
+
     /// `client` must have shown its secret.
     pub(crate) fn admit_service<'l>(
         &'l self,
@@ -598,6 +622,7 @@ impl<'s> Login<'s> {
                 OAuth::GrantTypeOff.because("this application does not have client_credentials")
             );
         }
+        let resource = resource.or(client.default_resource.as_deref());
         let api = match (resource, &client.may_call[..]) {
             (Some(resource), _) => self.check_call(client, resource),
             (None, [only]) => self.check_call(client, only),

@@ -17,7 +17,7 @@ use crate::{Login, Refusal, Result, Seconds, Secret};
 /// How many times one invitation can fetch shares.
 const MOST_ATTEMPTS: u32 = 5;
 /// What a service's `sub` begins with. A person's has only hexadecimal digits.
-pub(super) const SERVICE: &str = "service:";
+pub(crate) const SERVICE: &str = "service:";
 
 /// A PIN that was typed for one code, which has not been fetched yet.
 pub(crate) struct Approval(Grant);
@@ -37,6 +37,8 @@ pub(crate) struct ApiToken {
     pub(crate) client_id: String,
     pub(crate) iat: Seconds,
     pub(crate) exp: Seconds,
+    #[serde(default)]
+    scope: String,
     jti: String,
 }
 
@@ -113,7 +115,11 @@ impl ApiToken {
         self.sub.starts_with(SERVICE)
     }
 
-    /// What it ends with: the `token_hash` of its grant, or the name of its service's secret.
+    pub(crate) fn scopes(&self) -> Vec<&str> {
+        self.scope.split_whitespace().collect()
+    }
+
+    /// The `token_hash` that its grant had when it was made, or the name of its service's secret.
     pub(crate) fn owner(&self) -> &str {
         self.jti.split('.').next().unwrap_or_default()
     }
@@ -179,11 +185,19 @@ impl Login<'_> {
     /// The grant of a token of any kind. An access token that has expired still names its chain.
     pub(crate) fn grant_of(&self, token: &str) -> Result<Option<Grant>> {
         if let Some(token) = self.api_token(token) {
-            return self.store.grant_of_token(token.owner());
+            return self.grant_of_api_token(&token);
         }
         match self.chain(token)? {
             Some(chain) => Ok(Some(chain.grant)),
             None => self.store.grant_of_token(&self.hash_of_token(token)),
+        }
+    }
+
+    /// The token outlasts a refresh, so it names the grant itself. One from a verifier of 0.4.0 does not.
+    pub(crate) fn grant_of_api_token(&self, token: &ApiToken) -> Result<Option<Grant>> {
+        match token.jti.split('.').nth(2) {
+            Some(hash) => self.store.grant(hash),
+            None => self.store.grant_of_token(token.owner()),
         }
     }
 

@@ -6,7 +6,6 @@ use std::ops::Deref;
 
 use serde_json::{Value, json};
 
-use super::grants::SERVICE;
 use super::{Admitted, Chain, Code, Flow, Invitable, Presented, Recognised, Service};
 use crate::id_tokens::{Algorithm, Kind};
 use crate::ids::{Maker, SessionId};
@@ -14,7 +13,7 @@ use crate::records::{Authorization, Grant, Session, SingleUse, Use, Via};
 use crate::secrets::Label;
 use crate::settings::{App, Settings};
 use crate::store::{Codes, Sessions};
-use crate::{DAY, Error, HOUR, Login, MINUTE, Result, Seconds, Secret, budgets, random};
+use crate::{DAY, Error, HOUR, Login, MINUTE, OAuth, Result, Seconds, Secret, budgets, random};
 
 /// The one way to log in: a device's key and its PIN.
 pub const ACR: &str = "urn:dta:pin";
@@ -34,7 +33,9 @@ const CODE_LIFE: Seconds = MINUTE;
 /// The screen has two minutes to confirm an approval, and the page then has ten to go on.
 const APPROVAL_LIFE: Seconds = 12 * MINUTE;
 /// How long after its last token an application is taken to have a session.
-const VISIT_LIFE: Seconds = 90 * DAY;
+pub(crate) const VISIT_LIFE: Seconds = 90 * DAY;
+/// In bytes. Encoded and signed, such a token still fits into the 64 KiB of a form to `/introspect`, `/revoke` or `/logout`.
+const LONGEST_CLAIMS: usize = 46 << 10;
 
 /// Something that this file has made.
 pub(crate) struct Minted<T>(T);
@@ -70,6 +71,16 @@ impl<T> Deref for Minted<T> {
 }
 
 impl Unsigned {
+    /// The login must not give out a token that it would refuse for its size.
+    fn expect_to_fit(&self) -> Result<()> {
+        let too_long = OAuth::InvalidScope.because(
+            "the token's claims would exceed 46 KiB; leave out the scope groups, or have the operator set the application's \
+             visible_groups or give it fewer claim rules",
+        );
+        let fits = self.claims.to_string().len() <= LONGEST_CLAIMS;
+        fits.then_some(()).ok_or(too_long)
+    }
+
     pub(crate) fn sign(self, settings: &Settings) -> Result<Secret> {
         let signed = settings
             .id_tokens
@@ -79,8 +90,16 @@ impl Unsigned {
 }
 
 impl Issued {
-    /// Puts a JWT for the API in the place of the access token. Nobody gets that one, and the JWT ends when it does.
-    pub(crate) fn for_audience(mut self, api: Option<Admitted<'_, '_>>) -> Result<Self> {
+    /// With an `api`, puts a JWT for it in the place of the access token, which nobody gets then. The JWT has only those
+    /// of the API's scopes that are `wanted`, unless none is named.
+    pub(crate) fn for_audience(
+        mut self,
+        api: Option<Admitted<'_, '_>>,
+        wanted: &[&str],
+    ) -> Result<Self> {
+        if self.grant.authorization.has_openid() {
+            self.id_token.expect_to_fit()?;
+        }
         let Some(api) = api else {
             return Ok(self);
         };
@@ -92,13 +111,24 @@ impl Issued {
         else {
             return Err(mixed_up());
         };
-        let claims = api.app().claims_of_a_call(client, api.user(), grant);
+        let own = grant.authorization.scopes_of_token();
+        let resource = api.app().resource.as_deref().unwrap_or_default();
+        let of_the_api = grant.authorization.scopes_at(resource).iter();
+        let of_the_api =
+            of_the_api.filter(|one| wanted.is_empty() || wanted.contains(&one.as_str()));
+        let asked = Vec::from_iter(own.iter().chain(of_the_api).map(String::as_str));
+        let claims = api
+            .app()
+            .claims_of_a_call(client, api.user(), grant, &asked);
         // The token's own scopes (RFC 8707, section 2.2), and the one that describes the refresh token.
-        let mut scopes = grant.authorization.scopes_of_token().to_vec();
-        scopes.retain(|one| one == OFFLINE || (api.app().may_see(one) && client.may_see(one)));
-        self.answer["scope"] = json!(scopes.join(" "));
+        let scopes = claims["scope"].as_str().filter(|scopes| !scopes.is_empty());
+        let scopes = scopes
+            .into_iter()
+            .chain(asked.contains(&OFFLINE).then_some(OFFLINE));
+        self.answer["scope"] = json!(Vec::from_iter(scopes).join(" "));
         self.answer["expires_in"] = json!(API_TOKEN_LIFE);
-        self.api_token = Some(api_token(login, api.app(), owner, claims));
+        let id = format!("{owner}.{}.{}", random::<16>(), grant.hash);
+        self.api_token = Some(api_token(login, api.app(), id, claims)?);
         Ok(self)
     }
 
@@ -106,7 +136,9 @@ impl Issued {
         if let Some(token) = self.api_token {
             self.answer["access_token"] = json!(token.sign(settings)?);
         }
-        self.answer["id_token"] = json!(self.id_token.sign(settings)?);
+        if self.grant.authorization.has_openid() {
+            self.answer["id_token"] = json!(self.id_token.sign(settings)?);
+        }
         Ok(self.answer)
     }
 }
@@ -243,6 +275,7 @@ impl Admitted<'_, '_> {
         self.expect(&[authorization.flow()])?;
         let login = self.who().login();
         authorization.client.clone_from(&self.app().id);
+        self.bind_to_an_offer(&mut authorization);
         authorization.era = login.store.is_shared().then(|| login.era());
         let hash = login.settings.key.tag(Label::Code, &[&code.0]);
         let grant = Grant {
@@ -252,33 +285,34 @@ impl Admitted<'_, '_> {
         login.store.save_grant(&Minted(grant), budgets::OPEN_CODES)
     }
 
+    fn bind_to_an_offer(&self, authorization: &mut Authorization) {
+        if authorization.offer.is_none() {
+            authorization.offer = Some(self.who().login().offer_to(self.app(), authorization));
+        }
+        authorization.api_scopes.clear();
+    }
+
     /// The tokens that a code buys.
     pub(crate) fn tokens(&self, code: Code) -> Result<Issued> {
         self.expect(&[code.flow()])?;
         let (login, Code(mut grant)) = (self.who().login(), code);
-        // A grant is kept for long, and a nonce can be 8 KiB. A terminal's grant stays marked as one.
-        let (nonce, via) = (
-            grant.authorization.nonce.take(),
-            grant
-                .authorization
-                .via
-                .take_if(|via| !matches!(via, Via::Terminal)),
-        );
         // A PIN that was typed for one code keeps nobody signed in, except at a terminal.
-        let has_chain = via.is_none()
+        let has_chain = matches!(grant.authorization.via, None | Some(Via::Terminal))
             && grant.authorization.covers_refreshes()
             && Flow::Refresh.is_on_at(self.app(), login);
+        // A grant is kept for long, and a nonce or a signed text can have several KiB.
+        let nonce = grant.authorization.nonce.take();
+        let signed = grant
+            .authorization
+            .via
+            .take_if(|via| matches!(via, Via::Signed(..)));
         let secrets = (Secret::long(), has_chain.then(Secret::long));
         let mut issued = self.issue(grant, secrets, login.now)?;
         let claims = &mut issued.id_token.claims.0;
-        match via {
-            Some(Via::Phone) => claims["amr"] = json!(BY_TWO_CHANNELS),
-            Some(Via::Signed(detail, signature)) => {
-                issued.answer["authorization_details"] = json!([detail]);
-                claims["authorization_details"] = json!([detail]);
-                claims["device_signature"] = json!(signature);
-            }
-            Some(Via::Terminal) | None => {}
+        if let Some(Via::Signed(detail, signature)) = signed {
+            issued.answer["authorization_details"] = json!([detail]);
+            claims["authorization_details"] = json!([detail]);
+            claims["device_signature"] = json!(signature);
         }
         if let Some(nonce) = nonce {
             claims["nonce"] = json!(nonce);
@@ -294,6 +328,8 @@ impl Admitted<'_, '_> {
         let next = Secret::derived(&login.settings.key, Label::NextRefreshToken, &chain.token.0);
         let secrets = (chain.next_access_token(login), Some(next));
         let (presented, mut grant) = (chain.presented(login), chain.grant);
+        // A chain that a verifier of 0.4.0 has begun keeps what its application has now.
+        self.bind_to_an_offer(&mut grant.authorization);
         let issued_at = match (presented, grant.token_until) {
             (Presented::Current, _) => {
                 let granted = grant.authorization.scopes.iter();
@@ -363,7 +399,8 @@ impl Admitted<'_, '_> {
             );
             let next = Secret(key.pack(Label::Refresh, &(&grant.hash, secret), end));
             grant.refresh_hash = Some(login.hash_of_token(&next.0));
-            (grant.token_until, grant.expires) = (Some(expires), end.max(expires));
+            let unless_used = end.min(issued_at + login.settings.refresh_idle);
+            (grant.token_until, grant.expires) = (Some(expires), unless_used.max(expires));
             let scopes = &grant.authorization.scopes;
             grant.offline = scopes.iter().any(|scope| scope == OFFLINE).then_some(true);
             answer["refresh_token"] = json!(next);
@@ -413,12 +450,16 @@ impl Admitted<'_, '_> {
 
 impl Service<'_, '_> {
     /// The answer of `/token`. Nothing is stored, so a busy service costs no commit.
-    pub(crate) fn token(self) -> Result<Value> {
+    pub(crate) fn token(self, asked: &[&str]) -> Result<Value> {
         let (login, client, api) = self.into_parts();
-        let claims = json!({ "sub": format!("{SERVICE}{}", client.id), "client_id": client.id });
-        let token = api_token(login, api, &login.name_of_secret(client), claims);
-        let token = token.sign(login.settings)?;
-        Ok(json!({ "token_type": "Bearer", "access_token": token, "expires_in": API_TOKEN_LIFE }))
+        let claims = api.claims_of_a_service(client, asked);
+        let mut answer = json!({ "token_type": "Bearer", "expires_in": API_TOKEN_LIFE });
+        if let Some(scope) = claims.get("scope") {
+            answer["scope"] = scope.clone();
+        }
+        let id = format!("{}.{}", login.name_of_secret(client), random::<16>());
+        answer["access_token"] = json!(api_token(login, api, id, claims)?.sign(login.settings)?);
+        Ok(answer)
     }
 }
 
@@ -508,18 +549,19 @@ impl Login<'_> {
     }
 }
 
-/// RFC 9068, section 2.2. The `jti` names its `owner`, which is a keyed hash and opens nothing.
-fn api_token(login: &Login<'_>, api: &App, owner: &str, mut claims: Value) -> Unsigned {
+/// RFC 9068, section 2.2. The `id` names what the token ends with, by keyed hashes that open nothing.
+fn api_token(login: &Login<'_>, api: &App, id: String, mut claims: Value) -> Result<Unsigned> {
     claims["iss"] = json!(login.settings.issuer);
     claims["aud"] = json!(api.resource);
     claims["iat"] = json!(login.now);
     claims["exp"] = json!(login.now + API_TOKEN_LIFE);
-    claims["jti"] = json!(format!("{owner}.{}", random::<16>()));
-    Unsigned {
+    claims["jti"] = json!(id);
+    let token = Unsigned {
         algorithm: api.algorithm,
         kind: Kind::Access,
         claims: Minted(claims),
-    }
+    };
+    token.expect_to_fit().map(|()| token)
 }
 
 /// Records that a member has an invitation open, so that the end of that member's right looks for it.
@@ -551,7 +593,7 @@ impl Grant {
     /// The claim `amr` (RFC 8176).
     pub(crate) fn methods(&self) -> Value {
         match self.authorization.via {
-            Some(Via::Terminal) => json!(BY_TWO_CHANNELS),
+            Some(Via::Phone | Via::Terminal) => json!(BY_TWO_CHANNELS),
             _ => json!(["pin", "swk", "mfa"]),
         }
     }

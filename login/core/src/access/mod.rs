@@ -62,6 +62,6 @@ mod mint;
 
 pub use self::gate::{Admitted, Flow, Locked, PIN_IS_FRESH, Recognised};
 pub(crate) use self::gate::{Invitable, Inviter, Member, Service};
-pub(crate) use self::grants::{ApiToken, Chain, Code, Open, Presented};
+pub(crate) use self::grants::{ApiToken, Chain, Code, Open, Presented, SERVICE};
 pub use self::mint::{ACR, LONGEST_INVITATION};
-pub(crate) use self::mint::{Extras, Issued, Minted, OFFLINE, SHORT_LIFE};
+pub(crate) use self::mint::{Extras, Issued, Minted, OFFLINE, SHORT_LIFE, TOKEN_LIFE, VISIT_LIFE};

@@ -39,13 +39,7 @@ impl Login<'_> {
         let id = given.get("client_id");
         let app = id.and_then(|id| self.settings.app(id));
         if *code != OAuth::InvalidClient {
-            let address = form
-                .get("redirect_uri")
-                .filter(|_| matches!(code, OAuth::UnknownRedirect | OAuth::OtherRedirect));
-            let address = address
-                .map(|address| format!(": {address}"))
-                .unwrap_or_default();
-            return self.complain(What::CallRefused, app, &format!("{description}{address}"));
+            return self.complain_of(What::CallRefused, app, form, *code, description);
         }
         let detail = match (given.get("client_secret"), app) {
             (_, None) if id.is_some() => return self.complain_of_id(id),
@@ -61,6 +55,24 @@ impl Login<'_> {
             }
         };
         self.complain(What::WrongSecret, app, &detail)
+    }
+
+    /// The event has the error's description, and the value of the parameter that the error is about.
+    pub(crate) fn complain_of(
+        &self,
+        what: What,
+        app: Option<&App>,
+        form: &Form,
+        error: OAuth,
+        description: &str,
+    ) -> Result<()> {
+        let sent = match error {
+            OAuth::UnknownRedirect | OAuth::OtherRedirect => form.get("redirect_uri"),
+            OAuth::InvalidTarget => form.get("resource"),
+            _ => None,
+        };
+        let sent = String::from_iter(sent.map(|value| format!(": {value}")));
+        self.complain(what, app, &format!("{description}{sent}"))
     }
 
     pub(crate) fn complain_of_id(&self, id: Option<&str>) -> Result<()> {

@@ -1,10 +1,11 @@
 //! Groups of users. A group is only a name that some users have, so a slip in that name makes another group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::UserId;
-use crate::names::{composed, folded, shortened};
+use crate::names::{composed, folded, is_among, shortened};
 use crate::records::{Person, User};
+use crate::settings::NamedGroup;
 use crate::{Error, Login, Result};
 
 /// Of the groups in one warning.
@@ -49,9 +50,6 @@ impl Login<'_> {
                     )));
                 }
             }
-            let is_among = |all: &[String], group: &str| {
-                all.iter().any(|one| composed(one) == composed(group))
-            };
             groups.retain(|group| !is_among(leave, group));
             for group in join {
                 if !is_among(&groups, group) {
@@ -79,25 +77,69 @@ impl Login<'_> {
             return Ok(Vec::new());
         }
         let mut known = Vec::from_iter(self.groups()?.into_keys());
-        let of_apps = self.settings.apps.iter().flat_map(|app| &app.groups);
-        let of_the_desk = self
-            .settings
-            .help_desk
-            .iter()
-            .flat_map(|desk| desk.shields());
-        known.extend(of_apps.chain(of_the_desk).cloned());
+        known.extend(
+            self.settings
+                .named_groups()
+                .map(|named| named.group.clone()),
+        );
         known.sort();
         known.dedup();
-        let doubt = |group: &String| {
-            let advice = did_you_mean(group, &known).map(|advice| format!("; {advice}"));
-            format!(
-                "no user has the group {:?} so far{}",
-                shortened(group),
-                advice.unwrap_or_default()
-            )
-        };
+        let doubt = |group: &String| nobody_has(group, did_you_mean(group, &known));
         Ok(empty.into_iter().map(doubt).collect())
     }
+
+    /// A warning for each group, resource and scope that does not exist, and that the settings name. With an `app`, only
+    /// that application's settings count.
+    pub fn doubts_about_settings(&self, app: Option<&str>) -> Result<Vec<String>> {
+        let is_meant = |id: Option<&str>| app.is_none() || id == app;
+        let place = |id: Option<&str>, key| match id {
+            Some(id) => format!("application {id:?}, `{key}`"),
+            None => format!("`help_desk.{key}`"),
+        };
+        let mut doubts = BTreeSet::new();
+        let mut named = Vec::from_iter(self.settings.named_groups());
+        let declared = named.iter().filter(|named| named.declares);
+        let declared = Vec::from_iter(declared.map(|named| named.group.clone()));
+        named.retain(|named| is_meant(named.app));
+        let of_users = match named.is_empty() {
+            true => Vec::new(),
+            false => Vec::from_iter(self.groups()?.into_keys()),
+        };
+        named.retain(|named| {
+            of_users
+                .binary_search(&composed(named.group).into_owned())
+                .is_err()
+        });
+        for NamedGroup {
+            app, key, group, ..
+        } in named
+        {
+            let advice = did_you_mean(group, &of_users);
+            if advice.is_some() || !is_among(&declared, group) {
+                let advice = advice.or_else(|| did_you_mean(group, &declared));
+                doubts.insert(format!(
+                    "{}: {}",
+                    place(app, key),
+                    nobody_has(group, advice)
+                ));
+            }
+        }
+        let apps = &self.settings.apps;
+        for app in apps.iter().filter(|app| is_meant(Some(&app.id))) {
+            for (key, doubt) in app.doubts_about_apis(apps) {
+                doubts.insert(format!("{}: {doubt}", place(Some(&app.id), key)));
+            }
+        }
+        Ok(Vec::from_iter(doubts))
+    }
+}
+
+fn nobody_has(group: &str, advice: Option<String>) -> String {
+    let advice = String::from_iter(advice.map(|advice| format!("; {advice}")));
+    format!(
+        "no user has the group {:?} so far{advice}",
+        shortened(group)
+    )
 }
 
 fn did_you_mean(typed: &str, known: &[String]) -> Option<String> {

@@ -9,4 +9,6 @@ mod moves;
 mod plan;
 pub(crate) mod revocations;
 pub mod roster;
+mod sessions;
+mod spellings;
 pub mod users;

@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::spellings;
 use crate::ids::UserId;
 use crate::names::{folded, folded_as_before, mailbox};
 use crate::records::{GivenAddress, Person, Step, User};
@@ -55,6 +56,11 @@ impl Login<'_> {
             users.extend(page);
         }
         let keys = Keys::of(&users);
+        let (people, mut warnings) = spellings::unified(list.people, &users, self.settings);
+        let list = List {
+            people: &people,
+            ..list
+        };
         let (placed, danger) = self.place_with_an_administrator(list, &users, &keys)?;
         let Placed {
             known,
@@ -77,11 +83,12 @@ impl Login<'_> {
             )));
         }
 
+        // After a real import, the command asks whether an administrator is left.
+        warnings.extend(danger.filter(|_| explains));
         let mut steps = Vec::new();
         let mut changes = Changes {
             skipped,
-            // After a real import, the command asks whether an administrator is left.
-            warnings: Vec::from_iter(danger.filter(|_| explains)),
+            warnings,
             ..Changes::default()
         };
         for user in gone {

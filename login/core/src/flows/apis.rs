@@ -2,6 +2,8 @@
 //!
 //! An API is an application with a `resource`. Its tokens are JWTs (RFC 9068), which open nothing at the login itself.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::access::{Admitted, ApiToken, Flow, Locked};
@@ -37,17 +39,24 @@ impl Login<'_> {
 
     /// A service that may call only one API need not name it.
     pub(super) fn service_token(&self, app: &App, form: &Form) -> Result<Value> {
-        let service = self.admit_service(app, form.get("resource"))?;
-        if form.get("scope").is_some() {
-            return Err(OAuth::InvalidScope.because("a service has no scopes: leave scope out"));
-        }
-        service.token()
+        self.admit_service(app, form.get("resource"))?
+            .token(&form.words("scope"))
     }
 
-    /// The `resource` of an authorization request.
-    pub(super) fn checked_resource(&self, app: &App, form: &Form) -> Result<Option<String>> {
+    /// The parts of an authorization request that concern APIs.
+    pub(super) fn asked_of_apis(&self, app: &App, form: &Form) -> Result<Authorization> {
+        let resource = resource_in(app, form).or(app.default_resource.as_deref());
         let check = |resource: &str| self.check_call(app, resource).map(|_| resource.to_owned());
-        resource_in(app, form).map(check).transpose()
+        let (asked, allowed) = (
+            form.words("scope"),
+            app.allowed_scopes.iter().map(|rule| &rule.scope),
+        );
+        let scopes = BTreeSet::from_iter(allowed.filter(|scope| asked.contains(&scope.as_str())));
+        Ok(Authorization {
+            resource: resource.map(check).transpose()?,
+            api_scopes: scopes.into_iter().cloned().collect(),
+            ..Authorization::default()
+        })
     }
 
     /// The grant's user at the API that its next access token is for, if it is for one.
@@ -82,8 +91,8 @@ impl Login<'_> {
             return Err(OAuth::InvalidTarget.because("the login was for another resource"));
         }
         let api = self.check_call(app, resource)?;
-        let unseen =
-            OAuth::InvalidTarget.because("the user was not shown this resource; sign in again");
+        let unseen = OAuth::InvalidTarget
+            .because("the application got this resource only after the login; sign in again");
         authorization
             .covers(resource)
             .then_some(Some(api))
@@ -101,10 +110,10 @@ impl Login<'_> {
         };
         let claims = if token.is_a_services() {
             let holds = self.is_still_a_service(client, token);
-            holds.then(|| json!({ "sub": token.sub, "client_id": client.id }))
+            holds.then(|| caller.claims_of_a_service(client, &token.scopes()))
         } else {
-            let grant = self.store.grant_of_token(token.owner())?;
-            let describe = |grant| self.describe(&grant, client, caller);
+            let grant = self.grant_of_api_token(token)?;
+            let describe = |grant| self.describe(&grant, client, caller, &token.scopes());
             grant.map(describe).transpose()?.flatten()
         };
         Ok(claims.map(|claims| dated(claims, &token.aud, token.iat, token.exp)))
@@ -116,15 +125,31 @@ impl Login<'_> {
         let Some(token) = token.filter(|token| token.authorization.client == caller.id) else {
             return Ok(None);
         };
-        let (claims, (iat, exp)) = (self.describe(&token, caller, caller)?, token.lifetime());
+        let scopes = Vec::from_iter(
+            token
+                .authorization
+                .scopes_of_token()
+                .iter()
+                .map(String::as_str),
+        );
+        let (claims, (iat, exp)) = (
+            self.describe(&token, caller, caller, &scopes)?,
+            token.lifetime(),
+        );
         Ok(claims.map(|claims| dated(claims, &caller.id, iat, exp)))
     }
 
-    /// What holds now, if the user may still enter both applications.
-    fn describe(&self, grant: &Grant, client: &App, caller: &App) -> Result<Option<Value>> {
+    /// What holds now of a token with these `scopes`, if the user may still enter both applications.
+    fn describe(
+        &self,
+        grant: &Grant,
+        client: &App,
+        caller: &App,
+        scopes: &[&str],
+    ) -> Result<Option<Value>> {
         let check = |app, flow| self.check_entry(grant.device, grant.user, app, flow);
         let user = check(client, Flow::Code).and_then(|_| check(caller, Flow::Introspect));
-        Ok(unless_refused(user)?.map(|user| caller.claims_of_a_call(client, &user, grant)))
+        Ok(unless_refused(user)?.map(|user| caller.claims_of_a_call(client, &user, grant, scopes)))
     }
 }
 

@@ -93,7 +93,7 @@ impl Login<'_> {
         }
         let (error, description) = match self.check_request(form, app, redirect, signing) {
             Err(Error::OAuth(error, description)) => {
-                self.complain(What::RequestRefused, Some(app), description)?;
+                self.complain_of(What::RequestRefused, Some(app), form, error, description)?;
                 (error, description)
             }
             request => match self.decide(form, app, &request?, browser) {
@@ -296,8 +296,12 @@ impl Login<'_> {
             "response_mode must be query, fragment or form_post",
         ))?;
         let asked = form.words("scope");
-        if !asked.contains(&"openid") {
-            return Err(OAuth::InvalidScope.because("scope must include openid"));
+        let of_apis = self.asked_of_apis(app, form)?;
+        // A signature comes in the ID token.
+        if !asked.contains(&"openid") && (of_apis.resource.is_none() || signing.is_some()) {
+            return Err(OAuth::InvalidScope.because(
+                "scope must include openid, unless the request is for a resource in may_call",
+            ));
         }
         match (
             form.get("code_challenge"),
@@ -315,8 +319,7 @@ impl Login<'_> {
                 scopes,
                 nonce: form.owned("nonce"),
                 challenge: form.owned("code_challenge"),
-                resource: self.checked_resource(app, form)?,
-                ..Authorization::default()
+                ..of_apis
             },
             state: form.owned("state"),
             mode,

@@ -73,6 +73,8 @@ pub enum Change {
         device: String,
         lost: bool,
     },
+    /// Ends the session with this id.
+    EndSession(String),
 }
 
 impl Login<'_> {
@@ -121,6 +123,7 @@ impl Login<'_> {
                         .invite_as(&inviter, user.id, INVITATION_LIFE, *by_mail)
                         .map(Some);
                 }
+                Change::EndSession(id) => self.end_one_session(user.id, id)?,
                 Change::Disable => self.disable(user.id)?,
                 Change::Enable => {
                     member.expect_to_grant()?;

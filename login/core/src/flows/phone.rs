@@ -106,8 +106,9 @@ impl Login<'_> {
         Ok(code)
     }
 
-    /// With an empty `code`, the page asks for one.
+    /// With an empty `code`, the page asks for one. The code may come from a stranger's link, and stays one word.
     pub fn address_to_approve(&self, code: &str) -> Secret {
+        let code = String::from_iter(code.chars().filter(char::is_ascii_alphanumeric).take(32));
         Secret(format!("{}#approve={code}", self.page()))
     }
 

@@ -9,7 +9,7 @@ use super::phone::Screen;
 use crate::access::{Admitted, Flow, Issued};
 use crate::api::{Api, Terminal};
 use crate::applications::Form;
-use crate::records::{Authorization, Offer, Via, Waiting};
+use crate::records::{Authorization, Via, Waiting};
 use crate::secrets::Label;
 use crate::settings::{App, SCOPES};
 use crate::{DAY, Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, Secret, budgets};
@@ -26,14 +26,13 @@ impl Login<'_> {
     pub fn authorize_terminal(&self, app: &App, form: &Form) -> Result<Value> {
         Flow::Terminal.expect_at(app, self).or(Err(IS_OFF))?;
         let asked = [&["openid"], &form.words("scope")[..]].concat();
-        let authorization = Authorization {
+        let mut authorization = Authorization {
             client: app.id.clone(),
             scopes: self.scopes_for(app, &asked),
-            resource: self.checked_resource(app, form)?,
             via: Some(Via::Terminal),
-            offer: Some(self.offer_of(app)),
-            ..Authorization::default()
+            ..self.asked_of_apis(app, form)?
         };
+        authorization.offer = Some(self.offer_to(app, &authorization));
         let screen = Screen::of_terminal(authorization, self.address);
         let code = self.let_wait(&screen, &budgets::terminals(&self.network()), LIFE)?;
         Ok(json!({
@@ -46,15 +45,6 @@ impl Login<'_> {
         }))
     }
 
-    /// All that `app` could have now.
-    fn offer_of(&self, app: &App) -> Offer {
-        let is_an_api = |resource: &&String| self.check_call(app, resource).is_ok();
-        Offer {
-            resources: app.may_call.iter().filter(is_an_api).cloned().collect(),
-            refresh_life: (Flow::Refresh.is_on_at(app, self)).then_some(self.settings.refresh_life),
-        }
-    }
-
     /// All that an approval would give the terminal. That includes what its application has lost since it asked, because
     /// the application may get that back.
     pub(super) fn terminal_to_approve(
@@ -63,12 +53,16 @@ impl Login<'_> {
         app: &App,
         asked: &Authorization,
     ) -> Terminal {
-        let offer = asked.offer.clone().unwrap_or_else(|| self.offer_of(app));
+        let offer = asked
+            .offer
+            .clone()
+            .unwrap_or_else(|| self.offer_to(app, asked));
         let describe = |resource: String| Api {
             name: self
                 .check_call(app, &resource)
                 .map_or(resource.as_str(), App::title)
                 .to_owned(),
+            scopes: asked.scopes_at(&resource).to_vec(),
             resource,
         };
         let scopes = asked

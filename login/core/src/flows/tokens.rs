@@ -52,7 +52,8 @@ impl Login<'_> {
         Ok(app.claims(&user, token.authorization.scopes_of_token()))
     }
 
-    /// Ends a token of either kind, with its grant. One that is unknown has ended already (RFC 7009).
+    /// Ends a token of either kind, with its grant. One that is unknown has ended already (RFC 7009). Another
+    /// application's token counts as unknown, so that the caller does not learn whether it is good.
     pub fn revoke_token(&self, app: &App, form: &Form) -> Result<()> {
         let token = form.required("token", "token is missing")?;
         if self
@@ -63,15 +64,16 @@ impl Login<'_> {
                 .because("a service's token cannot be revoked, and expires within minutes"));
         }
         let end = |_: &Locked<'_, '_>, grant: Grant| {
-            if grant.authorization.client != app.id {
-                return Err(OAuth::InvalidGrant.because("the token is another application's"));
-            }
             self.store.end_grant(&grant.hash)?;
             let device = Some(grant.device);
             self.note_routine(What::TokenRevoked, grant.user, device, Some(&app.id))
         };
-        self.with_locked(|| self.grant_of(token), |grant| grant.user, end)
-            .map(drop)
+        let find = || {
+            Ok(self
+                .grant_of(token)?
+                .filter(|grant| grant.authorization.client == app.id))
+        };
+        self.with_locked(find, |grant| grant.user, end).map(drop)
     }
 
     fn redeem(&self, app: &App, form: &Form) -> Result<Issued> {
@@ -99,7 +101,7 @@ impl Login<'_> {
             };
             let with_audience = |admitted| Ok((admitted, self.audience(locked, app, &code, form)?));
             match admitted.and_then(with_audience) {
-                Ok((admitted, api)) => admitted.tokens(code)?.for_audience(api).map(Ok),
+                Ok((admitted, api)) => admitted.tokens(code)?.for_audience(api, &[]).map(Ok),
                 Err(error) => self.store.end_grant(&code.hash).map(|()| Err(error)),
             }
         };
@@ -124,13 +126,13 @@ impl Login<'_> {
                 Err(error) if !error.is_failure() => return Ok(Err(error)),
                 api => api?,
             };
-            let hash = chain.hash.clone();
-            let Some(issued) = admitted.refreshed(chain, &form.words("scope"))? else {
+            let (hash, wanted) = (chain.hash.clone(), form.words("scope"));
+            let Some(issued) = admitted.refreshed(chain, &wanted)? else {
                 self.store.end_grant(&hash)?;
                 admitted.note(What::TokenReused)?;
                 return Ok(Err(DEAD_REFRESH));
             };
-            issued.for_audience(api).map(Ok)
+            issued.for_audience(api, &wanted).map(Ok)
         };
         let owner = |chain: &Chain| self.owner_to_serve(chain, Flow::Refresh);
         self.with_locked(find, owner, refresh)?

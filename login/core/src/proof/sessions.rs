@@ -4,11 +4,11 @@
 //! have its tokens. So the cookie goes on naming it, a logout still ends it, and the next PIN continues it.
 
 use crate::access::{Locked, Recognised};
-use crate::api::Account;
+use crate::api::{Account, SessionView};
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Session, User};
 use crate::secrets::Label;
-use crate::{Login, Result, Secret, budgets};
+use crate::{Error, Login, Refusal, Result, Secret, budgets};
 
 /// A browser's cookies.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +39,23 @@ impl Login<'_> {
             device: session.device,
             devices,
         }))
+    }
+
+    /// Where the user of this browser is signed in.
+    pub fn own_sessions(&self, browser: &Browser) -> Result<Vec<SessionView>> {
+        let (user, _) = self.session(browser)?.ok_or(Refusal::SignedOut)?;
+        self.sessions(user.id)
+    }
+
+    /// Ends a session of this browser's user. That needs no PIN, because it grants nothing.
+    pub fn end_own_session(&self, browser: &Browser, id: &str) -> Result<()> {
+        let end =
+            |who: Recognised<'_, '_>, _: &Session| match self.end_one_session(who.user().id, id) {
+                // The session has ended since the page listed it.
+                Err(Error::Mistake(_)) => Ok(Some(())),
+                ended => ended.map(Some),
+            };
+        Ok(self.with_session(browser, end)?.ok_or(Refusal::SignedOut)?)
     }
 
     /// The person signs out of this browser. That ends its session, and also the device's earlier ones that have run

@@ -127,6 +127,10 @@ impl Store<'_> {
         self.one_with("hash", &hash)
     }
 
+    pub(crate) fn sessions_of(&self, user: UserId) -> Result<Vec<Session>> {
+        self.all_with("user", &user)
+    }
+
     pub(crate) fn save_session(&self, session: &Minted<Session>) -> Result<()> {
         self.expect_lock(session.user);
         self.put(&**session)
@@ -176,19 +180,21 @@ impl Store<'_> {
     ) -> Result<Option<DeviceId>> {
         let sql = "SELECT device FROM session WHERE user = ?1 AND sid = ?2
                    UNION SELECT device FROM visit WHERE user = ?1 AND sid = ?2 AND due IS NULL
-                   UNION SELECT device FROM code WHERE user = ?1 AND sid = ?2 AND offline IS NULL";
-        Ok(self.column(sql, &[&user, &sid])?.pop())
+                   UNION SELECT device FROM code WHERE user = ?1 AND sid = ?2 AND (offline IS NULL OR ?3 = 0)";
+        Ok(self
+            .column(sql, &[&user, &sid, &sid.is_of_a_browser()])?
+            .pop())
     }
 
     /// The one way to end sessions. Their codes and tokens end with them, and their applications are told, also where the
-    /// session has gone idle. Offline access outlasts one session, but not its device.
+    /// session has gone idle. Offline access outlasts a browser's session, but neither its device nor a terminal's session.
     pub(crate) fn end_sessions(&self, which: Sessions<'_>) -> Result<()> {
         let end = |scope: &str, filter: &str, values: Values<'_>| {
             let own = format!("{scope} AND {filter}");
             let theirs =
                 format!("{scope} AND ({filter} OR sid IN (SELECT sid FROM session WHERE {own}))");
             let unless_offline = match which {
-                Sessions::One(..) => "AND offline IS NULL",
+                Sessions::One(_, sid) if sid.is_of_a_browser() => "AND offline IS NULL",
                 _ => "",
             };
             [
@@ -212,6 +218,10 @@ impl Store<'_> {
 
     pub(crate) fn grant(&self, hash: &str) -> Result<Option<Grant>> {
         self.one_with("hash", &hash)
+    }
+
+    pub(crate) fn grants_of(&self, user: UserId) -> Result<Vec<Grant>> {
+        self.all_with("user", &user)
     }
 
     pub(crate) fn grant_of_token(&self, hash: &str) -> Result<Option<Grant>> {
@@ -242,7 +252,7 @@ impl Store<'_> {
 
     /// Ends the user's refresh tokens at one application. Their access tokens last their time.
     pub(crate) fn cut_chains(&self, user: UserId, client: &str) -> Result<()> {
-        for grant in self.all_with::<Grant>("user", &user)? {
+        for grant in self.grants_of(user)? {
             if let Some(until) = grant.token_until
                 && grant.authorization.client == client
             {
@@ -259,7 +269,7 @@ impl Store<'_> {
 
     /// Ends what the device grant has given this user's terminals at the application.
     pub(crate) fn end_terminals(&self, user: UserId, client: &str) -> Result<()> {
-        for grant in self.all_with::<Grant>("user", &user)? {
+        for grant in self.grants_of(user)? {
             let asked = &grant.authorization;
             if asked.client == client && matches!(asked.via, Some(Via::Terminal)) {
                 self.end_grant(&grant.hash)?;
@@ -270,6 +280,15 @@ impl Store<'_> {
 
     pub(crate) fn end_grant(&self, hash: &str) -> Result<()> {
         self.run(Sql::delete(CODE, "hash = ?1"), &[&hash])
+    }
+
+    /// That release bound no grant to an offer, and let each chain last its whole `life`.
+    #[cfg(test)]
+    pub(crate) fn write_grants_as_0_4_0(&self, life: Seconds) {
+        for mut grant in self.select::<Grant>("", &[]).unwrap() {
+            (grant.authorization.offer, grant.expires) = (None, grant.began + life);
+            self.atomically(|| self.put(&grant)).unwrap();
+        }
     }
 
     pub(super) fn end_codes_and_sessions(&self) -> Result<()> {

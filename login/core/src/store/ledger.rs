@@ -6,7 +6,7 @@ use sql::Sql;
 use super::columns::{ToColumn, Values, column, to_columns};
 use super::tables::{EVENT, SPENT};
 use super::{AT_ONCE, Store, places, rows_of};
-use crate::events::What;
+use crate::events::{EventFilter, What};
 use crate::ids::{DeviceId, Epoch, LetterId, UserId};
 use crate::mail::moment;
 use crate::names::visible;
@@ -91,25 +91,44 @@ impl Store<'_> {
         )
     }
 
-    /// The last `most` events, for all users or for this one, oldest first.
-    pub(crate) fn events(&self, user: Option<UserId>, most: u32) -> Result<Vec<Event>> {
-        match &user {
-            Some(user) => self.last_events("WHERE user = ?2", &[&most, user]),
-            None => self.last_events("", &[&most]),
+    /// The last `most` events that pass the filter, for all users or for this one, oldest first.
+    pub(crate) fn events(
+        &self,
+        user: Option<UserId>,
+        filter: &EventFilter,
+        most: u32,
+    ) -> Result<Vec<Event>> {
+        let tests: [(_, Option<&dyn ToColumn>); 4] = [
+            ("user =", user.as_ref().map(|user| user as _)),
+            ("what =", filter.what.as_ref().map(|what| what as _)),
+            ("client =", filter.client.as_ref().map(|client| client as _)),
+            ("at <=", filter.until.as_ref().map(|until| until as _)),
+        ];
+        let (mut condition, mut values) = (
+            "true".to_owned(),
+            vec![&most as &dyn ToColumn, &filter.skip],
+        );
+        for (test, value) in tests {
+            if let Some(value) = value {
+                values.push(value);
+                condition += &format!(" AND {test} ?{}", values.len());
+            }
         }
+        self.last_events(&condition, &values)
     }
 
     /// The last `most` events that are about this application and no user, except an operator's changes of it.
     pub(crate) fn complaints(&self, app: &str, most: u32) -> Result<Vec<Event>> {
-        let filter = "WHERE user = '' AND client = ?2 AND what NOT IN ('app-added', 'app-changed', 'app-removed')";
-        self.last_events(filter, &[&most, &app])
+        let condition =
+            "user = '' AND client = ?3 AND what NOT IN ('app-added', 'app-changed', 'app-removed')";
+        self.last_events(condition, &[&most, &0_u32, &app])
     }
 
-    /// The first of `values` is how many.
-    fn last_events(&self, filter: &str, values: Values<'_>) -> Result<Vec<Event>> {
+    /// The first of `values` is how many, and the second how many of the newest to leave out.
+    fn last_events(&self, condition: &str, values: Values<'_>) -> Result<Vec<Event>> {
         let sql = format!(
             "SELECT at, what, coalesce((SELECT name FROM user WHERE id = event.user), event.user), device, client, address, detail
-             FROM event {filter} ORDER BY at DESC, rowid DESC LIMIT ?1"
+             FROM event WHERE {condition} ORDER BY at DESC, rowid DESC LIMIT ?1 OFFSET ?2"
         );
         let mut events = self.rows(&sql, values, |row| {
             // Events have no MAC, and they go to an operator's terminal.

@@ -6,6 +6,7 @@ use super::columns::column;
 use super::tables::VISIT;
 use super::{Codes, Store};
 use crate::ids::{DeviceId, SessionId, UserId};
+use crate::names::shortened;
 use crate::records::Grant;
 use crate::{Result, Seconds};
 
@@ -19,7 +20,42 @@ pub(crate) struct Visit {
     pub(crate) tries: u32,
 }
 
+/// A session at one application that has not ended.
+pub(crate) struct OpenVisit {
+    pub(crate) sid: SessionId,
+    pub(crate) client: String,
+    pub(crate) device: DeviceId,
+    pub(crate) began: Seconds,
+    pub(crate) expires: Seconds,
+}
+
 impl Store<'_> {
+    pub(crate) fn open_visits(&self, user: UserId, now: Seconds) -> Result<Vec<OpenVisit>> {
+        let sql = "SELECT sid, client, device, began, expires FROM visit WHERE user = ?1 AND due IS NULL AND expires > ?2";
+        self.rows(sql, &[&user, &now], |row| {
+            Ok(OpenVisit {
+                sid: column(row, 0)?,
+                // These rows have no MAC, and they go to an operator's terminal.
+                client: shortened(&column::<String>(row, 1)?),
+                device: column(row, 2)?,
+                began: column(row, 3)?,
+                expires: column(row, 4)?,
+            })
+        })
+    }
+
+    /// Ends one session at one application, with its offline access.
+    pub(crate) fn end_visit(&self, user: UserId, sid: SessionId, client: &str) -> Result<()> {
+        for grant in self.grants_of(user)? {
+            if grant.sid == sid && grant.authorization.client == client {
+                self.end_grant(&grant.hash)?;
+            }
+        }
+        let sql =
+            "UPDATE visit SET due = 0 WHERE user = ?1 AND sid = ?2 AND client = ?3 AND due IS NULL";
+        self.run(sql, &[&user, &sid, &client])
+    }
+
     /// Keeps at most `most` of the user's. The oldest ends, so that nobody escapes a logout by making many.
     pub(crate) fn save_visit(&self, grant: &Grant, expires: Seconds, most: u32) -> Result<()> {
         self.expect_lock(grant.user);
@@ -45,7 +81,7 @@ impl Store<'_> {
     /// Ends the user's tokens, approvals, passwords and sessions at one application.
     pub(crate) fn end_access(&self, user: UserId, client: &str) -> Result<()> {
         self.end_codes(Codes::PasswordsFor(user, client))?;
-        for grant in self.all_with::<Grant>("user", &user)? {
+        for grant in self.grants_of(user)? {
             if grant.authorization.client == client {
                 self.end_grant(&grant.hash)?;
             }

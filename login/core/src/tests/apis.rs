@@ -9,7 +9,7 @@ use crate::settings::{App, ClaimRule};
 use crate::users::Person;
 use crate::{Browser, Login, Refusal, Result};
 
-const WIKI: &str = "https://wiki.example/api";
+pub(super) const WIKI: &str = "https://wiki.example/api";
 
 pub(super) fn resource_of(id: &str) -> String {
     format!("https://{id}.example/api")
@@ -52,7 +52,7 @@ impl Login<'_> {
     }
 }
 
-fn signed_in(groups: &[&str]) -> (World, Browser) {
+pub(super) fn signed_in(groups: &[&str]) -> (World, Browser) {
     let (mut world, mut browser) = (site(), new_browser());
     make_apis(&mut world);
     let phone = world.person("kim", groups);
@@ -60,7 +60,7 @@ fn signed_in(groups: &[&str]) -> (World, Browser) {
     (world, browser)
 }
 
-fn rules(rows: &[[&str; 3]]) -> Vec<ClaimRule> {
+pub(super) fn rules(rows: &[[&str; 3]]) -> Vec<ClaimRule> {
     let rows = rows.iter().map(|row| row.map(str::to_owned));
     Vec::from_iter(rows.map(|[name, group, value]| ClaimRule { name, group, value }))
 }
@@ -105,14 +105,10 @@ fn a_token_for_an_api_opens_nothing_else_and_no_other_token_passes_for_one() {
         "for another resource",
     );
     let next = login.renew("shop", &tokens, "").unwrap();
-    assert!(login.is_active("wiki", &next) && !login.is_active("wiki", &tokens));
+    assert!(login.is_active("wiki", &next) && login.is_active("wiki", &tokens));
     let asked = form(&[("token", text(&next["access_token"]))]);
-    says(
-        login.revoke_token(app("wiki", &world), &asked),
-        "another application's",
-    );
     login.revoke_token(app("shop", &world), &asked).unwrap();
-    assert!(!login.is_active("wiki", &next));
+    assert!(!login.is_active("wiki", &next) && !login.is_active("wiki", &tokens));
     drop(login);
 
     for more in [
@@ -161,7 +157,10 @@ fn a_service_gets_a_token_only_for_its_apis_and_no_person_has_its_sub() {
     );
     let login = world.login();
     says(login.serve("console", &[]), "unauthorized_client");
-    says(login.serve("shop", &[("scope", "openid")]), "invalid_scope");
+    assert_eq!(
+        login.serve("shop", &[("scope", "openid")]).unwrap()["scope"],
+        ""
+    );
     says(
         login.serve("wiki", &[("resource", WIKI)]),
         "not in the application's may_call",
@@ -292,6 +291,29 @@ fn a_table_with_a_mistake_about_apis_or_claims_is_refused_with_the_reason() {
             "must be a full URI",
         ),
         (json!({ "introspect": true }), "need a secret"),
+        (json!({ "api_scopes": ["read"] }), "needs `resource`"),
+        (
+            json!({ "resource": "urn:a", "api_scopes": ["read write"] }),
+            "must be one word",
+        ),
+        (
+            json!({ "resource": "urn:a", "api_scopes": ["groups"] }),
+            "a scope of the login itself",
+        ),
+        (
+            json!({ "allowed_scopes": [{ "resource": "wiki", "scope": "read" }] }),
+            "must be a full URI",
+        ),
+        (
+            json!({ "allowed_scopes": [{ "resource": WIKI, "scope": "read", "group": "" }] }),
+            "not a valid name",
+        ),
+        (json!({ "default_resource": WIKI }), "must be in `may_call`"),
+        (json!({ "service_groups": vec!["g"; 201] }), "more than 200"),
+        (
+            json!({ "scopes": ["orders:read"] }),
+            "belong in `api_scopes`",
+        ),
         (
             json!({ "client_credentials": true, "may_call": [WIKI] }),
             "need a secret",

@@ -152,10 +152,7 @@ fn a_refresh_token_works_once_and_its_second_use_ends_the_chain() {
         text(&second["refresh_token"])
     ));
     says(world.login().token(&other, &stolen), "invalid_grant");
-    says(
-        world.login().revoke_token(&other, &stolen),
-        "another application's",
-    );
+    world.login().revoke_token(&other, &stolen).unwrap();
     let third = refresh(&world, &second).unwrap();
 
     says(refresh(&world, &first), "invalid_grant");
@@ -230,9 +227,11 @@ fn a_chain_ends_by_revocation_and_with_its_time() {
         }
         says(refresh(&world, &tokens), "invalid_grant");
     }
-    let tokens = tokens(&world, &browser, "");
-    world.wait(30 * DAY - 1);
-    let last = refresh(&world, &tokens).unwrap();
+    let mut last = tokens(&world, &browser, "");
+    for pause in [10 * DAY, 10 * DAY, 10 * DAY - 1] {
+        world.wait(pause);
+        last = refresh(&world, &last).unwrap();
+    }
     world.wait(1);
     says(refresh(&world, &last), "invalid_grant");
 }

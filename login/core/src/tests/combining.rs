@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::apis::{make_apis, resource_of};
 use super::model::{self, DESK, Grant, Model, ROOT, State};
+use super::scopes::allowed;
 use super::site::{Approved, app, form, part, site, text};
 use super::world::{Phone, RIGHT, SIGN_IN, World, code_in};
 use crate::administration::UserOrder;
@@ -23,6 +24,8 @@ use crate::{
 };
 
 const APPS: [&str; 3] = ["shop", "wiki", "console"];
+/// Each API has it, and each login and service asks for it.
+const SCOPE: &str = "read";
 const GROUPS: [&[&str]; 7] = [
     &[],
     &["staff"],
@@ -71,6 +74,8 @@ enum Step {
         browser: Pick,
         app: usize,
         is_offline: bool,
+        /// The application has a default resource for this login.
+        is_for_the_api: bool,
         goes_on: bool,
     },
     Approve {
@@ -102,6 +107,20 @@ enum Step {
     /// The application gets a token of its own for the other one's API.
     Service {
         app: usize,
+    },
+    /// The application may have the scope of the other one's API: for nobody, for everybody, or for a group.
+    Rule {
+        app: usize,
+        rule: Option<Option<&'static str>>,
+    },
+    ServiceGroups {
+        app: usize,
+        groups: &'static [&'static str],
+    },
+    /// From the list of the user's sessions: that of these tokens, or else their browser's.
+    EndSession {
+        tokens: Pick,
+        of_the_browser: bool,
     },
     NewSecret {
         app: usize,
@@ -192,6 +211,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 * HOUR,
         13 * HOUR,
         3 * DAY,
+        13 * DAY,
         30 * DAY,
     ];
     let step = prop_oneof![
@@ -203,13 +223,16 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => pick().prop_map(|device| Step::WrongPin { device }),
         3 => (pick(), yes()).prop_map(|(device, is_right)| Step::Count { device, is_right }),
         3 => pick().prop_map(|counted| Step::Conclude { counted }),
-        10 => (pick(), app(), yes(), mostly()).prop_map(|(browser, app, is_offline, goes_on)| Step::Code { browser, app, is_offline, goes_on }),
+        10 => (pick(), app(), yes(), prop::bool::weighted(0.25), mostly()).prop_map(|(browser, app, is_offline, is_for_the_api, goes_on)| Step::Code { browser, app, is_offline, is_for_the_api, goes_on }),
         8 => (pick(), app(), yes(), mostly()).prop_map(|(device, app, signs, goes_on)| Step::Approve { device, app, signs, goes_on }),
         6 => (pick(), app(), yes(), mostly()).prop_map(|(device, app, is_offline, goes_on)| Step::Terminal { device, app, is_offline, goes_on }),
         2 => (pick(), app()).prop_map(|(device, app)| Step::Password { device, app }),
         4 => pick().prop_map(|thing| Step::Present { thing }),
         9 => (pick(), 1..3_usize, yes()).prop_map(|(tokens, times, at_api)| Step::Refresh { tokens, times, at_api }),
         2 => app().prop_map(|app| Step::Service { app }),
+        3 => (app(), select(&[None, Some(None), Some(Some("staff"))][..])).prop_map(|(app, rule)| Step::Rule { app, rule }),
+        1 => (app(), select(&GROUPS[..])).prop_map(|(app, groups)| Step::ServiceGroups { app, groups }),
+        3 => (pick(), yes()).prop_map(|(tokens, of_the_browser)| Step::EndSession { tokens, of_the_browser }),
         1 => app().prop_map(|app| Step::NewSecret { app }),
         1 => pick().prop_map(|tokens| Step::RevokeToken { tokens }),
         3 => (pick(), yes()).prop_map(|(browser, is_asked_to)| Step::SignOut { browser, is_asked_to }),
@@ -309,6 +332,9 @@ impl Run {
     fn new() -> Self {
         let mut world = site();
         make_apis(&mut world);
+        for id in &APPS[..2] {
+            world.change_app(id, |api| api.api_scopes = vec![SCOPE.to_owned()]);
+        }
         let mut run = Self {
             model: Model {
                 now: world.now.get(),
@@ -329,6 +355,10 @@ impl Run {
         for groups in [GROUPS[5], GROUPS[1], GROUPS[2]] {
             run.add_user(groups);
         }
+        run.take(&Step::Rule {
+            app: 0,
+            rule: Some(Some("staff")),
+        });
         (0..3).for_each(|number| run.sign_in(number, number));
         run
     }
@@ -361,9 +391,15 @@ impl Run {
                 browser,
                 app,
                 is_offline,
+                is_for_the_api,
                 goes_on,
             } => {
-                let code = self.code(self.browsers[browser.0 % 3]?, app, is_offline)?;
+                let code = self.code(
+                    self.browsers[browser.0 % 3]?,
+                    app,
+                    is_offline,
+                    is_for_the_api,
+                )?;
                 goes_on.then(|| self.present(code));
             }
             Step::Approve {
@@ -406,10 +442,34 @@ impl Run {
                 }
             }
             Step::Service { app } => {
-                let tokens = self.world.login().serve(APPS[app], &[]).unwrap();
+                let tokens = self
+                    .world
+                    .login()
+                    .serve(APPS[app], &[("scope", SCOPE)])
+                    .unwrap();
+                let is_allowed = self
+                    .model
+                    .allows_the_scope(app, self.model.service_groups[app]);
+                assert_eq!(has_the_scope(&tokens), is_allowed);
                 self.services
                     .push((tokens, app, self.model.now + 5 * MINUTE));
             }
+            Step::Rule { app, rule } => {
+                let rules = rule.map(|group| allowed(&resource_of(APPS[1 - app]), SCOPE, group));
+                self.world
+                    .change_app(APPS[app], |app| app.allowed_scopes = Vec::from_iter(rules));
+                self.model.rules[app] = rule;
+            }
+            Step::ServiceGroups { app, groups } => {
+                let named = groups.iter().map(|group| (*group).to_owned());
+                self.world
+                    .change_app(APPS[app], |app| app.service_groups = named.collect());
+                self.model.service_groups[app] = groups;
+            }
+            Step::EndSession {
+                tokens,
+                of_the_browser,
+            } => self.end_session(tokens, of_the_browser)?,
             Step::NewSecret { app } => {
                 let hash = base::sha256(Secret::long().0.as_bytes());
                 self.world
@@ -448,7 +508,6 @@ impl Run {
                 let grant = self.things[thing].grant;
                 match self.model.grants[grant].session {
                     Some(sid) => self.model.log_out(sid),
-                    None if self.model.grants[grant].is_offline => {}
                     None => self.model.grants[grant].has_ended = true,
                 }
             }
@@ -593,6 +652,17 @@ impl Run {
                 [false, self.model.now < *end],
                 "a service's token after {after:?}"
             );
+            let told = login
+                .ask_about(APPS[1 - app], &tokens["access_token"])
+                .unwrap();
+            let groups = self.model.service_groups[*app];
+            let keeps_the_scope =
+                has_the_scope(tokens) && self.model.allows_the_scope(*app, groups);
+            assert_eq!(has_the_scope(&told), active[1] && keeps_the_scope);
+            assert_eq!(
+                told["groups"].as_array().map_or(0, Vec::len),
+                if active[1] { groups.len() } else { 0 }
+            );
         }
         for (number, thing) in self.things.iter().enumerate() {
             let is_good = works(&|| self.ask(login, thing).map(drop));
@@ -609,13 +679,22 @@ impl Run {
                     [holds, at_api],
                     "introspection of thing {number} after {after:?}"
                 );
+                let told = login.ask_about(APPS[api], &tokens["access_token"]).unwrap();
+                let is_allowed = self
+                    .model
+                    .allows_the_scope(own, &self.model.users[user].groups);
+                assert_eq!(
+                    has_the_scope(&told),
+                    at_api && has_the_scope(tokens) && is_allowed
+                );
             }
             if let Kind::Tokens(tokens) = &thing.kind
                 && tokens["refresh_token"].is_string()
             {
                 let is_good =
                     works(&|| login.renew(self.app_of(thing.grant), tokens, "").map(drop));
-                let holds = self.model.refreshes(thing.grant, thing.stage);
+                let holds = self.model.refreshes(thing.grant, thing.stage)
+                    && self.reaches_its_api(thing.grant);
                 assert_eq!(
                     is_good, holds,
                     "the refresh token of thing {number} after {after:?}"
@@ -625,9 +704,20 @@ impl Run {
     }
 
     fn holds(&self, thing: &Thing) -> bool {
-        self.model.grant_holds(thing.grant)
-            && self.model.grants[thing.grant].stage == thing.stage
-            && self.model.now < thing.expires
+        // A token for an API outlasts a refresh.
+        let is_current = match &thing.kind {
+            Kind::Tokens(tokens) if is_a_jwt(tokens) => true,
+            _ => {
+                self.model.grants[thing.grant].stage == thing.stage
+                    && self.reaches_its_api(thing.grant)
+            }
+        };
+        self.model.grant_holds(thing.grant) && is_current && self.model.now < thing.expires
+    }
+
+    fn reaches_its_api(&self, number: usize) -> bool {
+        let grant = &self.model.grants[number];
+        !grant.is_for_the_api || self.model.may_enter(grant.user, 1 - grant.app.unwrap())
     }
 
     /// Presents a thing as its holder would, and returns what it buys.
@@ -665,7 +755,11 @@ impl Run {
         // A code that fails has been copied. A password is used up.
         self.model.grants[grant].has_ended |= bought.as_ref().map_or(is_code, Option::is_none);
         let bought = bought??;
-        let life = if is_code { HOUR } else { MINUTE };
+        let life = match &bought {
+            Kind::Tokens(tokens) if is_a_jwt(tokens) => 5 * MINUTE,
+            Kind::Tokens(_) => HOUR,
+            _ => MINUTE,
+        };
         Some(self.advance(grant, life, bought))
     }
 
@@ -691,6 +785,7 @@ impl Run {
             .world
             .login()
             .renew_for(self.app_of(grant), tokens, &resource);
+        let at_api = at_api || self.model.grants[grant].is_for_the_api;
         if at_api && !self.model.may_enter(user, api) {
             return expect(renewed, false).map(drop);
         }
@@ -788,15 +883,53 @@ impl Run {
         }
     }
 
-    fn code(&mut self, cookie: usize, app: usize, is_offline: bool) -> Option<usize> {
-        let scope = if is_offline {
-            "openid offline_access"
+    fn end_session(&mut self, tokens: Pick, of_the_browser: bool) -> Option<()> {
+        let (thing, tokens) = self.tokens(tokens)?;
+        let (number, login) = (self.things[thing].grant, self.world.login());
+        let Grant {
+            user, app, session, ..
+        } = self.model.grants[number];
+        let client = (!of_the_browser).then(|| self.app_of(number));
+        let id = crate::crew::digest(&(sid_of(&tokens), client));
+        let has_ended = login.end_one_session(self.users[user], &id).is_ok();
+        drop(login);
+        if of_the_browser {
+            let is_awake =
+                |one: &model::Session| Some(one.sid) == session && self.model.is_awake(one);
+            let own = (0..self.cookies.len())
+                .filter(|one| Some(self.model.sessions[*one].sid) == session);
+            assert!(has_ended || !own.clone().any(|one| self.model.session_holds(one)));
+            assert!(!has_ended || self.model.sessions.iter().any(is_awake));
+            has_ended.then(|| self.model.log_out(sid_of(&tokens)));
+        } else if has_ended {
+            self.model.grants[number].has_ended = true;
+            self.model
+                .end(|grant| session.is_some() && (grant.session, grant.app) == (session, app));
         } else {
-            "openid"
-        };
-        let code = self
-            .world
-            .silent_code(&self.cookies[cookie], APPS[app], scope);
+            assert!(
+                !self.holds(&self.things[thing]),
+                "a session that works is not listed"
+            );
+        }
+        Some(())
+    }
+
+    fn code(
+        &mut self,
+        cookie: usize,
+        app: usize,
+        is_offline: bool,
+        is_for_the_api: bool,
+    ) -> Option<usize> {
+        let offline = if is_offline { "offline_access" } else { "" };
+        self.world.settings.apps[app].default_resource =
+            is_for_the_api.then(|| resource_of(APPS[1 - app]));
+        let code = (self.world).silent_code(
+            &self.cookies[cookie],
+            APPS[app],
+            &format!("openid {SCOPE} {offline}"),
+        );
+        self.world.settings.apps[app].default_resource = None;
         let (holds, session) = (
             self.model.session_holds(cookie),
             self.model.sessions[cookie].clone(),
@@ -804,6 +937,8 @@ impl Run {
         let grant = Grant {
             session: Some(session.sid),
             began: session.began,
+            is_for_the_api,
+            has_the_scope: self.model.rules[app].is_some(),
             ..self.grant(session.device, app)
         };
         assert_eq!(
@@ -827,9 +962,11 @@ impl Run {
     }
 
     fn terminal(&mut self, device: usize, app: usize, is_offline: bool) -> Option<usize> {
-        let scope = if is_offline { "offline_access" } else { "" };
+        let offline = if is_offline { "offline_access" } else { "" };
+        let scope = &format!("{SCOPE} {offline}");
         let grant = Grant {
             is_terminal: true,
+            has_the_scope: self.model.rules[app].is_some(),
             ..self.grant(device, app)
         };
         let code = self
@@ -1151,13 +1288,19 @@ impl Run {
 
     /// Takes the grant to its next stage, of which `kind` is the secret.
     fn advance(&mut self, number: usize, life: Seconds, kind: Kind) -> usize {
+        let Grant { user, app, .. } = self.model.grants[number];
+        let is_allowed = app.is_some_and(|app| {
+            self.model
+                .allows_the_scope(app, &self.model.users[user].groups)
+        });
         let (now, grant) = (self.model.now, &mut self.model.grants[number]);
         (grant.stage, grant.stage_since) = (grant.stage + 1, now);
         if let Kind::Tokens(tokens) = &kind {
-            let sid: SessionId = text(&part(text(&tokens["id_token"]), 1)["sid"])
-                .parse()
-                .unwrap();
-            assert!(grant.session.is_none_or(|own| own == sid));
+            assert!(grant.session.is_none_or(|own| own == sid_of(tokens)));
+            assert_eq!(
+                has_the_scope(tokens),
+                is_a_jwt(tokens) && grant.has_the_scope && is_allowed
+            );
             assert_eq!(
                 grant.session.is_some() || grant.is_terminal,
                 tokens["refresh_token"].is_string()
@@ -1209,6 +1352,19 @@ impl Run {
             _ => None,
         }
     }
+}
+
+fn sid_of(tokens: &Value) -> SessionId {
+    text(&part(text(&tokens["id_token"]), 1)["sid"])
+        .parse()
+        .unwrap()
+}
+
+/// For an answer of `/token` or `/introspect`.
+fn has_the_scope(answer: &Value) -> bool {
+    answer["scope"]
+        .as_str()
+        .is_some_and(|scopes| scopes.split(' ').any(|one| one == SCOPE))
 }
 
 fn is_a_jwt(tokens: &Value) -> bool {

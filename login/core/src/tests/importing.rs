@@ -353,3 +353,38 @@ fn a_group_is_the_same_with_its_accent_apart_and_a_person_may_have_a_thousand() 
     let said = roster::read(list.as_bytes(), roster::Options::default()).unwrap_err();
     assert!(said[0].contains("at most 1000 groups"));
 }
+
+#[test]
+fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_site_uses() {
+    let (mut world, mut list) = (World::new(), people(2));
+    let mut groups_after = |world: &World, listed: [&[&str]; 2]| {
+        for (person, groups) in list.iter_mut().zip(listed) {
+            person.groups = Some(groups.iter().map(|group| (*group).to_owned()).collect());
+        }
+        let warnings = import(world, &list).unwrap().0.warnings;
+        let groups =
+            ["u000", "u001"].map(|name| world.login().named(name).unwrap().groups.join("+"));
+        (groups, warnings)
+    };
+    let (groups, warnings) = groups_after(
+        &world,
+        [
+            &["cn=staff,dc=a", "cn=Staff,dc=a", "x"],
+            &["cn=staff , dc=a", "X"],
+        ],
+    );
+    assert_eq!(groups, ["cn=Staff,dc=a+x", "cn=Staff,dc=a+X"]);
+    assert!(
+        warnings.len() == 2 && warnings[0].contains("is taken for \"cn=Staff,dc=a\""),
+        "{warnings:?}"
+    );
+    assert_eq!(
+        groups_after(&world, [&["CN=STAFF,DC=A"], &[]]).0,
+        ["cn=Staff,dc=a", ""]
+    );
+    world.settings.apps[0].groups = vec!["cn=staff,dc=a".to_owned()];
+    assert_eq!(
+        groups_after(&world, [&["cn=Staff,dc=a"], &["CN=STAFF,DC=A"]]).0,
+        ["cn=staff,dc=a"; 2]
+    );
+}

@@ -70,6 +70,7 @@ fn every_language_has_every_text_with_the_same_blanks() {
     let scripts = concat!(
         include_str!("../../../page/web/page.js"),
         include_str!("../../../page/web/phone.js"),
+        include_str!("../../../page/web/sessions.js"),
         include_str!("../../../page/web/view.js"),
         include_str!("../../../page/web/device.js")
     );

@@ -29,6 +29,8 @@ mod refreshing;
 mod registering;
 mod restoring;
 mod rosters;
+mod scopes;
+mod sessions;
 mod sharing;
 mod site;
 mod spending;

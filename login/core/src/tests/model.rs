@@ -17,6 +17,9 @@ pub(super) struct Model {
     pub(super) devices: Vec<Device>,
     /// The groups that each application is for.
     pub(super) apps: [Vec<&'static str>; 3],
+    /// For each application: its rule about the other one's scope, with the rule's group.
+    pub(super) rules: [Option<Option<&'static str>>; 2],
+    pub(super) service_groups: [&'static [&'static str]; 2],
     /// After a new master key: the end of the old one.
     pub(super) old_key_until: Option<Seconds>,
     pub(super) sessions: Vec<Session>,
@@ -76,6 +79,10 @@ pub(super) struct Grant {
     pub(super) session: Option<SessionId>,
     pub(super) is_offline: bool,
     pub(super) is_terminal: bool,
+    /// Its application had a default resource, so all its tokens are for the other application's API.
+    pub(super) is_for_the_api: bool,
+    /// When it began, a rule allowed its application that API's scope.
+    pub(super) has_the_scope: bool,
     pub(super) is_invitation: bool,
     /// The member of the help desk who made it.
     pub(super) member: Option<usize>,
@@ -111,6 +118,11 @@ impl Model {
     pub(super) fn may_enter(&self, user: usize, app: usize) -> bool {
         let (wanted, own) = (&self.apps[app], &self.users[user].groups);
         wanted.is_empty() || wanted.iter().any(|group| own.contains(group))
+    }
+
+    /// Whether the application may have the other one's scope for somebody in these groups.
+    pub(super) fn allows_the_scope(&self, app: usize, groups: &[&str]) -> bool {
+        self.rules[app].is_some_and(|group| group.is_none_or(|group| groups.contains(&group)))
     }
 
     pub(super) fn is_root(&self, user: usize) -> bool {
@@ -163,7 +175,9 @@ impl Model {
     }
 
     pub(super) fn chain_holds(&self, number: usize) -> bool {
-        self.grant_holds(number) && self.now < self.grants[number].began + 30 * DAY
+        let grant = &self.grants[number];
+        self.grant_holds(number)
+            && self.now < (grant.began + 30 * DAY).min(grant.stage_since + 14 * DAY)
     }
 
     // --- What changes

@@ -109,3 +109,36 @@ fn a_flood_from_many_addresses_is_bounded_and_counted_and_hides_no_other_device(
     assert_eq!(of_the_other.device, Some(other.name.id().to_string()));
     assert!(sum.detail.unwrap().starts_with("6 times until "));
 }
+
+#[test]
+fn events_are_filtered_by_user_kind_application_and_time() {
+    let world = super::site::site();
+    let (kim, began) = (world.person("kim", &[]), world.now.get());
+    let browser = world.sign_in(&kim);
+    world.person("ann", &[]);
+    for id in ["shop", "wiki", "shop"] {
+        world.tokens(&browser, id, "openid");
+        world.wait(1);
+    }
+    let times = |user, what: &str, client: Option<&str>, until, skip| {
+        let (what, client) = (Some(what.to_owned()), client.map(str::to_owned));
+        let found = world.login().events_by(
+            user,
+            &crate::EventFilter {
+                what,
+                client,
+                until,
+                skip,
+            },
+            9,
+        );
+        Vec::from_iter(found.unwrap().iter().map(|event| event.at - began))
+    };
+    assert_eq!(times(None, "token", Some("shop"), None, 0), [0, 2]);
+    assert_eq!(times(None, "token", None, Some(began + 1), 0), [0, 1]);
+    assert_eq!(times(None, "token", None, Some(began + 1), 1), [0]);
+    assert_eq!(
+        [None, Some(kim.name.user())].map(|user| times(user, "enrolled", None, None, 0).len()),
+        [2, 1]
+    );
+}

@@ -310,6 +310,10 @@ fn a_comparison_shows_every_key_that_an_application_can_have() {
     };
     let (text, list) = (Some("text".to_owned()), vec!["entry".to_owned()]);
     let all = App {
+        api_scopes: vec!["read".to_owned()],
+        default_resource: Some("urn:other".to_owned()),
+        allowed_scopes: vec![super::scopes::allowed("urn:other", "read", None)],
+        service_groups: vec!["robots".to_owned()],
         id: "shop".to_owned(),
         name: text.clone(),
         secret_sha256: Some(crate::random()),

@@ -537,7 +537,7 @@ fn ldif_is_read_with_groups_from_either_side() {
         dn: cn=c,dc=x\nmemberUid: ben\n";
     assert_eq!(
         people(openldap),
-        "17|ann@x|cn=a,dc=x+cn=b,dc=x||Björn ben||cn=c,dc=x"
+        "17|ann@x|cn=A,dc=x+cn=b,dc=x||Björn ben||cn=c,dc=x"
     );
     let ldifde = "\r\ndn: CN=Ann,DC=x\r\nchangetype: add\r\nobjectClass: user\r\nname: Ann\r\nsAMAccountName: ann\r\n\
         objectGUID:: \r\n AAECAwQFBgcICQoLDA0ODw==\r\nuserAccountControl: 512\r\naccountExpires: 0\r\n\r\n\
@@ -641,4 +641,95 @@ fn one_odd_entry_changes_nobody_else_and_keeps_nobody_in() {
     let list =
         read(r#"[{"username":"ann","groups":"sales, desk"},{"username":"ben","groups":"a,b"}]"#);
     assert!(list.skipped[0].contains("two ways") && list.people.len() == 1);
+}
+
+#[test]
+fn every_id_of_scim_is_stable_and_one_odd_id_turns_off_no_others() {
+    let scim = r#"{"Resources":[{"id":"7","userName":"ann"},{"id":"a@b","userName":"bob"}]}"#;
+    assert_eq!(people(scim), "ann|||||7 bob|||||a@b");
+    let table = "id,name\n4810000000000001,ann\n4810000000000002,bob\n481,cy\n";
+    assert!(people(table).ends_with("bob|||||4810000000000002 cy|||||481"));
+}
+
+#[test]
+fn scim_counts_in_any_case_and_only_its_users_are_people() {
+    let list = r#"{"totalresults":3,"RESOURCES":[
+        {"ID":"1","UserName":"ann","Name":{"GivenName":"Ann"},"Groups":[{"Value":"9","Display":"staff"}],
+         "Emails":[{"Value":"ann@home.example"},{"Value":"ann@example.com","Primary":"True"}]},
+        {"id":"2","username":"bob","emails":[{"value":"bob@home.example"},{"value":"bob@example.com","TYPE":"Work"}]},
+        {"id":"9","Schemas":["urn:ietf:params:scim:schemas:core:2.0:Group"],"displayName":"staff"}]}"#;
+    assert_eq!(
+        people(list),
+        "ann|ann@example.com|staff||Ann|1 bob|bob@example.com||||2"
+    );
+    assert_eq!(
+        read(list.as_bytes(), None).unwrap().notes,
+        ["resources of SCIM that are no users: 1"]
+    );
+    for other in [
+        r#"[{"id":"User","name":"User","meta":{"resourceType":"ResourceType"}}]"#,
+        r#"{"Resources":[{"id":"urn:x","name":"User","attributes":[]}]}"#,
+        r#"{"Resources":[{"id":"1","displayName":"staff","email":"staff@example.com","members":[]}]}"#,
+    ] {
+        is_refused_whole(other, "no users, only resources of SCIM");
+    }
+    is_refused_whole(
+        r#"{"Resources":[{"userName":"ann","active":true,"Active":false}]}"#,
+        "twice, in two spellings",
+    );
+}
+
+#[test]
+fn a_primary_group_counts_and_one_that_the_file_lacks_is_named() {
+    let list = "dn: uid=ann,dc=a\nuid: ann\ngidNumber: 500\n\ndn: uid=bob,dc=a\nuid: bob\ngidNumber: 100\nmemberOf: CN=staff, DC=a\n\n\
+        dn: cn=Staff,dc=a\nobjectClass: posixGroup\ngidNumber: 500\n\n\
+        dn: cn=Cy,dc=a\nuid: cy\nprimaryGroupID: 513\n\ndn: cn=Di,dc=b\nuid: di\nprimaryGroupID: 513\n\n\
+        dn: cn=Domain Users,dc=a\nobjectClass: group\nobjectSid:: AQUAAAAAAAUVAAAAAQAAAAIAAAADAAAAAQIAAA==\n\n\
+        dn: cn=Domain Users,dc=b\nobjectClass: group\nobjectSid: S-1-5-21-4-5-6-513\n";
+    assert_eq!(
+        people(list),
+        "ann||cn=Staff,dc=a bob||cn=Staff,dc=a cy||cn=Domain Users,dc=a di||cn=Domain Users,dc=b"
+    );
+    let notes = read(list.as_bytes(), None).unwrap().notes;
+    assert!(
+        notes[0].starts_with("people whose primary group is left out") && notes[0].ends_with(": 1"),
+        "{notes:?}"
+    );
+}
+
+#[test]
+fn machines_trusts_and_deleted_entries_are_no_people() {
+    for other in [
+        "dn: cn=pc,dc=a\nuid: pc$",
+        "dn: cn=pc,dc=a\nuid: pc\nuserAccountControl: 4096",
+        "dn: cn=partner,dc=a\nuid: partner\nuserAccountControl: 2080",
+        "dn: cn=partner,dc=a\nuid: partner\nsAMAccountType: 805306370",
+        "dn: cn=pc,dc=a\nuid: pc\nsambaAcctFlags: [W          ]",
+        "dn: cn=partner,dc=a\nuid: partner\nobjectClass: sambaTrustedDomain",
+        "dn: cn=x,dc=a\nuid: ann\nisDeleted: TRUE",
+        "dn: nsuniqueid=1,uid=ann,dc=a\nuid: ann\nmail: old@example.com\nobjectClass: nsTombstone",
+        "dn: uid=old,cn=Deleted Users,cn=accounts,dc=a\nuid: old",
+        "dn: CN=Old\\0ADEL:1,CN=Deleted Objects,DC=a\nuid: old",
+    ] {
+        assert_eq!(
+            people(&format!("{other}\n\ndn: uid=ann,dc=a\nuid: ann\n")),
+            "ann",
+            "{other}"
+        );
+    }
+    let csvde = "objectClass,sAMAccountName\nuser,ann\ncomputer,pc\ngroup,staff\nuser,partner$\n";
+    assert_eq!(people(csvde), "ann");
+    assert_eq!(people("name\nca$\n"), "ca$");
+}
+
+#[test]
+fn a_shadow_expiry_of_zero_is_a_mistake_of_its_entry() {
+    let said = read(b"dn: uid=ann,dc=a\nuid: ann\nshadowExpire: 0\n", None)
+        .unwrap_err()
+        .concat();
+    assert!(
+        said.starts_with("line 1: the column \"shadowexpire\" has \"0\"")
+            && said.contains("-1 for never"),
+        "{said}"
+    );
 }

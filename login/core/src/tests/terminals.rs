@@ -222,7 +222,7 @@ fn a_terminal_gets_what_the_page_has_shown_and_nothing_that_its_application_gain
     let tokens = login.renew_for("shop", &tokens, &wiki).unwrap();
     says(
         login.renew_for("shop", &tokens, &stock),
-        "was not shown this resource",
+        "got this resource only after the login",
     );
 }
 
@@ -249,7 +249,7 @@ fn the_page_shows_what_the_application_may_get_back_and_the_days_that_it_shows_h
     );
 
     world.change_app("shop", |app| app.refresh_tokens = true);
-    world.settings.refresh_life = 90 * DAY;
+    (world.settings.refresh_life, world.settings.refresh_idle) = (90 * DAY, 90 * DAY);
     world
         .type_pin(&phone, RIGHT, Purpose::Approve { code })
         .unwrap();

@@ -103,6 +103,7 @@ impl World {
             session_idle: HOUR,
             session_life: 12 * HOUR,
             refresh_life: 30 * DAY,
+            refresh_idle: 14 * DAY,
             site_name: None,
             words: Words::default(),
             keep_events: 90 * DAY,

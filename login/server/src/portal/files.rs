@@ -51,6 +51,7 @@ pub static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
     web!("guessable.js", SCRIPT);
     web!("wrapping.js", SCRIPT);
     web!("phone.js", SCRIPT);
+    web!("sessions.js", SCRIPT);
     // Applications take a copy. The page does not load it.
     web!("form.js", SCRIPT);
     web!("page.css", "text/css; charset=utf-8");

@@ -8,8 +8,8 @@ use base::sync::lock;
 use base::time::unix_seconds;
 use bytes::Bytes;
 use http::header::{
-    CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HOST,
-    IF_NONE_MATCH, LOCATION, RETRY_AFTER,
+    ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH,
+    CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HOST, IF_NONE_MATCH, LOCATION, RETRY_AFTER,
 };
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
@@ -20,17 +20,18 @@ use listener::{Host, Visitor};
 use login::Refusal;
 use login::ids::Epoch;
 use login::settings::Origin;
-use serde_json::{Map, Value};
-use service::http::{Reply, discard_body, read_body, reply, with, without_body};
+use serde_json::{Map, Value, json};
+use service::http::{Reply, discard_body, json_reply, read_body, reply, with, without_body};
 use tokio::time::timeout;
 use url::Url;
+use wire::ProblemType;
 
 use super::files::{self, CURE, FILES, File, POLICY, SCRIPT};
 use super::state::Portal;
 use super::upstream::Lost;
 use crate::link::{
-    Audience, Endpoint, HTML, LONGEST_BODY, PEER, Part, REFUSAL, clearing_cache, fetches_shares,
-    refusal_reply,
+    Audience, Endpoint, HTML, LONGEST_BODY, PEER, Part, REFUSAL, Route, clearing_cache,
+    fetches_shares, refusal_reply,
 };
 
 const BODY_WITHIN: Duration = Duration::from_secs(15);
@@ -203,11 +204,18 @@ impl Portal {
             .enter(Party::Network(caller.into()), 1)
             .map_err(|_| Refusal::TooMany)?;
         let body = unread.take().expect("nothing has read it yet");
-        let body = timeout(BODY_WITHIN, read_body(body, LONGEST_BODY))
-            .await
-            .ok()
-            .and_then(Result::ok)
-            .ok_or(Refusal::Malformed)?;
+        let body = match (
+            timeout(BODY_WITHIN, read_body(body, LONGEST_BODY)).await,
+            part,
+        ) {
+            (Ok(Ok(body)), _) => body,
+            (Ok(Err(problem)), Some(Part::Applications(route)))
+                if problem.kind() == ProblemType::TooLarge =>
+            {
+                return Ok(too_large(route));
+            }
+            _ => return Err(Refusal::Malformed),
+        };
         // From here on, a shutdown waits for this request.
         visitor.activity.prove();
         let request = forwarded(head, body, caller).ok_or(Refusal::Malformed)?;
@@ -255,6 +263,19 @@ impl Portal {
             CONNECTION,
             "close",
         )
+    }
+}
+
+/// An error of OAuth (RFC 6749, section 5.2), since the verifier never sees this request.
+fn too_large(route: &Route) -> Reply {
+    let description = format!("the request's body exceeds {} KiB", LONGEST_BODY >> 10);
+    let answer = json_reply(
+        400,
+        &json!({ "error": "invalid_request", "error_description": description }),
+    );
+    match route.is_for_scripts {
+        true => with(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+        false => answer,
     }
 }
 

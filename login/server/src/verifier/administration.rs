@@ -116,18 +116,17 @@ pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Re
             Ok(Answer::Application(Box::new(Application {
                 app: app.without_secret(),
                 version: Some(app.version_with_secret()),
-                warnings: login.doubts_about(&app.groups)?,
+                warnings: login.doubts_about_settings(Some(&id))?,
                 failed_calls: login.failed_calls(app, FAILED_CALLS)?,
                 takes_stock_clients: settings.stock.is_some()
                     && settings.stock_apps().any(|one| one.id == id),
             })))
         })?,
         Order::App { id, order, seen } => {
-            let Ordered { command, secret } =
-                order_app(context, badge, &id, &order, seen.as_deref())?;
-            let groups = command.new.map(|new| new.groups).unwrap_or_default();
+            let Ordered { secret, .. } = order_app(context, badge, &id, &order, seen.as_deref())?;
             // The change is made, so its secret must be shown whatever happens now.
-            let warnings = context.on_store(|login| login.doubts_about(&groups));
+            let changed = context.verifier.context(&context.address);
+            let warnings = changed.on_store(|login| login.doubts_about_settings(Some(&id)));
             Answer::Credentials(Credentials {
                 issuer: settings.issuer.clone(),
                 secret,

@@ -106,6 +106,12 @@ async fn receive(
     out: &mut impl Write,
 ) -> io::Result<Result<io::Result<()>>> {
     let (head, mut body) = reply.into_parts();
+    if head.status == 413 {
+        let error = failed("this order is too large for the verifier");
+        return Ok(Err(error.remedy_is(
+            "restart the verifier after an upgrade, since 0.4.0 takes only 64 MiB",
+        )));
+    }
     if head.status != 200 {
         let exit = if head.status == 409 {
             Exit::Refused

@@ -35,6 +35,7 @@ const CONSOLE_USER: &str = "dta-console";
 const LONGEST_LOGO: u64 = 256 << 10;
 /// The name of the customer's signing key among [`Loaded::digests`].
 pub(super) const SIGNING_KEY: &str = "key_file";
+const USUAL_IDLE_DAYS: u32 = 14;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -63,6 +64,8 @@ pub struct Config {
     session_hours: UpTo<720>,
     #[serde(default = "UpTo::usual::<30>")]
     refresh_days: UpTo<365>,
+    #[serde(default = "UpTo::usual::<USUAL_IDLE_DAYS>")]
+    refresh_idle_days: UpTo<365>,
     application_ca_file: Option<PathBuf>,
     site_name: Option<String>,
     logo: Option<PathBuf>,
@@ -512,6 +515,7 @@ impl Loaded {
             session_idle: Seconds::from(config.session_idle_minutes.get()) * MINUTE,
             session_life: Seconds::from(config.session_hours.get()) * HOUR,
             refresh_life: Seconds::from(config.refresh_days.get()) * DAY,
+            refresh_idle: Seconds::from(config.refresh_idle_days.get()) * DAY,
             site_name: config.site_name.clone(),
             words: config.words.clone(),
             keep_events: Seconds::from(config.event_days.get()) * DAY,
@@ -559,7 +563,7 @@ impl Loaded {
             own: portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers app;
             alike: issuer pin_digits permits session_idle_minutes session_hours refresh_days site_name help_contact words
                 event_days verify_at mail_from phone_networks third_factor mail_recovery mails_per_hour require_proof
-                stock_clients;
+                stock_clients refresh_idle_days;
             alike by:
                 page = settings.page,
                 customer = named(&settings.master),
@@ -574,8 +578,11 @@ impl Loaded {
                 sms_command = config.sms_command.is_empty(),
                 help_desk = desk,
         };
+        // A verifier of 0.4.0 lacks this key, and must not count as different for that during an upgrade.
+        let is_usual = config.refresh_idle_days.get() == USUAL_IDLE_DAYS;
         let all = all
             .into_iter()
+            .filter(|(key, _)| !(*key == "refresh_idle_days" && is_usual))
             .chain([(SIGNING_KEY, shown(&settings.key_id()))]);
         all.map(|(key, digest)| (key.to_owned(), digest)).collect()
     }

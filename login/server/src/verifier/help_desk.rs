@@ -9,14 +9,15 @@ use login::help_desk::{Badge, Change, Newcomer};
 use login::ids::Maker;
 use login::imports::Changes;
 use login::settings::HelpDesk;
-use login::{Error, Refusal, Result, Secret};
+use login::{Error, EventFilter, Refusal, Result, Secret};
 use serde::{Deserialize, Serialize};
 
 use super::administration;
 use super::operator::{self, Answer, deliver};
 use super::state::Verifier;
 
-pub(super) const LONGEST_ORDER: usize = 64 << 10;
+/// Room for an application with as many rules as it may have.
+pub(super) const LONGEST_ORDER: usize = 2 << 20;
 /// Of users or events in one answer, and of days.
 pub(super) const MOST_ROWS: u16 = 500;
 /// The status of an order that needs a fresh PIN.
@@ -47,6 +48,8 @@ pub enum Order {
     Events {
         name: Option<String>,
         most: u32,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        filter: Option<EventFilter>,
     },
     /// Returns an [`operator::Outcome`].
     Add {
@@ -68,6 +71,8 @@ pub struct Membership {
     pub desk: HelpDesk,
     #[serde(default)]
     pub administers: bool,
+    #[serde(default)]
+    pub admin_group: Option<String>,
     /// The names of the applications, by their ids.
     #[serde(default)]
     pub apps: BTreeMap<String, String>,
@@ -132,13 +137,14 @@ async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> 
             let mut desk = badge.desk.clone();
             let admin_group = desk.admin_group.take();
             let administers = admin_group.iter().any(|group| member.is_in(group));
-            desk.protected_groups.extend(admin_group);
+            desk.protected_groups.extend(admin_group.clone());
             let apps = context.settings.apps.iter();
-            let apps = apps.filter_map(|app| Some((app.id.clone(), app.name.clone()?)));
+            let apps = apps.map(|app| (app.id.clone(), app.title().to_owned()));
             return Ok(Answer::Membership(Membership {
                 name: member.name,
                 desk,
                 administers,
+                admin_group,
                 apps: apps.collect(),
             }));
         }
@@ -152,8 +158,9 @@ async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> 
             most: most.min(MOST_ROWS.into()),
         },
         Order::Show(name) => operator::Order::Show(name),
-        Order::Events { name, most } => operator::Order::Events {
+        Order::Events { name, most, filter } => operator::Order::Events {
             name,
+            filter,
             most: most.min(MOST_ROWS.into()),
         },
         Order::Add { user, by_mail } => {

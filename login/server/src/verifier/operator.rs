@@ -8,7 +8,7 @@ use client::AcceptedLog;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use login::addresses::{AddressSource, Provenance};
-use login::api::DeviceView;
+use login::api::{DeviceView, SessionView};
 use login::crew::Member;
 pub use login::imports::Delivery;
 use login::imports::{Changes, List, shared_address};
@@ -17,7 +17,9 @@ use login::mail::{Mail, PhoneNumber};
 use login::registry::{AppChange, AppCommand, Comparison, KnownApps};
 use login::settings::App;
 use login::users::Person;
-use login::{Ending, Error, Event, Lease, Login, Result, Seconds, Secret, Tally, User};
+use login::{
+    Ending, Error, Event, EventFilter, Lease, Login, Result, Seconds, Secret, Tally, User,
+};
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 
@@ -25,8 +27,8 @@ use super::help_desk::Membership;
 use super::standing::{OTHER_KEY, OTHER_KEY_REMEDY, Occasion};
 use super::state::{Context, Status};
 
-/// Room for the longest list of users.
-pub(crate) const LONGEST_ORDER: usize = 64 << 20;
+/// Room for the JSON of any list within the limits of `login::roster`, even if every character needs an escape.
+pub(crate) const LONGEST_ORDER: usize = 1 << 30;
 /// What every release answers to an order that it does not know.
 pub const UNKNOWN_ORDER: &str =
     "the verifier does not recognise this command; restart it after an upgrade";
@@ -89,6 +91,10 @@ pub enum Order {
         devices: Vec<String>,
         lost: bool,
     },
+    EndSession {
+        name: String,
+        id: String,
+    },
     Clean {
         from: Seconds,
         to: Seconds,
@@ -120,11 +126,15 @@ pub enum Order {
     Events {
         name: Option<String>,
         most: u32,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        filter: Option<EventFilter>,
     },
     /// Returns a [`Tally`] for each of the last days.
     Days(u16),
     /// Returns a warning for each of these groups that no user has.
     Doubts(Vec<String>),
+    /// Returns a warning for each group, resource and scope that the settings name, and that does not exist.
+    CheckSettings,
     /// Returns a warning if no administrator gets into the console.
     CheckAdministrators,
     /// These return [`Apps`].
@@ -182,6 +192,9 @@ pub struct Owner {
     /// Only for a single user, and not from a verifier of an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provenance: Option<Provenance>,
+    /// Where the user is signed in. Only for a single user, and not from a verifier of 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sessions: Option<Vec<SessionView>>,
 }
 
 impl From<(User, Vec<DeviceView>)> for Owner {
@@ -191,6 +204,7 @@ impl From<(User, Vec<DeviceView>)> for Owner {
             devices,
             shares_address_with: Vec::new(),
             provenance: None,
+            sessions: None,
         }
     }
 }
@@ -333,6 +347,9 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
         Order::Doubts(groups) => {
             Answer::Warnings(context.on_store(|login| login.doubts_about(&groups))?)
         }
+        Order::CheckSettings => {
+            Answer::Warnings(context.on_store(|login| login.doubts_about_settings(None))?)
+        }
         Order::CheckAdministrators => {
             let lacks = context.on_store(|login| login.lacks_an_administrator())?;
             Answer::Warnings(Vec::from_iter(lacks.then(|| NO_ADMINISTRATOR.to_owned())))
@@ -367,6 +384,9 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             context.pay_revocations().await?;
             change(context, &name, |_, _| Ok(()))?
         }
+        Order::EndSession { name, id } => change(context, &name, |login, user| {
+            login.end_one_session(user.id, &id)
+        })?,
         Order::Clean { from, to, dry_run } => {
             let ended = context.on_store(|login| login.clean(from, to, dry_run))?;
             context.verifier.wake_up();
@@ -453,9 +473,9 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             let _ = context.on_store(|login| login.release(&lease));
             answer?
         }
-        Order::Events { name, most } => Answer::Events(context.on_store(|login| {
+        Order::Events { name, most, filter } => Answer::Events(context.on_store(|login| {
             let user = name.map(|name| login.named(&name)).transpose()?;
-            login.events(user.map(|user| user.id), most)
+            login.events_by(user.map(|user| user.id), &filter.unwrap_or_default(), most)
         })?),
     })
 }
@@ -539,6 +559,7 @@ fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
         devices: login.devices(user.id)?,
         shares_address_with: login.sharing_with(&user)?,
         provenance: Some(login.provenance(&user)?),
+        sessions: Some(login.sessions(user.id)?),
         user,
     })
 }

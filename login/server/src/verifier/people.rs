@@ -64,6 +64,12 @@ struct SignOut {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+struct EndSession {
+    id: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct AskMail {
     name: String,
     language: Option<String>,
@@ -95,9 +101,11 @@ fn navigate(call: &Call) -> Result<Reply> {
     let is_seen = destination.map_or(wants_a_page, |into| into == "document");
     let form = match (call.route(), call.head.uri.query()) {
         ((_, "/device"), _) => {
+            let query = call.query();
+            let code = query.get("user_code").unwrap_or_default();
             let page = call
                 .context
-                .decide(|login| Ok(login.address_to_approve("")))?;
+                .decide(|login| Ok(login.address_to_approve(code)))?;
             return Ok(see_other(&page.0));
         }
         (("GET", _), _) => call.query(),
@@ -236,6 +244,14 @@ async fn api(call: &Call) -> Result<Reply> {
             let Onward { onward } = call.json()?;
             let next = context.decide(|login| login.onward(&onward, &browser))?;
             json!({ "redirect": next.url() })
+        }
+        "/api/sessions" => {
+            json!({ "sessions": context.decide(|login| login.own_sessions(&browser))? })
+        }
+        "/api/end-session" => {
+            let EndSession { id } = call.json()?;
+            context.decide(|login| login.end_own_session(&browser, &id))?;
+            json!({})
         }
         "/api/sign-out" => {
             let SignOut { logout } = call.json()?;

@@ -10,6 +10,10 @@ pub(super) const NESTED: &str = "[{...}]";
 /// Stands for a person's groups, of which the directory has given only a part.
 pub(super) const CUT_OFF: &str = "[...]";
 
+/// The classes of LDAP for machines, trusts and the addresses of outsiders. Active Directory counts some as persons.
+pub(super) const OTHER_CLASSES: &str = "computer contact trusteddomain sambatrusteddomain sambatrusteddomainpassword ipahost ipaservice \
+    msds-managedserviceaccount msds-groupmanagedserviceaccount";
+
 /// Without blanks, and without the quotation marks that stay when a blank comes before them.
 pub(super) fn trimmed(cell: &str) -> &str {
     let cell = cell.trim_matches(|c: char| c.is_whitespace() || is_invisible(c));

@@ -35,10 +35,14 @@ enum Use {
     LockedSince,
     /// Samba's letters.
     Letters,
+    /// The classes of LDAP that an entry has.
+    Class,
+    /// Active Directory's number for a kind of account.
+    AccountType,
 }
 
 /// Titles in lower case, with only their letters and digits. Of those for one value, the first that a list has counts.
-const TITLES: [(Use, &str, &str); 18] = [
+const TITLES: [(Use, &str, &str); 20] = [
     (
         Use::Name,
         "name",
@@ -99,12 +103,18 @@ const TITLES: [(Use, &str, &str); 18] = [
     (Use::ExpiresOnDay, "expiry", "shadowexpire"),
     (Use::LockedSince, "locked", "pwdaccountlockedtime"),
     (Use::Letters, "enabled", "sambaacctflags"),
+    (Use::Class, "kind of entry", "objectclass"),
+    (Use::AccountType, "kind of entry", "samaccounttype"),
 ];
 const GROUPS: &str = "groups group memberof gruppen gruppe";
 /// An administrator's lock. Any other time comes from wrong passwords, which a stranger can type.
 const LOCKED_FOR_GOOD: &str = "000001010000";
 /// A column `id` may hold the numbers of the lines, which would pass accounts from one person to the next.
 const SHORTEST_ID: usize = 16;
+/// In `userAccountControl`: the account is disabled, or is that of a trust, a workstation or a domain controller.
+const NO_PERSON_LOGS_IN: u32 = 0x2 | 0x800 | 0x1000 | 0x2000;
+/// In `sAMAccountType`.
+const ACCOUNT_OF_A_PERSON: u32 = 0x3000_0000;
 /// Active Directory exports about 150.
 pub(super) const MOST_COLUMNS: usize = 500;
 
@@ -160,8 +170,8 @@ impl<'h> Columns<'h> {
                     keys[*at] == key && columns.used.iter().all(|(taken, ..)| taken != at)
                 });
                 let places = Vec::from_iter(places.filter(|at| {
-                    // In LDAP, `uid` is the name even if it is a number.
-                    (key == "uid" && matches!(source, Source::Ldif))
+                    // In LDAP `uid` is the name, and in SCIM `id` is the stable id, whatever they look like.
+                    matches!((source, key), (Source::Ldif, "uid") | (Source::Scim, "id"))
                         || fits(purpose, key, values(*at))
                 }));
                 if purpose == Use::Groups {
@@ -187,7 +197,9 @@ impl<'h> Columns<'h> {
             source,
         ) {
             (Some(_), _) => return Ok(columns),
-            (None, Source::Json) => "the list must have users, each with a username or an email",
+            (None, Source::Json | Source::Scim) => {
+                "the list must have users, each with a username or an email"
+            }
             (None, Source::Ldif) => "the LDIF must have people, each with a uid or a mail",
             (None, _) => "the first line must name the columns, such as: name,email,groups",
         };
@@ -289,7 +301,17 @@ impl<'h> Columns<'h> {
         let cell = |at: usize| row.get(at).unwrap_or_default();
         let is_out =
             |&(at, purpose, _): &(usize, Use, &str)| shuts_out(purpose, cell(at), now) == Ok(true);
-        if self.used.iter().any(is_out) {
+        // Windows and Samba end the name of a machine or a trust so.
+        let is_a_machine = |&(at, purpose, _): &(usize, Use, &str)| {
+            purpose == Use::Name
+                && cell(at).ends_with('$')
+                && ["samaccountname", "uid"].contains(&&*key_of(self.titles[at]))
+        };
+        if self
+            .used
+            .iter()
+            .any(|column| is_out(column) || is_a_machine(column))
+        {
             return Ok(None);
         }
         let mut groups = None::<Vec<_>>;
@@ -313,7 +335,7 @@ impl<'h> Columns<'h> {
                     let found = self.styles[&at].read(cell(at)).map_err(unreadable)?;
                     groups.get_or_insert_default().extend(found);
                 }
-                Use::Language => {}
+                Use::Language | Use::Class => {}
                 Use::Email if cells::address(cell(at)) != cell(at) => {}
                 _ if cell(at) == cells::NESTED || cell(at).starts_with("[\"") => {
                     return Err(unreadable("expected one text"));
@@ -427,11 +449,30 @@ fn shuts_out(purpose: Use, cell: &str, now: Seconds) -> Result<bool, &'static st
         Use::Excluded => Ok(true),
         Use::Disabled => cells::truth(cell).ok_or(TRUTH),
         Use::Status => Ok(!cells::status(cell).ok_or("expected active or disabled")?),
-        Use::Flags => Ok(cell.parse::<u32>().map_err(|_| NUMBER)? & 2 != 0),
+        Use::Flags => Ok(cell.parse::<u32>().map_err(|_| NUMBER)? & NO_PERSON_LOGS_IN != 0),
         Use::Expires => expiry::has_passed(cell, now).ok_or("expected a date such as 2030-01-31"),
+        // shadow(5). Some programs take it for 1970, and sssd for never.
+        Use::ExpiresOnDay if cell == "0" => {
+            Err("that can mean expired or never; set 1 for expired, or -1 for never")
+        }
         Use::ExpiresOnDay => expiry::day_has_passed(cell, now).ok_or(NUMBER),
         Use::LockedSince => Ok(cell.starts_with(LOCKED_FOR_GOOD)),
-        Use::Letters => Ok(cell.contains('D')),
+        // Disabled, or the account of a workstation, a server or a trust.
+        Use::Letters => Ok(cell.contains(['D', 'W', 'S', 'I'])),
+        Use::AccountType => Ok(cell
+            .parse()
+            .is_ok_and(|kind: u32| kind != ACCOUNT_OF_A_PERSON)),
+        Use::Class => {
+            let others = cells::OTHER_CLASSES.split(' ').chain(["group"]);
+            let is_other = |class: &str| {
+                others
+                    .clone()
+                    .any(|other| class.eq_ignore_ascii_case(other))
+            };
+            Ok(cell
+                .split(|c: char| !c.is_ascii_alphabetic() && c != '-')
+                .any(is_other))
+        }
         _ => Ok(false),
     }
 }
@@ -463,11 +504,18 @@ fn takes_several(purpose: Use) -> bool {
 /// Some titles also stand over columns of another kind, so their values decide.
 fn fits<'r>(purpose: Use, key: &str, mut values: impl Iterator<Item = &'r str>) -> bool {
     match (purpose, key) {
-        (Use::Id, "id" | "userid") => values.all(|id| {
-            id.len() >= SHORTEST_ID
-                && !id.contains('@')
-                && id.contains(|c: char| c.is_ascii_digit())
-        }),
+        // One odd id must not turn off the ids of all, or a newcomer would get the account of a leaver with that name.
+        (Use::Id, "id" | "userid") => {
+            let is_stable = |id: &str| {
+                id.len() >= SHORTEST_ID
+                    && !id.contains('@')
+                    && id.contains(|c: char| c.is_ascii_digit())
+            };
+            values
+                .map(|id| if is_stable(id) { 1 } else { -1 })
+                .sum::<i64>()
+                >= 0
+        }
         (Use::Name, "uid") => values.any(|name| name.parse::<u64>().is_err()),
         // Exporters write these columns even where they have not fetched the values.
         (Use::Enabled, _) => values.next().is_some(),

@@ -42,6 +42,8 @@ pub(super) struct Entries {
     heading: StringRecord,
     rows: Vec<Row>,
     are_scim: bool,
+    /// How many resources of SCIM are no users.
+    others: usize,
 }
 
 /// A CSV file whose first title is `[Name]` also begins with a bracket, so the next character decides.
@@ -56,9 +58,13 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         return entries.finish(Source::Json);
     }
     let all: Wrapped = serde_json::from_str(text).map_err(explained)?;
-    let entries = all.users.xor(all.resources);
+    let resources = match (all.resources, scim::attribute(&all.others, "resources")) {
+        (None, Some(list)) => resources(list).map_err(explained)?,
+        (found, _) => found,
+    };
+    let entries = all.users.xor(resources);
     let entries = entries.ok_or_else(|| explained(Error::missing_field("users")))?;
-    match sign_of_pages(&all.others, entries.rows.len()) {
+    match sign_of_pages(&all.others, entries.rows.len() + entries.others) {
         Some(member) => Err(format!(
             "this is only one page of the directory, as its member {:?} shows; join all pages into one list",
             shortened(member)
@@ -146,13 +152,18 @@ impl Entries {
     }
 
     pub(super) fn finish(self, source: Source) -> Result<Table, String> {
-        match self.rows.is_empty() {
-            true => Err("the list contains no users".into()),
-            false => Ok(Table {
+        let others = (self.others > 0)
+            .then(|| format!("resources of SCIM that are no users: {}", self.others));
+        match (self.rows.is_empty(), others) {
+            (true, None) => Err("the list contains no users".into()),
+            (true, Some(others)) => Err(format!(
+                "the list contains no users, only {others}; export /Users"
+            )),
+            (false, others) => Ok(Table {
                 heading: self.heading,
                 rows: self.rows,
-                source,
-                notes: Vec::new(),
+                source: if self.are_scim { Source::Scim } else { source },
+                notes: Vec::from_iter(others),
             }),
         }
     }
@@ -203,12 +214,18 @@ impl<'de> Visitor<'de> for Entries {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
-        while let Some(mut entry) = list.next_element()? {
-            if self.are_scim || scim::is_resource(&entry) {
-                scim::flatten(&mut entry);
+        while let Some(entry) = list.next_element()? {
+            self.are_scim |= scim::is_resource(&entry);
+            let user = match self.are_scim {
+                true => scim::user(entry).map_err(A::Error::custom)?,
+                false => Some(entry),
+            };
+            match user {
+                Some(user) => self
+                    .add(self.rows.len() + self.others + 1, user)
+                    .map_err(A::Error::custom)?,
+                None => self.others += 1,
             }
-            self.add(self.rows.len() + 1, entry)
-                .map_err(A::Error::custom)?;
         }
         Ok(self)
     }

@@ -1,7 +1,7 @@
 //! A directory's people and groups in LDIF (RFC 2849), as `ldapsearch`, `slapcat` and `ldifde` write it.
 //!
-//! A group is named by its distinguished name, whether a person's `memberOf` names the group or the group's entry
-//! names the person. No message repeats a line of the file, because hashes of passwords may be among them.
+//! A group is named by its distinguished name, whether a person's entry names the group or the group's entry names the
+//! person. No message repeats a line of the file, because hashes of passwords may be among them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -10,13 +10,14 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use super::json::Entries;
-use super::{Source, Table, cells};
-use crate::names::{composed, shortened};
+use super::{Memberships, Source, Table, cells};
+use crate::directory::spellings::comparable;
+use crate::names::shortened;
 
 const PERSON_CLASSES: &str = "person inetorgperson organizationalperson user account posixaccount";
 const GROUP_CLASSES: &str = "group groupofnames groupofuniquenames groupofmembers posixgroup";
-/// Active Directory counts its machines, and the addresses of outsiders, as persons.
-const OTHER_CLASSES: &str = "computer contact";
+/// Active Directory and FreeIPA keep the entries of former and future people under these names.
+const WAITING_ROOMS: [&str; 3] = ["deleted objects", "deleted users", "staged users"];
 const NAMES: [&str; 4] = ["uid", "samaccountname", "userprincipalname", "mail"];
 const MEMBERS: [&str; 3] = ["member", "uniquemember", "memberuid"];
 /// What `memberOf` is called here if the directory has given only some of its values.
@@ -27,6 +28,8 @@ const SEARCH_AGAIN: &str =
 struct Entry {
     line: usize,
     dn: String,
+    /// The distinguished name, made comparable.
+    key: String,
     /// By their names in lower case.
     attributes: BTreeMap<String, Vec<String>>,
 }
@@ -41,52 +44,127 @@ pub(super) fn is_ldif(text: &str) -> bool {
 
 pub(super) fn table(text: &str) -> Result<Table, String> {
     let entries = entries_of(text)?;
-    let named_groups = entries.iter().flat_map(|entry| entry.values("memberof"));
-    let named_groups: HashSet<_> = named_groups.map(|dn| comparable(dn)).collect();
-    let is_group =
-        |entry: &Entry| entry.is_group() || named_groups.contains(&comparable(&entry.dn));
-
-    // The groups of each member, who is a distinguished name or a `uid`.
-    let (mut groups_of, mut has_members) = (HashMap::<_, Vec<_>>::new(), false);
-    for group in &entries {
-        for attribute in MEMBERS {
-            for member in group.values(attribute) {
-                let key = match attribute {
-                    "memberuid" => member.clone(),
-                    // A unique member may end in a number of its own (RFC 4517, section 3.3.21).
-                    _ => comparable(member.rsplit_once("#'").map_or(member, |(dn, _)| dn)),
-                };
-                groups_of.entry(key).or_default().push(&group.dn);
-                has_members = true;
-            }
-        }
-    }
-
-    let (mut table, mut others) = (Entries::default(), 0);
+    let groups = Groups::of(&entries);
+    let (mut table, mut memberships) = (Entries::default(), Memberships::default());
+    let (mut others, mut without_primary) = (0, 0);
     for entry in &entries {
-        if !entry.is_person(is_group(entry)) {
-            others += usize::from(!is_group(entry));
+        let is_group = entry.is_group() || groups.are_named.contains(&entry.key);
+        if !entry.is_person(is_group) {
+            others += usize::from(!is_group);
             continue;
         }
-        let keys = entry.values("uid").iter().cloned();
-        let keys = keys.chain([comparable(&entry.dn)]);
-        let by_entries = keys.filter_map(|key| groups_of.get(&key)).flatten();
-        let (mut members, mut seen) = (entry.members(), HashSet::new());
-        let groups = entry.values("memberof").iter().chain(by_entries.copied());
-        let groups = Vec::from_iter(groups.filter(|dn| seen.insert(comparable(dn))).cloned());
+        let (mut members, own) = (entry.members(), groups.of_person(entry));
+        // One line of a group's entry can stand for a long name, so the file's size does not limit these.
+        memberships.count(own.iter().copied())?;
+        let primary = entry.primary_groups();
+        let is_known = |key| groups.by_member.contains_key(key);
+        without_primary += usize::from(!primary.is_empty() && !primary.iter().any(is_known));
         if members.remove(SOME_GROUPS).is_some() {
             members.insert("memberof".to_owned(), cells::CUT_OFF.into());
-        } else if has_members || !groups.is_empty() {
-            members.insert("memberof".to_owned(), groups.into());
+        } else if groups.have_members || !own.is_empty() {
+            members.insert("memberof".to_owned(), own.into());
         }
         table.add(entry.line, members)?;
     }
     let mut table = table.finish(Source::Ldif)?;
-    if others > 0 {
-        let note = format!("entries that are neither a person with a name nor a group: {others}");
-        table.notes.push(note);
-    }
+    let notes = [
+        (
+            "entries that are neither a person with a name nor a group",
+            others,
+        ),
+        (
+            "people whose primary group is left out, because no group in the file has its gidNumber or objectSid",
+            without_primary,
+        ),
+    ];
+    let notes = notes.iter().filter(|(_, count)| *count > 0);
+    table
+        .notes
+        .extend(notes.map(|(what, count)| format!("{what}: {count}")));
     Ok(table)
+}
+
+/// What ties a person to a group's entry.
+#[derive(PartialEq, Eq, Hash)]
+enum Tie {
+    /// The person's distinguished name, made comparable.
+    Dn(String),
+    Uid(String),
+    /// The `gidNumber` of POSIX.
+    Gid(u32),
+    /// Active Directory's `primaryGroupID`, which counts within its domain.
+    Rid {
+        domain: String,
+        rid: u32,
+    },
+}
+
+/// A group's name as it is to be stored, and made comparable.
+type Group<'e> = (&'e str, String);
+
+/// What a file says of its groups.
+#[derive(Default)]
+struct Groups<'e> {
+    by_member: HashMap<Tie, Vec<&'e Entry>>,
+    have_members: bool,
+    /// Each value of a `memberOf`, with its group. The spelling of the group's own entry wins.
+    by_spelling: HashMap<&'e str, Group<'e>>,
+    /// The comparable names of the groups that some `memberOf` has.
+    are_named: HashSet<String>,
+}
+
+impl<'e> Groups<'e> {
+    fn of(entries: &'e [Entry]) -> Self {
+        let mut groups = Self::default();
+        let spellings =
+            HashMap::<_, _>::from_iter(entries.iter().map(|entry| (&entry.key, &*entry.dn)));
+        for dn in entries.iter().flat_map(|entry| entry.values("memberof")) {
+            groups.by_spelling.entry(dn).or_insert_with(|| {
+                let key = comparable(dn);
+                groups.are_named.insert(key.clone());
+                (spellings.get(&key).copied().unwrap_or(dn), key)
+            });
+        }
+        for group in entries.iter().filter(|entry| !entry.is_deleted()) {
+            let by_dn = ["member", "uniquemember"]
+                .iter()
+                .flat_map(|name| group.values(name));
+            // A unique member may end in a number of its own (RFC 4517, section 3.3.21).
+            let by_dn = by_dn.map(|member| {
+                Tie::Dn(comparable(
+                    member.rsplit_once("#'").map_or(member, |(dn, _)| dn),
+                ))
+            });
+            let by_uid = group.values("memberuid").iter().cloned().map(Tie::Uid);
+            let is_group = group.is_group() || groups.are_named.contains(&group.key);
+            let as_primary = is_group
+                .then(|| group.numbers_as_a_group())
+                .into_iter()
+                .flatten();
+            for tie in by_dn.chain(by_uid).chain(as_primary) {
+                groups.by_member.entry(tie).or_default().push(group);
+            }
+            groups.have_members |= group.has_any(&MEMBERS);
+        }
+        groups
+    }
+
+    fn of_person(&self, person: &Entry) -> Vec<&'e str> {
+        let named = person
+            .values("memberof")
+            .iter()
+            .map(|dn| &self.by_spelling[&**dn]);
+        let ties = person.values("uid").iter().cloned().map(Tie::Uid);
+        let ties = ties
+            .chain([Tie::Dn(person.key.clone())])
+            .chain(person.primary_groups());
+        let by_entries = ties.filter_map(|tie| self.by_member.get(&tie)).flatten();
+        let all = (named.map(|(dn, key)| (*dn, key)))
+            .chain(by_entries.map(|group| (&*group.dn, &group.key)));
+        let mut seen = HashSet::new();
+        all.filter_map(|(dn, key)| seen.insert(key).then_some(dn))
+            .collect()
+    }
 }
 
 impl Entry {
@@ -110,7 +188,44 @@ impl Entry {
     /// A search need not ask for the classes.
     fn is_person(&self, is_group: bool) -> bool {
         let may_be = !is_group && (self.has_any(&["uid"]) || !self.has_any(&["objectclass"]));
-        self.has_any(&NAMES) && !self.is_of(OTHER_CLASSES) && (may_be || self.is_of(PERSON_CLASSES))
+        let is_other = self.is_of(cells::OTHER_CLASSES) || self.is_deleted();
+        self.has_any(&NAMES) && !is_other && (may_be || self.is_of(PERSON_CLASSES))
+    }
+
+    /// A deleted entry is no disabled person, since somebody else may have its name by now.
+    fn is_deleted(&self) -> bool {
+        let mut marks = ["isdeleted", "isrecycled"]
+            .iter()
+            .flat_map(|name| self.values(name));
+        let is_in = |room: &&str| self.key.contains(&format!(",\"cn\"={room:?},"));
+        marks.any(|mark| mark.eq_ignore_ascii_case("true"))
+            || self.is_of("nstombstone")
+            || WAITING_ROOMS.iter().any(is_in)
+    }
+
+    fn primary_groups(&self) -> Vec<Tie> {
+        self.ties(self.values("primarygroupid").first().map(String::as_str))
+    }
+
+    /// A group's RID is the last number of its SID.
+    fn numbers_as_a_group(&self) -> Vec<Tie> {
+        let mut ids = ["objectsid", "primarygrouptoken"]
+            .iter()
+            .flat_map(|name| self.values(name));
+        self.ties(ids.next().and_then(|id| id.rsplit('-').next()))
+    }
+
+    fn ties(&self, rid: Option<&str>) -> Vec<Tie> {
+        let gid = self
+            .values("gidnumber")
+            .first()
+            .and_then(|gid| gid.parse().ok());
+        let domain = self.key.find("\"dc\"=").map_or("", |at| &self.key[at..]);
+        let rid = rid.and_then(|rid| rid.parse().ok()).map(|rid| Tie::Rid {
+            domain: domain.to_owned(),
+            rid,
+        });
+        gid.map(Tie::Gid).into_iter().chain(rid).collect()
     }
 
     /// As an entry in JSON would have them. Of several values the first counts, except where it names the user.
@@ -120,9 +235,8 @@ impl Entry {
             let value = match &**name {
                 "objectclass" | "name" => continue,
                 "uid" => {
-                    let dn = comparable(&self.dn);
                     let is_own =
-                        |uid: &&String| dn.starts_with(&comparable(&format!("uid={uid},")));
+                        |uid: &&String| self.key.starts_with(&comparable(&format!("uid={uid},")));
                     let own = values.iter().find(is_own);
                     own.map_or_else(|| values.clone().into(), |uid| uid.clone().into())
                 }
@@ -170,6 +284,7 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
             ("dn", None) => {
                 open = Some(Entry {
                     line,
+                    key: comparable(&value),
                     dn: value,
                     attributes: BTreeMap::new(),
                 });
@@ -255,8 +370,12 @@ fn attribute(line: &str) -> Result<(String, String), String> {
         Some(encoded) => {
             let bytes = STANDARD.decode(encoded.trim());
             let bytes = bytes.map_err(|_| "expected base64 after `::`; export the LDIF again")?;
-            match <[u8; 16]>::try_from(&bytes[..]) {
-                Ok(bytes) if name == "objectguid" => guid(bytes),
+            match (<[u8; 16]>::try_from(&bytes[..]), bytes.last_chunk()) {
+                (Ok(bytes), _) if name == "objectguid" => guid(bytes),
+                // Of a SID, only the last number is read. It is little-endian.
+                (_, Some(rid)) if name == "objectsid" && bytes[0] == 1 => {
+                    u32::from_le_bytes(*rid).to_string()
+                }
                 _ => String::from_utf8_lossy(&bytes).into_owned(),
             }
         }
@@ -274,32 +393,4 @@ fn guid(mut bytes: [u8; 16]) -> String {
     }
     let parts = [0..4, 4..6, 6..8, 8..10, 10..16];
     parts.map(|part| hex::encode(&bytes[part])).join("-")
-}
-
-/// A distinguished name without what may differ between its spellings: case, blanks around its parts, and the two
-/// ways to escape a character (RFC 4514, section 2.4).
-fn comparable(dn: &str) -> String {
-    let (mut parts, mut part, mut rest) = (String::new(), Vec::new(), dn.as_bytes());
-    loop {
-        let (byte, length) = match rest {
-            [b'\\', next, ..] => match rest.get(1..3).and_then(|digits| hex::decode(digits).ok()) {
-                Some(byte) => (byte[0], 3),
-                None => (*next, 2),
-            },
-            [] | [b',' | b'=' | b'+', ..] => {
-                let text = String::from_utf8_lossy(&part).trim().to_lowercase();
-                // Its quotation marks keep an escaped comma apart from one that divides.
-                parts.extend((!text.is_empty()).then(|| format!("{:?}", composed(&text))));
-                let Some((divider, after)) = rest.split_first() else {
-                    return parts;
-                };
-                parts.push(char::from(*divider));
-                (part, rest) = (Vec::new(), after);
-                continue;
-            }
-            [byte, ..] => (*byte, 1),
-        };
-        part.push(byte);
-        rest = &rest[length..];
-    }
 }

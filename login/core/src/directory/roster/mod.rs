@@ -26,6 +26,8 @@ use crate::users::Person;
 pub const MOST_PEOPLE: usize = 100_000;
 /// As many more may be marked as disabled.
 const MOST_ROWS: usize = 2 * MOST_PEOPLE;
+/// The groups of all people together, and the bytes of their names.
+const MOST_MEMBERSHIPS: (usize, usize) = (5_000_000, 256 << 20);
 /// The maximum number of mistakes reported.
 const MOST_MISTAKES: usize = 20;
 
@@ -75,7 +77,26 @@ enum Source {
         cut_off: Option<usize>,
     },
     Json,
+    Scim,
     Ldif,
+}
+
+/// How many groups the people so far have, and the bytes of their names.
+#[derive(Default)]
+struct Memberships(usize, usize);
+
+impl Memberships {
+    fn count<'g>(&mut self, groups: impl Iterator<Item = &'g str>) -> Result<(), String> {
+        groups.for_each(|group| *self = Self(self.0 + 1, self.1 + group.len()));
+        let (most, longest) = MOST_MEMBERSHIPS;
+        match self.0 <= most && self.1 <= longest {
+            true => Ok(()),
+            false => Err(format!(
+                "all people of a list can have at most {most} groups together, with {} MiB of names; export only the groups that applications need",
+                longest >> 20
+            )),
+        }
+    }
 }
 
 /// # Errors
@@ -128,12 +149,13 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
             "line"
         }
         Source::Ldif => "line",
-        Source::Json => "entry",
+        Source::Json | Source::Scim => "entry",
     };
     let mut seen = HashMap::<_, (usize, usize, &StringRecord)>::new();
     let (mut mistakes, mut disabled, mut is_refused) = (Vec::new(), 0, false);
-    let mut shut_out = Vec::new();
+    let (mut shut_out, mut memberships) = (Vec::new(), Memberships::default());
     for (line, cells) in rows {
+        let known = roster.people.len();
         let mut take = || {
             let Some(person) = columns.person(cells, options.now)? else {
                 disabled += 1;
@@ -171,7 +193,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
                 let shape = lines::check_shape(cells, columns.width(), delimiter, is_last);
                 (shape, is_last)
             }
-            Source::Json | Source::Ldif => (Ok(()), false),
+            Source::Json | Source::Scim | Source::Ldif => (Ok(()), false),
         };
         let shape = shape.and_then(|()| columns.check_no_heading(cells));
         is_refused |= shape.is_err();
@@ -187,6 +209,12 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
             roster.spared.extend(meant);
             mistakes.push(format!("{unit} {line}: {mistake}{doubt}"));
         }
+        let groups = roster.people[known..]
+            .iter()
+            .flat_map(|one| one.groups.iter().flatten());
+        memberships
+            .count(groups.map(String::as_str))
+            .map_err(|mistake| vec![mistake])?;
         if is_refused && mistakes.len() >= MOST_MISTAKES {
             break;
         }

@@ -1,0 +1,151 @@
+//! The form that adds or changes an application.
+
+use login::administration::Terms;
+use login::applications::Form;
+use login::names::visible;
+use login::settings::App;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+use service::http::Reply;
+
+use super::{Frame, MOST_SUGGESTED, Need, alert, hidden, input, suggestions, tick};
+use crate::terms::{self, Field, Kind, Member, SECTIONS};
+
+/// The form has no script that could add a row.
+const EMPTY_ROWS: usize = 2;
+
+/// What the form of an application shows.
+pub(crate) struct AppForm<'a> {
+    id: &'a str,
+    public: bool,
+    /// The version of the application that it changes. `None` if it adds one.
+    seen: Option<String>,
+    terms: Terms,
+}
+
+/// The groups and the resources that exist, which the form suggests.
+pub(crate) struct Existing {
+    pub(crate) groups: Vec<String>,
+    pub(crate) resources: Vec<String>,
+}
+
+impl<'a> AppForm<'a> {
+    /// As somebody has sent it.
+    pub(crate) fn typed(form: &'a Form, seen: Option<String>) -> Self {
+        Self {
+            id: form.get("id").unwrap_or_default(),
+            public: form.get("public").is_some(),
+            seen,
+            terms: terms::of(form),
+        }
+    }
+
+    pub(super) fn of(app: &'a App) -> Self {
+        Self {
+            id: &app.id,
+            public: app.public,
+            seen: Some(app.version()),
+            terms: json!(app).as_object().cloned().unwrap_or_default(),
+        }
+    }
+}
+
+impl Frame<'_> {
+    pub(crate) fn app_form(
+        &self,
+        form: &AppForm<'_>,
+        existing: &Existing,
+        mistake: Option<&str>,
+    ) -> Reply {
+        let title = match form.seen {
+            Some(_) => format!("Change {}", form.id),
+            None => "Add an application".to_owned(),
+        };
+        let status = mistake.map_or(200, |_| 409);
+        self.page(status, &title, self.fields_of(form, existing, mistake))
+    }
+
+    pub(super) fn fields_of(
+        &self,
+        form: &AppForm<'_>,
+        existing: &Existing,
+        mistake: Option<&str>,
+    ) -> Markup {
+        let fields = html! {
+            (alert(mistake))
+            @if let Some(seen) = &form.seen {
+                (hidden("id", form.id))
+                (hidden("seen", seen))
+            } @else {
+                (input("id", "Client id", form.id, Need::Required))
+                (tick("public", "It runs in a browser or on a phone, and can keep no secret (public client)", form.public))
+            }
+            @for section in SECTIONS {
+                fieldset {
+                    legend { (section.title) }
+                    @for one in section.fields { (field(one, form.terms.get(one.key).unwrap_or(&Value::Null), existing)) }
+                }
+            }
+            (suggestions("group", &existing.groups))
+            (suggestions("resource", &existing.resources))
+            button.main { @if form.seen.is_some() { "Save" } @else { "Add" } }
+        };
+        self.form(form.seen.as_ref().map_or("/app/add", |_| "/app"), fields)
+    }
+}
+
+fn field(
+    Field {
+        key,
+        kind,
+        label,
+        hint,
+    }: &Field,
+    value: &Value,
+    existing: &Existing,
+) -> Markup {
+    let items = value.as_array().map_or(&[][..], Vec::as_slice);
+    let lines = Vec::from_iter(items.iter().filter_map(Value::as_str));
+    let hint = html! { @if !hint.is_empty() { small { (hint) } } };
+    // A browser suggests values only in a field of one line, so a box has them below it.
+    let (title, known) = match *key {
+        "groups" => ("Groups that exist", &existing.groups[..]),
+        "may_call" => ("APIs that exist", &existing.resources[..]),
+        _ => ("", &[][..]),
+    };
+    html! {
+        @match kind {
+            Kind::Text => label {
+                (label) (hint)
+                input name=(key) value=(value.as_str().unwrap_or_default()) autocomplete="off"
+                    list=[(*key == "default_resource").then_some("resource")];
+            },
+            Kind::Switch => label.tick { input type="checkbox" name=(key) checked[*value == true]; span { (label) (hint) } },
+            Kind::List | Kind::Limit => {
+                // The box has room for every line, so that nobody saves one that is scrolled out of sight.
+                label { (label) (hint) textarea name=(key) rows=((lines.len() + 1).max(2)) spellcheck="false" { (lines.join("\n")) } }
+                @if matches!(kind, Kind::Limit) && *value == json!([]) {
+                    (tick(&format!("{key}.none"), "None at all, while that box is empty", true))
+                }
+                @if !known.is_empty() {
+                    details { summary { (title) } @for one in known.iter().take(MOST_SUGGESTED) { div { (visible(one)) } } }
+                }
+            },
+            Kind::Rules(members) => fieldset.rules {
+                legend { (label) (hint) small { "Empty a row to remove its rule. Saving gives you more rows." } }
+                (hidden(key, &(items.len() + EMPTY_ROWS).to_string()))
+                @for (row, rule) in items.iter().chain([&Value::Null; EMPTY_ROWS]).enumerate() {
+                    div { @for member in *members { (cell(&format!("{key}.{row}"), member, rule)) } }
+                }
+            },
+        }
+    }
+}
+
+fn cell(row: &str, Member { key, label, .. }: &Member, rule: &Value) -> Markup {
+    let (value, list) = (
+        rule[key].as_str().unwrap_or_default(),
+        ["group", "resource"].contains(key).then_some(key),
+    );
+    html! { label { (label) input name={ (row) "." (key) } value=(value) autocomplete="off" list=[list]; } }
+}

@@ -1,0 +1,92 @@
+//! Distinguished names (RFC 4514). A directory may spell one name in several ways, and here each spelling would be a
+//! group of its own.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
+
+use crate::names::composed;
+use crate::records::{Person, User};
+use crate::settings::Settings;
+
+/// A list's people with one spelling for each group, and a warning for each spelling that was replaced.
+///
+/// The spelling that the settings name comes first, and then one that users have, so that nobody loses an application.
+pub(super) fn unified<'p>(
+    people: &'p [Person],
+    users: &[User],
+    settings: &Settings,
+) -> (Cow<'p, [Person]>, Vec<String>) {
+    let listed = distinguished(people.iter().flat_map(|one| one.groups.iter().flatten()));
+    let named = distinguished(settings.named_groups().map(|named| named.group));
+    let held = distinguished(users.iter().flat_map(|user| &user.groups));
+    let mut best = HashMap::new();
+    for known in [&named, &held, &listed] {
+        for group in known.intersection(&listed).chain(known) {
+            best.entry(comparable(group)).or_insert(*group);
+        }
+    }
+    // Settings that name two spellings mean two groups.
+    let others = listed
+        .difference(&named)
+        .map(|group| (*group, best[&comparable(group)]));
+    let others = Vec::from_iter(others.filter(|(group, best)| composed(group) != composed(best)));
+    let warning = |(group, best): &(_, _)| {
+        format!("the list's group {group:?} is taken for {best:?}, as a directory does")
+    };
+    let (warnings, others) = (
+        others.iter().map(warning).collect(),
+        HashMap::<_, _>::from_iter(others),
+    );
+    let mut people = Cow::Borrowed(people);
+    if !others.is_empty() {
+        for groups in people.to_mut().iter_mut().flat_map(|one| &mut one.groups) {
+            let mut seen = BTreeSet::new();
+            let respelt = groups
+                .iter()
+                .map(|group| *others.get(group).unwrap_or(&group));
+            *groups = respelt
+                .filter(|group| seen.insert(*group))
+                .cloned()
+                .collect();
+        }
+    }
+    (people, warnings)
+}
+
+fn distinguished<'g>(groups: impl Iterator<Item = &'g String>) -> BTreeSet<&'g String> {
+    let is_distinguished = |group: &&String| {
+        let kind = group.split_once('=').unwrap_or_default().0.trim_end();
+        kind.eq_ignore_ascii_case("cn") || kind.eq_ignore_ascii_case("ou")
+    };
+    let distinct = std::collections::HashSet::<_>::from_iter(groups.filter(is_distinguished));
+    distinct.into_iter().collect()
+}
+
+/// A distinguished name without what may differ between its spellings: case, the number of blanks, and the two
+/// ways to escape a character (RFC 4514, section 2.4).
+pub(super) fn comparable(dn: &str) -> String {
+    let (mut parts, mut part, mut rest) = (String::new(), Vec::new(), dn.as_bytes());
+    loop {
+        let (byte, length) = match rest {
+            [b'\\', next, ..] => match rest.get(1..3).and_then(|digits| hex::decode(digits).ok()) {
+                Some(byte) => (byte[0], 3),
+                None => (*next, 2),
+            },
+            [] | [b',' | b'=' | b'+', ..] => {
+                let text = String::from_utf8_lossy(&part).to_lowercase();
+                let text = Vec::from_iter(text.split_whitespace()).join(" ");
+                // Its quotation marks keep an escaped comma apart from one that divides.
+                parts.extend((!text.is_empty()).then(|| format!("{:?}", composed(&text))));
+                let Some((divider, after)) = rest.split_first() else {
+                    return parts;
+                };
+                parts.push(char::from(*divider));
+                (part, rest) = (Vec::new(), after);
+                continue;
+            }
+            [byte, ..] => (*byte, 1),
+        };
+        part.push(byte);
+        rest = &rest[length..];
+    }
+}

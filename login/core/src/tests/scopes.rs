@@ -1,0 +1,421 @@
+//! What a token for an API has: its scopes, a service's groups, and no more than its login could have.
+
+use serde_json::{Value, json};
+
+use super::apis::{WIKI, make_apis, rules, signed_in};
+use super::site::{app, code_at, form, part, request_form, site, text};
+use super::world::{World, refused, says};
+use crate::settings::{App, ScopeRule};
+use crate::{Browser, DAY, MINUTE, Refusal, Result, Secret};
+
+pub(super) fn allowed(resource: &str, scope: &str, group: Option<&str>) -> ScopeRule {
+    ScopeRule {
+        resource: resource.to_owned(),
+        scope: scope.to_owned(),
+        group: group.map(str::to_owned),
+    }
+}
+
+fn names(all: &[&str]) -> Vec<String> {
+    all.iter().map(|one| (*one).to_owned()).collect()
+}
+
+/// The wiki has three scopes. The shop may read for everybody, and write for staff. Kim and the service are staff.
+fn with_scopes() -> (World, Browser) {
+    let (mut world, browser) = signed_in(&["staff"]);
+    world.change_app("wiki", |wiki| {
+        wiki.api_scopes = names(&["read", "write", "purge"]);
+        wiki.claims = rules(&[["role", "staff", "Editor"]]);
+    });
+    world.change_app("shop", |shop| {
+        shop.allowed_scopes = vec![
+            allowed(WIKI, "read", None),
+            allowed(WIKI, "write", Some("staff")),
+        ];
+        shop.service_groups = names(&["staff"]);
+    });
+    (world, browser)
+}
+
+fn log_in(world: &World, browser: &Browser, more: &[(&str, &str)]) -> Result<Value> {
+    let back = world
+        .login()
+        .authorize(&request_form("shop", more), browser)?
+        .url();
+    let code = code_at(&back).ok_or(crate::Error::Mistake(back.0.clone()))?;
+    world.login().buy("shop", &code)
+}
+
+fn claims(tokens: &Value) -> Value {
+    part(text(&tokens["access_token"]), 1)
+}
+
+#[test]
+fn a_scope_lasts_while_its_api_and_its_rule_allow_it() {
+    type Change = fn(&mut World);
+    // What a person and a service keep, of `read write`, and the service's role.
+    let rows: [(Change, &str, &str, Option<&str>); 8] = [
+        (|_| (), "read write", "read write", Some("Editor")),
+        (
+            |world| world.change_app("wiki", |wiki| drop(wiki.api_scopes.remove(0))),
+            "write",
+            "write",
+            Some("Editor"),
+        ),
+        (
+            |world| world.change_app("shop", |shop| shop.allowed_scopes.clear()),
+            "",
+            "",
+            Some("Editor"),
+        ),
+        (
+            |world| world.change_app("shop", |shop| shop.allowed_scopes[0].resource.push('2')),
+            "write",
+            "write",
+            Some("Editor"),
+        ),
+        (
+            |world| {
+                world.change_app("shop", |shop| {
+                    shop.allowed_scopes[0].group = Some("board".into())
+                })
+            },
+            "write",
+            "write",
+            Some("Editor"),
+        ),
+        (
+            |world| world.put_into(world.user("kim").id, &["guests"]),
+            "read",
+            "read write",
+            Some("Editor"),
+        ),
+        (
+            |world| world.change_app("shop", |shop| shop.service_groups.clear()),
+            "read write",
+            "read",
+            None,
+        ),
+        (
+            |world| world.change_app("wiki", |wiki| wiki.claims.clear()),
+            "read write",
+            "read write",
+            None,
+        ),
+    ];
+    for (row, (change, of_the_person, of_the_service, role)) in rows.into_iter().enumerate() {
+        let (mut world, browser) = with_scopes();
+        let asked = [("scope", "write purge read unknown"), ("resource", WIKI)];
+        let (person, service) = (
+            log_in(&world, &browser, &asked).unwrap(),
+            world.login().serve("shop", &asked).unwrap(),
+        );
+        change(&mut world);
+        let told = |tokens: &Value| {
+            world
+                .login()
+                .ask_about("wiki", &tokens["access_token"])
+                .unwrap()
+        };
+        let refreshed = world.login().renew("shop", &person, "").unwrap();
+        let anew = log_in(&world, &browser, &asked).unwrap();
+        for said in [
+            told(&person),
+            claims(&refreshed),
+            refreshed,
+            claims(&anew),
+            anew,
+        ] {
+            assert_eq!(said["scope"], of_the_person, "row {row}");
+        }
+        let anew = world.login().serve("shop", &asked).unwrap();
+        assert_eq!(anew["scope"], of_the_service, "row {row}");
+        for said in [told(&service), claims(&anew)] {
+            assert_eq!(
+                [&said["scope"], &said["role"]],
+                [&json!(of_the_service), &json!(role)],
+                "row {row}"
+            );
+        }
+    }
+}
+
+#[test]
+fn only_a_request_for_an_api_may_lack_openid_and_it_gets_no_id_token() {
+    let (mut world, browser) = with_scopes();
+    says(
+        log_in(&world, &browser, &[("scope", "read")]),
+        "invalid_scope",
+    );
+    let tokens = log_in(
+        &world,
+        &browser,
+        &[("scope", "read offline_access"), ("resource", WIKI)],
+    )
+    .unwrap();
+    assert_eq!(
+        [&tokens["scope"], &claims(&tokens)["scope"]],
+        ["read offline_access", "read"]
+    );
+    let next = world.login().renew("shop", &tokens, "openid read").unwrap();
+    assert_eq!([tokens.get("id_token"), next.get("id_token")], [None, None]);
+    let details = json!([{ "type": "sign", "text": "Pay" }]).to_string();
+    let more = [
+        ("scope", "read"),
+        ("resource", WIKI),
+        ("nonce", "n"),
+        ("authorization_details", &details),
+    ];
+    says(
+        world
+            .login()
+            .push(app("shop", &world), &request_form("shop", &more)),
+        "must include openid",
+    );
+
+    world.change_app("shop", |shop| {
+        shop.may_call.push("urn:other".to_owned());
+        shop.default_resource = Some(WIKI.to_owned());
+    });
+    let by_default = [
+        log_in(&world, &browser, &[("scope", "")]),
+        world.login().serve("shop", &[]),
+    ];
+    for tokens in by_default {
+        assert_eq!(claims(&tokens.unwrap())["aud"], WIKI);
+    }
+    says(
+        log_in(&world, &browser, &[("resource", "urn:wrong")]),
+        "invalid_target",
+    );
+    let detail = world
+        .login()
+        .events(None, 1)
+        .unwrap()
+        .remove(0)
+        .detail
+        .unwrap();
+    assert!(detail.ends_with("may_call: urn:wrong"), "{detail}");
+}
+
+#[test]
+fn each_token_for_an_api_keeps_its_own_scopes_and_its_five_minutes() {
+    let (world, browser) = with_scopes();
+    let first = log_in(
+        &world,
+        &browser,
+        &[("scope", "read write"), ("resource", WIKI)],
+    )
+    .unwrap();
+    let narrow = world.login().renew("shop", &first, "read purge").unwrap();
+    world.wait(MINUTE);
+    let whole = world.login().renew("shop", &narrow, "").unwrap();
+    let told = |tokens: &Value| {
+        world
+            .login()
+            .ask_about("wiki", &tokens["access_token"])
+            .unwrap()["scope"]
+            .take()
+    };
+    assert_eq!(
+        [&first, &narrow, &whole].map(told),
+        ["read write", "read", "read write"]
+    );
+    world.wait(4 * MINUTE);
+    assert_eq!(
+        [&first, &whole].map(|one| world.login().is_active("wiki", one)),
+        [false, true]
+    );
+}
+
+#[test]
+fn a_chain_gains_no_api_and_no_scope_and_ends_from_disuse() {
+    let (mut world, browser) = with_scopes();
+    let tokens = log_in(&world, &browser, &[("scope", "openid read purge")]).unwrap();
+    world.change_app("console", |other| {
+        other.resource = Some("urn:other".to_owned())
+    });
+    world.change_app("shop", |shop| {
+        shop.may_call.push("urn:other".to_owned());
+        shop.allowed_scopes.push(allowed(WIKI, "purge", None));
+    });
+    says(
+        world.login().renew_for("shop", &tokens, "urn:other"),
+        "sign in again",
+    );
+    world.wait(14 * DAY - 1);
+    let tokens = world.login().renew_for("shop", &tokens, WIKI).unwrap();
+    assert_eq!(tokens["scope"], "openid read");
+    world.wait(14 * DAY);
+    says(world.login().renew("shop", &tokens, ""), "invalid_grant");
+}
+
+#[test]
+fn a_chain_of_the_last_release_goes_on_and_is_bound_from_its_next_refresh() {
+    let (mut world, browser) = with_scopes();
+    let tokens = log_in(&world, &browser, &[]).unwrap();
+    world.login().store.write_grants_as_0_4_0(30 * DAY);
+    world.wait(20 * DAY);
+    let tokens = world.login().renew_for("shop", &tokens, WIKI).unwrap();
+    world.change_app("console", |other| {
+        other.resource = Some("urn:other".to_owned())
+    });
+    world.change_app("shop", |shop| shop.may_call.push("urn:other".to_owned()));
+    says(
+        world.login().renew_for("shop", &tokens, "urn:other"),
+        "sign in again",
+    );
+}
+
+#[test]
+fn an_api_sees_a_login_by_phone_and_a_terminals_page_names_the_scopes() {
+    let (mut world, _) = with_scopes();
+    world.change_app("shop", |shop| shop.default_resource = Some(WIKI.to_owned()));
+    let phone = world.person("ann", &[]);
+    let code = world
+        .approve_a_screen(&phone, "shop")
+        .unwrap()
+        .code(&world.login());
+    let tokens = world.login().buy("shop", &code.unwrap()).unwrap();
+    let told = world
+        .login()
+        .ask_about("wiki", &tokens["access_token"])
+        .unwrap();
+    for said in [part(text(&tokens["id_token"]), 1), claims(&tokens), told] {
+        assert_eq!(said["amr"], json!(["pin", "swk", "mfa", "mca"]));
+    }
+    assert!(tokens.get("refresh_token").is_none());
+
+    let (_, code) = world.terminal("shop", "write purge").unwrap();
+    let shown = world
+        .login()
+        .screen_to_approve(&code)
+        .unwrap()
+        .terminal
+        .unwrap();
+    assert_eq!(shown.apis[0].scopes, ["write"]);
+}
+
+#[test]
+fn a_services_groups_reach_its_apis_and_never_the_console() {
+    let mut world = site();
+    make_apis(&mut world);
+    world.change_app("console", |console| {
+        console.resource = Some("urn:console".to_owned())
+    });
+    world.change_app("wiki", |wiki| wiki.visible_groups = Some(names(&["desk"])));
+    world.change_app("shop", |shop| {
+        shop.service_groups = names(&["root", "desk"]);
+        shop.may_call.push("urn:console".to_owned());
+    });
+    for (resource, groups) in [
+        (WIKI, json!(["desk"])),
+        ("urn:console", json!(["root", "desk"])),
+    ] {
+        let tokens = world
+            .login()
+            .serve("shop", &[("resource", resource)])
+            .unwrap();
+        assert_eq!(claims(&tokens)["groups"], groups);
+        let token = Secret(text(&tokens["access_token"]).to_owned());
+        refused(
+            world.login().member(world.badge(&token)),
+            Refusal::SignedOut,
+        );
+    }
+    assert!(world.login().lacks_an_administrator().unwrap());
+}
+
+#[test]
+fn no_token_is_longer_than_a_form_may_be_and_the_refusal_spends_nothing() {
+    let (mut world, browser) = with_scopes();
+    let kim = world.user("kim").id;
+    let join = |count| {
+        let groups = Vec::from_iter((0..count).map(|at| format!("{at:050}")));
+        world.put_into(kim, &Vec::from_iter(groups.iter().map(String::as_str)));
+    };
+    join(870);
+    let with_id = log_in(&world, &browser, &[("scope", "openid groups")]).unwrap();
+    let for_api = log_in(&world, &browser, &[("scope", "groups"), ("resource", WIKI)]).unwrap();
+    for token in [&with_id["id_token"], &for_api["access_token"]] {
+        assert!((60_000..63 << 10).contains(&text(token).len()));
+    }
+    join(1_000);
+    for tokens in [&with_id, &for_api] {
+        says(world.login().renew("shop", tokens, ""), "visible_groups");
+    }
+    world.change_app("shop", |shop| shop.visible_groups = Some(names(&["staff"])));
+    world.wait(2 * MINUTE);
+    for tokens in [&with_id, &for_api] {
+        world.login().renew("shop", tokens, "").unwrap();
+    }
+}
+
+#[test]
+fn another_applications_token_is_unknown_at_revoke() {
+    let (world, browser) = with_scopes();
+    let tokens = log_in(&world, &browser, &[("resource", WIKI)]).unwrap();
+    for kind in ["access_token", "refresh_token"] {
+        let asked = form(&[("token", text(&tokens[kind]))]);
+        world
+            .login()
+            .revoke_token(app("wiki", &world), &asked)
+            .unwrap();
+    }
+    assert!(world.login().is_active("wiki", &tokens));
+}
+
+#[test]
+fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist() {
+    let (mut world, _) = with_scopes();
+    let doubts = |world: &World, app| world.login().doubts_about_settings(app).unwrap();
+    assert_eq!(
+        doubts(&world, None),
+        ["`help_desk.protected_groups`: no user has the group \"admins\" so far"]
+    );
+    let (rule, meant) = (
+        json!([{ "name": "role", "group": "Staff", "value": "v" }]),
+        "did you mean \"staff\"?",
+    );
+    let before = json!(app("shop", &world));
+    for (key, value, end) in [
+        ("groups", json!(["Staff"]), meant),
+        (
+            "visible_groups",
+            json!(["nobody"]),
+            "the group \"nobody\" so far",
+        ),
+        ("claims", rule.clone(), meant),
+        ("list_claims", rule, meant),
+        ("service_groups", json!(["robots", "Staff"]), meant),
+        (
+            "allowed_scopes",
+            json!([allowed(WIKI, "read", Some("Staff"))]),
+            meant,
+        ),
+        (
+            "allowed_scopes",
+            json!([allowed(WIKI, "reed", None)]),
+            "has no scope \"reed\" so far",
+        ),
+        (
+            "allowed_scopes",
+            json!([allowed("urn:other", "read", None)]),
+            "is not in `may_call`",
+        ),
+        (
+            "may_call",
+            json!([WIKI, format!("{WIKI}/")]),
+            "did you mean \"https://wiki.example/api\"?",
+        ),
+    ] {
+        let mut table = before.clone();
+        table[key] = value;
+        world.settings.apps[0] = serde_json::from_value::<App>(table).unwrap();
+        let said = doubts(&world, Some("shop"));
+        let is_right = |one: &str| {
+            one.starts_with(&format!("application \"shop\", `{key}`: ")) && one.ends_with(end)
+        };
+        assert!(said.len() == 1 && is_right(&said[0]), "{key}: {said:?}");
+    }
+}
