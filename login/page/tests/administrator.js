@@ -157,7 +157,7 @@ const ORDERS = 'https://orders.example';
 dta('app', 'add', 'orders', '--resource', ORDERS, '--api-scope', 'orders:read');
 await ada.goto(`${DESK}/app/add`);
 const suggested = (name) =>
-  ada.locator(`[name="${name}"]`).evaluate(({ list }) => [...list.options].map((one) => one.value));
+  ada.locator(`[name="${name}"][list]`).evaluate(({ list }) => [...list.options].map((one) => one.value));
 assert.deepEqual(await suggested('allowed_scopes.0.resource'), [ORDERS]);
 assert.ok((await suggested('claims.0.group')).includes(ODD));
 await ada.getByLabel('client credentials').check();
