@@ -92,6 +92,8 @@ AREAS = [
     ),
     Area("crates/tunnel/*", "tunnel odd_member logins::group brought::customers compat::logins", "rdeps(tunnel)"),
     Area("clients/python/* clients/javascript/*", "packages"),
+    # Only `make test-long` runs these programs.
+    Area("tests/outside/*"),
     Area("tests/compat/*", "compat"),
     # This module computes the names of its golden files. `golden_readers` finds the modules that spell a name out.
     Area("tests/golden/script/*", "scripts"),

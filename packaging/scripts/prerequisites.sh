@@ -28,6 +28,8 @@ if [ "${1:-}" = long-tests ]; then
     "debootstrap:/usr/sbin/debootstrap" "iproute2:ip" "qemu-user:qemu-x86_64" "podman:podman" "runc:runc"
     "systemd-container:systemd-nspawn" "mosquitto:/usr/sbin/mosquitto" "mosquitto-clients:mosquitto_pub"
     "slapd:/usr/sbin/slapd" "sasl2-bin:/usr/sbin/saslauthd")
+  # For the API on Spring Security.
+  needs+=("default-jdk-headless:javac" "maven:mvn")
   # For the compose files and the manifest. Compose calls Docker's client, which talks to Podman.
   needs+=("docker-compose:docker-compose" "docker.io:docker" "netavark:/usr/lib/podman/netavark"
     "aardvark-dns:/usr/lib/podman/aardvark-dns" "catatonit:catatonit" "iptables:/usr/sbin/iptables")

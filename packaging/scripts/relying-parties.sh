@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Other people's servers that the gate leaves out: Authlib, oauth2-proxy, mod_auth_openidc, slapd and Mosquitto.
+# Other people's servers that the gate leaves out: Authlib, oauth2-proxy, mod_auth_openidc, slapd, Mosquitto,
+# Spring Security, go-oidc, the MCP SDK and kube-apiserver.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export PATH=$PWD/target/oauth2-proxy/bin:$PATH no_proxy="localhost,127.0.0.1,${no_proxy:-}"
@@ -8,4 +9,23 @@ python3 -m venv target/authlib
 target/authlib/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/authlib.txt
 command -v oauth2-proxy >/dev/null || micromamba create --yes --quiet --prefix "$PWD/target/oauth2-proxy" -c conda-forge oauth2-proxy ||
   { printf 'error: oauth2-proxy is missing\ntry: put it, or micromamba, on the PATH\n' >&2; exit 1; }
+
+# from_conda FOLDER PACKAGE...: installs into target/FOLDER, unless these versions are there already.
+from_conda() {
+  local home=$PWD/target/$1; shift
+  [ "$(cat "$home/pinned" 2>/dev/null)" = "$*" ] && return
+  rm -rf "$home"
+  micromamba create --yes --quiet --prefix "$home" -c conda-forge "$@" ||
+    { printf 'error: %s cannot be installed from conda-forge\ntry: put micromamba on the PATH, and check the network\n' "$*" >&2; exit 1; }
+  echo "$*" >"$home/pinned"
+}
+from_conda kubernetes kubernetes-server=1.34.3 etcd=3.4.16
+# The Go of Debian 12 is too old for go-oidc.
+from_conda go-compiler go-nocgo=1.26.3
+CGO_ENABLED=0 GOPATH=$PWD/target/go GOCACHE=$PWD/target/go/cache \
+  target/go-compiler/bin/go build -C tests/outside -buildvcs=false -modcacherw -o "$PWD/target/go/terminal"
+mvn --batch-mode --quiet --file tests/outside/pom.xml -Dmaven.repo.local="$PWD/target/maven" package
+python3 -m venv target/mcp
+target/mcp/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/outside/requirements.txt
+
 cargo test --release --config .cargo/checked.toml --workspace --locked --test system -- logins:: tunnel:: --ignored "$@"

@@ -1,0 +1,20 @@
+// A terminal on go-oidc and golang.org/x/oauth2, tests/outside/terminal.go, signs in and checks its ID token.
+import assert from 'node:assert/strict';
+import { inRepository, linesOf } from './outside.js';
+import { PHONE, browser, click, device, dta, enrol, sees, type } from './stage.js';
+
+const PIN = '904711';
+const phone = await device(PHONE);
+await enrol(phone, dta('user', 'add', 'ann'), PIN);
+dta('app', 'add', 'cluster', '--public', '--device-grant', '--name', 'Cluster');
+
+const nextLine = linesOf(inRepository('target/go/terminal'), ['cluster', 'wiki']);
+await phone.goto(await nextLine());
+await sees(phone, 'Sign a terminal in to Cluster?');
+await click(phone, 'Continue');
+await type(phone, 'sign the terminal in to Cluster', PIN);
+await sees(phone, 'The terminal is signed in to Cluster');
+
+assert.equal(await nextLine(), 'ann is signed in to cluster');
+assert.equal(await nextLine(), 'oidc: expected audience "wiki" got ["cluster"]');
+await browser.close();
