@@ -136,7 +136,7 @@ struct Terms {
     /// Let it get access tokens for the API with this resource; repeat for several.
     #[arg(long, value_name = "URI")]
     may_call: Option<Vec<String>>,
-    /// Treat its requests that name no resource as if they named this one of --may-call.
+    /// A login that names no resource is for this one of --may-call, and for no other.
     #[arg(long, value_name = "URI")]
     default_resource: Option<String>,
     /// Let it have SCOPE at the API with the resource URI; repeat for several.
@@ -210,6 +210,7 @@ impl Terms {
         if allowed_scopes.is_empty() && !self.no_allowed_scopes {
             allowed_scopes = old.allowed_scopes;
         }
+        allowed_scopes.retain(|rule| !rule.scope.is_empty());
         App {
             redirect: list(self.redirect).unwrap_or(old.redirect),
             logout_redirect: list(self.logout_redirect).unwrap_or(old.logout_redirect),

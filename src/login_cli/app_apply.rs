@@ -14,7 +14,7 @@ pub(super) fn run(common: &Common, dry_run: bool) -> Result {
     if !dry_run {
         agree_to(&differences, "Apply these tables?")?;
         apply_tables(common, seen)?;
-        common.doubts_about_settings().warn();
+        common.doubts_about_settings(None).warn();
     }
     let ids = Vec::from_iter(differences.iter().map(|one| &*one.id));
     let result = json!({ "changed": ids, "differences": differences, "dry_run": dry_run });

@@ -65,7 +65,7 @@ pub(super) fn change(
     let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
     let path = named.canonicalize().map_err(cannot)?;
     let turn = take_turn_to_reload(common)?;
-    let (mut config, doubts) = (common.config()?, common.doubts_about_settings());
+    let (mut config, doubts) = (common.config()?, common.doubts_about_settings(None));
     // What somebody has changed in the file by hand comes first. If that has a mistake, this change may be its mend.
     let reload = |config: &Config| ask::<()>(config, &Order::Reload);
     let is_reload_owed = is_running(&config) && reload(&config).is_err();
@@ -137,7 +137,13 @@ pub(super) fn change(
         outcome = turn.and_then(|_turn| reload(&config));
     }
     // The change may concern other applications too, such as the callers of an API that is gone.
-    common.doubts_about_settings().since(&doubts).warn();
+    let own = common.doubts_about_settings(Some(id));
+    common
+        .doubts_about_settings(None)
+        .since(&doubts)
+        .since(&own)
+        .warn();
+    own.warn();
     if (config.help_desk.iter()).any(|desk| desk.settings().application == id) && !is_new {
         common.check_administrators();
     }

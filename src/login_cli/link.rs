@@ -26,7 +26,7 @@ pub(crate) struct Common {
 pub(super) struct Doubts(Vec<String>);
 
 impl Doubts {
-    /// Those that `earlier` lacks.
+    /// The warnings that `earlier` does not have.
     pub(super) fn since(mut self, earlier: &Self) -> Self {
         self.0.retain(|doubt| !earlier.0.contains(doubt));
         self
@@ -70,9 +70,9 @@ impl Common {
         }
     }
 
-    /// About the groups, resources and scopes that the settings name, and that do not exist.
-    pub(super) fn doubts_about_settings(&self) -> Doubts {
-        self.doubts_by(&Order::CheckSettings)
+    /// Warnings of the groups, resources and scopes that do not exist, in the settings of `app` or else in all.
+    pub(super) fn doubts_about_settings(&self, app: Option<&str>) -> Doubts {
+        self.doubts_by(&Order::CheckSettings(app.map(str::to_owned)))
     }
 
     /// After a change that may have shut out the last one. An operator may have to, so it is not refused.

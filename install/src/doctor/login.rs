@@ -238,7 +238,8 @@ impl Visit<'_> {
         let in_force = verifier::ask::<Apps>(config, &Order::Apps);
         let apps = in_force.as_ref().map_or(&config.app, |site| &site.apps);
         apps.iter().for_each(|app| self.joined_groups(config, app));
-        for doubt in verifier::ask::<Vec<String>>(config, &Order::CheckSettings).unwrap_or_default()
+        for doubt in
+            verifier::ask::<Vec<String>>(config, &Order::CheckSettings(None)).unwrap_or_default()
         {
             let remedy = "if that is a slip, correct it with `dta app set`, in the console, or in verifier.toml";
             self.say(Level::Warn, "names", doubt, remedy);

@@ -7,6 +7,17 @@ use url::form_urlencoded::Serializer;
 
 pub(crate) const EVENTS_AT_ONCE: usize = 100;
 
+/// One page of events.
+pub(crate) struct Found {
+    pub(crate) events: Vec<Event>,
+    /// The address of the next page.
+    pub(crate) older: Option<String>,
+}
+
+pub(crate) fn typed(query: &Form, name: &str) -> Option<String> {
+    Some(query.get(name)?.trim().to_owned()).filter(|text| !text.is_empty())
+}
+
 /// `None` if `day` is no date. A later page has the time `until` of its first event, and `skip`s those of that second
 /// that were shown. So new events do not shift the pages.
 pub(crate) fn filter_of(query: &Form) -> Option<EventFilter> {
@@ -21,8 +32,8 @@ pub(crate) fn filter_of(query: &Form) -> Option<EventFilter> {
         None => None,
     };
     Some(EventFilter {
-        what: query.get("what").map(str::to_owned),
-        client: query.get("app").map(|id| id.trim().to_owned()),
+        what: typed(query, "what"),
+        client: typed(query, "app"),
         until: query
             .get("until")
             .and_then(|time| time.parse().ok())

@@ -27,6 +27,8 @@ use qrcode::QrCode;
 use qrcode::render::svg;
 use service::http::{Reply, reply};
 
+use crate::events::Found;
+
 /// For one field. A browser becomes slow with more.
 pub(crate) const MOST_SUGGESTED: usize = 500;
 const NO_EVENTS: &str = "Nothing has happened yet.";
@@ -287,12 +289,11 @@ impl Frame<'_> {
         )
     }
 
-    /// `older` is the address of the next page, and `names` are users to suggest.
+    /// `found` is a page of events, or the mistake in the filter. `names` are users to suggest.
     pub(crate) fn events(
         &self,
         query: &Form,
-        events: &[Event],
-        older: Option<String>,
+        found: Result<Found, String>,
         names: &[String],
     ) -> Reply {
         let typed = |name| query.get(name).unwrap_or_default();
@@ -312,10 +313,15 @@ impl Frame<'_> {
                 (suggestions("name", names))
                 (suggestions("app", self.apps.keys()))
             }
-            (self.event_table(events, "No event fits this filter."))
-            @if let Some(older) = older { p { a href=(older) { "Older events" } } }
+            @match &found {
+                Ok(Found { events, older }) => {
+                    (self.event_table(events, "No event fits this filter."))
+                    @if let Some(older) = older { p { a href=(older) { "Older events" } } }
+                },
+                Err(mistake) => (alert(Some(mistake))),
+            }
         };
-        self.page(200, "Events", content)
+        self.page(found.map_or(409, |_| 200), "Events", content)
     }
 
     fn actions_on(&self, owner: &Owner) -> Markup {
@@ -548,7 +554,7 @@ fn table(
         @if rows.is_empty() {
             p { (if_empty) }
         } @else {
-            section.table aria-label=(name) {
+            section.table tabindex="0" aria-label=(name) {
                 table {
                     thead { tr { @for title in titles { th scope="col" { (title) } } } }
                     @for cells in rows { tr { @for (cell, title) in cells.iter().zip(titles) { td data-title=(title) { (cell) } } } }

@@ -13,7 +13,7 @@ use login_server::verifier::operator::Owner;
 use serde::de::DeserializeOwned;
 use service::http::{Reply, see_other};
 
-use crate::events::{self, EVENTS_AT_ONCE};
+use crate::events::{self, EVENTS_AT_ONCE, Found};
 use crate::orders::Asked;
 use crate::pages::{self, Frame};
 use crate::verifier::{Declined, Verifier};
@@ -110,19 +110,25 @@ impl Visit<'_> {
     }
 
     async fn events(&self, query: &Form) -> Page {
+        let found = match self.find_events(query).await {
+            Err(Declined::Other(error)) if error.exit() == Exit::Refused => Err(error.to_string()),
+            found => Ok(found?),
+        };
+        Ok(self.frame.events(query, found, &self.user_names().await))
+    }
+
+    async fn find_events(&self, query: &Form) -> Result<Found, Declined> {
         let no_date = || Declined::Other(refused("the day must be a date such as 2030-01-31"));
         let filter = events::filter_of(query).ok_or_else(no_date)?;
         let order = Order::Events {
-            name: query.get("name").map(|name| name.trim().to_owned()),
+            name: events::typed(query, "name"),
             most: EVENTS_AT_ONCE as u32 + 1,
             filter: Some(filter.clone()),
         };
-        let found: Vec<Event> = self.order(order).await?;
-        let (more, shown) = found.split_at(found.len().saturating_sub(EVENTS_AT_ONCE));
-        let older = events::older_than(shown, query, &filter).filter(|_| !more.is_empty());
-        Ok(self
-            .frame
-            .events(query, shown, older, &self.user_names().await))
+        let mut more: Vec<Event> = self.order(order).await?;
+        let events = more.split_off(more.len().saturating_sub(EVENTS_AT_ONCE));
+        let older = events::older_than(&events, query, &filter).filter(|_| !more.is_empty());
+        Ok(Found { events, older })
     }
 
     /// For a field's suggestions, without which a page is still of use.

@@ -92,7 +92,7 @@ pub(crate) const SECTIONS: &[Section] = &[
     Section { title: "If it calls APIs", fields: &[
         field("may_call", Kind::List, "Resources of the APIs that it may call (audiences)", LINES),
         field("default_resource", Kind::Text, "Default resource", "For an application that cannot send the parameter resource."),
-        field("allowed_scopes", SCOPES, "Scopes that it may get", "A rule without a group is for everybody."),
+        field("allowed_scopes", SCOPES, "Scopes that it may get at those APIs", "A rule without a group is for everybody."),
     ]},
     Section { title: "If it is a service", fields: &[
         field("client_credentials", Kind::Switch, "It may call those APIs in its own name (client credentials)", ""),
@@ -104,7 +104,7 @@ pub(crate) const SECTIONS: &[Section] = &[
         field("introspect", Kind::Switch, "It may ask whether a token for it is active (token introspection)", ""),
     ]},
     Section { title: "What it learns", fields: &[
-        field("scopes", Kind::Limit, "Scopes that it may read", "One in each line, of profile, email and groups. Without any, it may read all."),
+        field("scopes", Kind::Limit, "What it may read about a person (scopes)", "One in each line, of profile, email and groups. Without any, it may read all."),
         field("visible_groups", Kind::Limit, "Groups that it sees", "One in each line. Without any, it sees all."),
         field("claims", CLAIMS, "Claims", "The first rule that fits gives the value."),
         field("list_claims", CLAIMS, "Claims that are lists", "Each rule that fits adds its value."),

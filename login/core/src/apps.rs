@@ -121,6 +121,16 @@ impl App {
         if self.client_credentials && self.may_call.is_empty() {
             return Some("`client_credentials` needs `may_call`, to name its APIs".to_owned());
         }
+        if let Some(rule) = self
+            .allowed_scopes
+            .iter()
+            .find(|rule| rule.resource.is_empty())
+        {
+            return Some(format!(
+                "the rule for the scope {:?} names no API",
+                rule.scope
+            ));
+        }
         let is_foreign = |resource: &&String| !self.may_call.contains(resource);
         if let Some(resource) = self.default_resource.iter().find(is_foreign) {
             return Some(format!(

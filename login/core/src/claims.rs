@@ -51,9 +51,10 @@ impl ClaimRule {
                 "{name:?} is a registered claim, which no table can set; choose another name"
             ));
         }
-        let bad = [group, value].into_iter().find(|text| !is_name(text))?;
+        let parts = [("group", group), ("value", value)];
+        let (part, bad) = parts.into_iter().find(|(_, text)| !is_name(text))?;
         Some(format!(
-            "the claim {name:?}: {bad:?} must be 1 to 254 bytes of visible text"
+            "a rule for the claim {name:?} has the {part} {bad:?}; expected 1 to 254 bytes of visible text"
         ))
     }
 }

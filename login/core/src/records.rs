@@ -261,7 +261,7 @@ pub(crate) struct Offer {
     pub(crate) resources: Vec<String>,
     /// For how long refresh tokens work. `None` if the grant gets none.
     pub(crate) refresh_life: Option<Seconds>,
-    /// For each resource, the scopes that were asked for, and that a rule allowed to somebody.
+    /// For each resource, the scopes that were asked for and allowed: to the user, or to anybody before the user is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) scopes: BTreeMap<String, Vec<String>>,
 }

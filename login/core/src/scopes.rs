@@ -36,11 +36,11 @@ impl App {
         }
         let allowed = self.allowed_scopes.iter().map(|rule| &rule.scope);
         self.api_scopes.iter().chain(allowed).find_map(|scope| {
-            // RFC 6749, section 3.3.
-            let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"\\".contains(&byte);
+            // RFC 6749, section 3.3. It allows a comma, but whoever types one means two scopes.
+            let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"\\,".contains(&byte);
             if !is_name(scope) || !scope.bytes().all(is_plain) {
                 return Some(format!(
-                    "the scope {scope:?} must be one word of at most 254 ASCII characters, without \" or \\"
+                    "the scope {scope:?} must be one word of at most 254 ASCII characters, without a comma, \" or \\"
                 ));
             }
             (scope == OFFLINE || SCOPES.contains(&&**scope)).then(|| {

@@ -158,7 +158,7 @@ impl HelpDesk {
         let is_a_shield = |group: &str| self.shields().any(|one| folded(one) == folded(group));
         groups
             .iter()
-            .find(|group| !user.is_in(group) && is_a_shield(group))
+            .find(|group| is_a_shield(group) && !user.is_in(group))
     }
 
     /// The group that puts this user out of the help desk's reach. A slip in its case must not lift that.

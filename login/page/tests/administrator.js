@@ -171,14 +171,14 @@ const typed = {
 Object.assign(typed, { 'allowed_scopes.0.resource': ORDERS, 'allowed_scopes.0.scope': 'orders:read' });
 for (const [name, value] of Object.entries(typed)) await ada.locator(`[name="${name}"]`).fill(value);
 await click(ada, 'Add');
-await sees(ada, 'the claim "role": "" must be 1 to 254 bytes');
-await ada.locator('[name="claims.0.value"]').fill('Clerk');
+await sees(ada, 'a rule for the claim "role" has the value ""');
+await ada.locator('[name="claims.1.value"]').fill('Clerk');
 await ada.locator('[name="allowed_scopes.0.group"]').fill('staff');
 await click(ada, 'Add');
-await sees(ada, '`claims`: no user has the group "Staff" so far; did you mean "staff"?');
+await sees(ada, 'Claims: no user has the group "Staff" so far; did you mean "staff"?');
 assert.deepEqual(app('bot').allowed_scopes, [{ resource: ORDERS, scope: 'orders:read', group: 'staff' }]);
 await click(ada, 'Go to its page');
-for (const member of ['name', 'group', 'value']) await ada.locator(`[name="claims.0.${member}"]`).fill('');
+for (const member of ['name', 'group', 'value']) await ada.locator(`[name="claims.1.${member}"]`).fill('');
 await click(ada, 'Save');
 await ada.goto(`${DESK}/group?name=staff`);
 await examine(ada, 'console-group-opens', 'The service bot is in this group');
@@ -212,6 +212,10 @@ await examine(ada, 'console-filtered-events', 'A browser of hana was signed out.
 await ada.getByLabel('Up to this day').fill('2020-01-31');
 await click(ada, 'Filter');
 await sees(ada, 'No event fits');
+await ada.getByLabel('User name').fill('hanna');
+await click(ada, 'Filter');
+await sees(ada, 'there is no user "hanna"');
+assert.equal(await ada.getByLabel('Kind').inputValue(), 'session-ended');
 
 // Of two saves of one form, one counts.
 const form = { id: 'site', seen, token: await valueOn('/add', 'token') };

@@ -27,7 +27,7 @@ function flagsFor(number) {
   for (const flag of ['--backchannel-logout', '--resource']) one(flag, url);
   for (const flag of ['--redirect', '--logout-redirect', '--may-call']) list(flag, url);
   for (const flag of ['--group', '--visible-group', '--service-group']) list(flag, text);
-  const scope = () => `s:${['<b>', '&amp;', "'", '%0A+,'][below(4)]}`;
+  const scope = () => `s:${['<b>', '&amp;', "'", '%0A+'][below(4)]}`;
   if (flags.includes('--resource')) list('--api-scope', scope);
   if (flags.includes('--may-call')) one('--default-resource', () => flags[flags.indexOf('--may-call') + 1]);
   list('--allow-group-scope', () => [url(), scope(), text()]);

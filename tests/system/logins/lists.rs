@@ -198,6 +198,14 @@ fn a_list_at_each_stated_limit_is_imported_and_one_beyond_is_refused_in_words() 
             .len()
     };
 
+    let titles = String::from_iter((1..500).map(|at| format!(",column{at}")));
+    let lines = String::from_iter((0..100_000).map(|at| format!("u{at}{}\n", ",x".repeat(499))));
+    said(
+        import(&format!("name{titles}\n{lines}"), "--dry-run"),
+        0,
+        "100000 added",
+    );
+
     let mut largest = posix_directory(100_000, 50);
     largest += &format!("#{}\n", "x".repeat((128 << 20) - largest.len() - 2));
     said(import(&largest, ""), 0, "100000 added");
@@ -219,12 +227,4 @@ fn a_list_at_each_stated_limit_is_imported_and_one_beyond_is_refused_in_words() 
         "5000 changed, 95000 disabled",
     );
     assert_eq!(groups_of("u0"), 1_000);
-
-    let titles = String::from_iter((1..500).map(|at| format!(",column{at}")));
-    let lines = String::from_iter((0..100_000).map(|at| format!("u{at}{}\n", ",x".repeat(499))));
-    said(
-        import(&format!("name{titles}\n{lines}"), "--dry-run"),
-        0,
-        "0 added",
-    );
 }

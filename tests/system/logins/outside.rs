@@ -11,7 +11,7 @@ use crate::common::process::{Ran, Server, chromium, dta, free_port};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Runs a story from `login/page/tests`. Its screenshots go to `target/screenshots`.
-fn in_chromium(site: &LoginSite, name: &str) {
+fn in_a_browser(site: &LoginSite, name: &str) {
     Ran::from(story(site, name).output().unwrap()).ok();
 }
 
@@ -27,14 +27,14 @@ fn story(site: &LoginSite, story: &str) -> Command {
 }
 
 #[test]
-fn a_person_enrols_logs_in_and_manages_devices_in_chromium() {
+fn a_person_enrols_logs_in_and_manages_devices_in_a_browser() {
     let mut site = LoginSite::start();
     site.configure(
         "verifier",
         "mail_command = ['cat']\nverify_at = 'https://www.example/verify'",
     );
     site.start_verifier();
-    in_chromium(&site, "person");
+    in_a_browser(&site, "person");
 }
 
 #[test]
@@ -47,22 +47,22 @@ fn a_person_changes_the_pin_on_a_page_with_the_sites_own_look() {
          [words.en]\ncode.label = 'Badge code'\n[words.fr]\n'pin.title' = '{name}, votre <b>PIN</b>'",
     );
     site.start_verifier();
-    in_chromium(&site, "pins");
+    in_a_browser(&site, "pins");
 }
 
 #[test]
 fn oidc_client_ts_stays_signed_in_and_forms_are_posted() {
-    in_chromium(&LoginSite::start(), "applications");
+    in_a_browser(&LoginSite::start(), "applications");
 }
 
 #[test]
 fn a_phone_signs_in_another_screen_and_signs_a_payment_for_openid_client() {
-    in_chromium(&LoginSite::start(), "bank");
+    in_a_browser(&LoginSite::start(), "bank");
 }
 
 #[test]
 fn openid_client_signs_a_terminal_in_and_pushes_a_request_by_oauths_metadata() {
-    in_chromium(&LoginSite::start(), "terminal");
+    in_a_browser(&LoginSite::start(), "terminal");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn an_old_form_logs_in_through_slapd_by_the_guide() {
 
 #[test]
 fn a_help_desk_works_in_the_console() {
-    in_chromium(&LoginSite::start(), "console");
+    in_a_browser(&LoginSite::start(), "console");
 }
 
 /// Runs a story in which `root` administers and `desk` is the help desk. The story can stop the verifier's clock.
@@ -164,7 +164,7 @@ fn at_the_console(name: &str, keys: impl FnOnce(&LoginSite) -> String) {
     if name == "alarm" {
         super::theft::rob(&site);
     }
-    in_chromium(&site, name);
+    in_a_browser(&site, name);
 }
 
 #[test]
@@ -205,14 +205,14 @@ fn the_console_of_an_earlier_release_works_with_its_files_unchanged() {
 fn a_browser_that_met_a_hostile_service_worker_shows_the_honest_page_again() {
     let mut site = LoginSite::prepare("http").running();
     site.portal = None;
-    in_chromium(&site, "hostile-worker");
+    in_a_browser(&site, "hostile-worker");
 }
 
 #[test]
 fn after_a_clean_up_a_browser_runs_nothing_that_a_false_portal_left_in_its_cache() {
     let mut site = LoginSite::prepare("http").running();
     site.portal = None;
-    in_chromium(&site, "forged-cache");
+    in_a_browser(&site, "forged-cache");
 }
 
 fn started(site: &LoginSite, port: u16, mut application: Command) -> Server {
@@ -345,23 +345,35 @@ fn mod_auth_openidc_ends_its_session_when_the_back_channel_says_so() {
 #[test]
 #[ignore = "needs Spring Security"]
 fn spring_security_enforces_a_scope() {
-    in_chromium(&LoginSite::start(), "spring");
+    in_a_browser(&LoginSite::start(), "spring");
 }
 
 #[test]
 #[ignore = "needs go-oidc"]
 fn go_oidc_checks_a_terminals_id_token() {
-    in_chromium(&LoginSite::start(), "go-oidc");
+    in_a_browser(&LoginSite::start(), "go-oidc");
 }
 
 #[test]
 #[ignore = "needs the MCP SDK"]
 fn the_mcp_sdk_reaches_a_server_as_a_person_and_as_a_service() {
-    in_chromium(&LoginSite::start(), "mcp");
+    in_a_browser(&LoginSite::start(), "mcp");
 }
 
 #[test]
 #[ignore = "needs kube-apiserver"]
 fn kube_apiserver_gives_a_service_a_role_by_its_group() {
-    in_chromium(&LoginSite::start(), "kubernetes");
+    in_a_browser(&LoginSite::start(), "kubernetes");
+}
+
+#[test]
+#[ignore = "needs Firefox"]
+fn a_person_enrols_and_signs_in_to_an_application_in_firefox() {
+    in_a_browser(&LoginSite::start(), "firefox");
+}
+
+#[test]
+#[ignore = "needs WebKitGTK"]
+fn a_person_enrols_and_signs_in_to_an_application_in_webkit() {
+    in_a_browser(&LoginSite::start(), "webkit");
 }

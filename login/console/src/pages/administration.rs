@@ -18,6 +18,7 @@ use super::{
     Frame, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query, link,
     listed, naming, person_fields, suggesting, table,
 };
+use crate::terms;
 
 pub(crate) const MEMBERS_AT_ONCE: u32 = 100;
 
@@ -283,5 +284,15 @@ pub(super) fn app_link(app: &App) -> Markup {
 }
 
 fn warning_list(warnings: &[String]) -> Markup {
-    html! { @for warning in warnings { p { (badge(false, warning)) } } }
+    // The verifier names a setting by its key, and the form by its label.
+    let labelled = |warning: &str| {
+        let (place, doubt) = warning.split_once("`: ")?;
+        let field = terms::fields().find(|field| place.ends_with(&format!("`{}", field.key)))?;
+        Some(format!(
+            "{}: {}",
+            field.label,
+            doubt.replace("`may_call`", "the APIs that it may call")
+        ))
+    };
+    html! { @for warning in warnings { p { (badge(false, labelled(warning).as_ref().unwrap_or(warning))) } } }
 }

@@ -128,13 +128,20 @@ fn field(
                     (tick(&format!("{key}.none"), "None at all, while that box is empty", true))
                 }
                 @if !known.is_empty() {
-                    details { summary { (title) } @for one in known.iter().take(MOST_SUGGESTED) { div { (visible(one)) } } }
+                    details {
+                        summary { (title) }
+                        @for one in known.iter().take(MOST_SUGGESTED) { div { (visible(one)) } }
+                        @if known.len() > MOST_SUGGESTED { div { "and " (known.len() - MOST_SUGGESTED) " more" } }
+                    }
                 }
             },
             Kind::Rules(members) => fieldset.rules {
                 legend { (label) (hint) small { "Empty a row to remove its rule. Saving gives you more rows." } }
-                (hidden(key, &(items.len() + EMPTY_ROWS).to_string()))
-                @for (row, rule) in items.iter().chain([&Value::Null; EMPTY_ROWS]).enumerate() {
+                // The order of these rules counts, so a new one can also come first.
+                @let first = (*key == "claims" && !items.is_empty()).then_some(&Value::Null);
+                @let rows = Vec::from_iter(first.into_iter().chain(items).chain([&Value::Null; EMPTY_ROWS]));
+                (hidden(key, &rows.len().to_string()))
+                @for (row, rule) in rows.into_iter().enumerate() {
                     div { @for member in *members { (cell(&format!("{key}.{row}"), member, rule)) } }
                 }
             },

@@ -88,7 +88,7 @@ pub(super) fn powers(shown: &Application) -> Markup {
         ("It is the API", resource.as_slice()),
         ("In the name of whoever signs in, it may call", may_call),
         (
-            "Unless it names another API, its tokens are for",
+            "A login that names no API is only for",
             default_resource.as_slice(),
         ),
         ("As an API, it has the scopes", api_scopes),

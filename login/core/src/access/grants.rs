@@ -193,7 +193,7 @@ impl Login<'_> {
         }
     }
 
-    /// The token outlasts a refresh, so it names the grant itself. One from a verifier of 0.4.0 does not.
+    /// A token outlasts a refresh, so its `jti` ends with its grant's hash. A token of 0.4.0 has only the `token_hash`.
     pub(crate) fn grant_of_api_token(&self, token: &ApiToken) -> Result<Option<Grant>> {
         match token.jti.split('.').nth(2) {
             Some(hash) => self.store.grant(hash),

@@ -90,8 +90,8 @@ impl Unsigned {
 }
 
 impl Issued {
-    /// With an `api`, puts a JWT for it in the place of the access token, which nobody gets then. The JWT has only those
-    /// of the API's scopes that are `wanted`, unless none is named.
+    /// With an `api`, the answer has a JWT for that API in the place of the access token. If the request names `wanted`
+    /// scopes, the JWT has no other scope of the API.
     pub(crate) fn for_audience(
         mut self,
         api: Option<Admitted<'_, '_>>,
@@ -285,11 +285,20 @@ impl Admitted<'_, '_> {
         login.store.save_grant(&Minted(grant), budgets::OPEN_CODES)
     }
 
+    /// Fixes the most that the grant can ever get: its offer, with only the scopes that this user is allowed now.
     fn bind_to_an_offer(&self, authorization: &mut Authorization) {
-        if authorization.offer.is_none() {
-            authorization.offer = Some(self.who().login().offer_to(self.app(), authorization));
+        let (login, app) = (self.who().login(), self.app());
+        let offer = authorization.offer.take();
+        let mut offer = offer.unwrap_or_else(|| login.offer_to(app, authorization));
+        for (resource, scopes) in &mut offer.scopes {
+            let asked = Vec::from_iter(scopes.iter().map(String::as_str));
+            let granted = |api| app.granted_at(api, &self.user().groups, &asked);
+            *scopes = login
+                .check_call(app, resource)
+                .map(granted)
+                .unwrap_or_default();
         }
-        authorization.api_scopes.clear();
+        (authorization.offer, authorization.api_scopes) = (Some(offer), Vec::new());
     }
 
     /// The tokens that a code buys.
@@ -329,7 +338,9 @@ impl Admitted<'_, '_> {
         let secrets = (chain.next_access_token(login), Some(next));
         let (presented, mut grant) = (chain.presented(login), chain.grant);
         // A chain that a verifier of 0.4.0 has begun keeps what its application has now.
-        self.bind_to_an_offer(&mut grant.authorization);
+        if grant.authorization.offer.is_none() {
+            self.bind_to_an_offer(&mut grant.authorization);
+        }
         let issued_at = match (presented, grant.token_until) {
             (Presented::Current, _) => {
                 let granted = grant.authorization.scopes.iter();

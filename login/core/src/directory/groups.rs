@@ -89,14 +89,14 @@ impl Login<'_> {
     }
 
     /// A warning for each group, resource and scope that does not exist, and that the settings name. With an `app`, only
-    /// that application's settings count.
+    /// that application's settings count, and a group that only services have is doubted where it is given to one.
     pub fn doubts_about_settings(&self, app: Option<&str>) -> Result<Vec<String>> {
         let is_meant = |id: Option<&str>| app.is_none() || id == app;
         let place = |id: Option<&str>, key| match id {
             Some(id) => format!("application {id:?}, `{key}`"),
             None => format!("`help_desk.{key}`"),
         };
-        let mut doubts = BTreeSet::new();
+        let (mut doubts, is_about_one) = (BTreeSet::new(), app.is_some());
         let mut named = Vec::from_iter(self.settings.named_groups());
         let declared = named.iter().filter(|named| named.declares);
         let declared = Vec::from_iter(declared.map(|named| named.group.clone()));
@@ -114,9 +114,9 @@ impl Login<'_> {
             app, key, group, ..
         } in named
         {
-            let advice = did_you_mean(group, &of_users);
-            if advice.is_some() || !is_among(&declared, group) {
-                let advice = advice.or_else(|| did_you_mean(group, &declared));
+            if !is_among(&declared, group) || (key == "service_groups" && is_about_one) {
+                let advice =
+                    did_you_mean(group, &of_users).or_else(|| did_you_mean(group, &declared));
                 doubts.insert(format!(
                     "{}: {}",
                     place(app, key),

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::access::{TOKEN_LIFE, VISIT_LIFE};
+use crate::access::{Flow, TOKEN_LIFE, VISIT_LIFE};
 use crate::api::{SessionKind, SessionView};
 use crate::crew::digest;
 use crate::events::What;
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::names::shortened;
-use crate::records::Via;
+use crate::records::{Grant, Via};
 use crate::store::Sessions;
 use crate::{Error, Login, Result, Seconds};
 
@@ -63,7 +63,8 @@ impl Login<'_> {
         })
     }
 
-    /// By their ids. An application that hears of logouts may keep its own session after its tokens have expired.
+    /// The user's sessions, by their ids. An application that hears of logouts counts even after its tokens have expired,
+    /// because it may keep a session of its own.
     fn traces(&self, user: UserId) -> Result<BTreeMap<String, Trace>> {
         let mut traces = Vec::new();
         for visit in self.store.open_visits(user, self.now)? {
@@ -77,7 +78,11 @@ impl Login<'_> {
             });
         }
         let mut grants = self.store.grants_of(user)?;
-        grants.retain(|grant| grant.token_hash.is_some() && self.now < grant.expires);
+        // Whoever has approved a stranger's terminal looks for it at once, perhaps before it has fetched its tokens.
+        let is_signed_in = |grant: &Grant| {
+            grant.token_hash.is_some() || grant.authorization.flow() == Flow::Terminal
+        };
+        grants.retain(|grant| is_signed_in(grant) && self.now < grant.expires);
         grants.sort_by_key(|grant| grant.token_until.unwrap_or(grant.expires));
         traces.extend(grants.into_iter().map(|grant| Trace {
             sid: grant.sid,

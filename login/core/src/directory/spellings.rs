@@ -2,55 +2,63 @@
 //! group of its own.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::names::composed;
 use crate::records::{Person, User};
 use crate::settings::Settings;
 
-/// A list's people with one spelling for each group, and a warning for each spelling that was replaced.
+/// A list's people with each group in the spelling that the site uses, and a warning for each spelling that was replaced.
 ///
-/// The spelling that the settings name comes first, and then one that users have, so that nobody loses an application.
+/// Applications know a group by the spelling that users have, so that one stays. If users have several, those stay that
+/// the settings name, so that nobody loses an application.
 pub(super) fn unified<'p>(
     people: &'p [Person],
     users: &[User],
     settings: &Settings,
 ) -> (Cow<'p, [Person]>, Vec<String>) {
     let listed = distinguished(people.iter().flat_map(|one| one.groups.iter().flatten()));
-    let named = distinguished(settings.named_groups().map(|named| named.group));
     let held = distinguished(users.iter().flat_map(|user| &user.groups));
-    let mut best = HashMap::new();
-    for known in [&named, &held, &listed] {
-        for group in known.intersection(&listed).chain(known) {
-            best.entry(comparable(group)).or_insert(*group);
-        }
+    // The case of a protected group does not count.
+    let named = settings
+        .named_groups()
+        .filter(|named| named.key != "protected_groups");
+    let named = distinguished(named.map(|named| named.group));
+    let mut kept = HashMap::<_, Vec<_>>::new();
+    for group in held.intersection(&named) {
+        kept.entry(comparable(group)).or_default().push(*group);
     }
-    // Settings that name two spellings mean two groups.
+    for group in held
+        .intersection(&listed)
+        .chain(&held)
+        .chain(listed.intersection(&named))
+        .chain(&listed)
+    {
+        kept.entry(comparable(group))
+            .or_insert_with(|| vec![*group]);
+    }
     let others = listed
-        .difference(&named)
-        .map(|group| (*group, best[&comparable(group)]));
-    let others = Vec::from_iter(others.filter(|(group, best)| composed(group) != composed(best)));
-    let warning = |(group, best): &(_, _)| {
-        format!("the list's group {group:?} is taken for {best:?}, as a directory does")
+        .iter()
+        .map(|group| (*group, &kept[&comparable(group)][..]));
+    let others = BTreeMap::from_iter(others.filter(|(group, kept)| *kept != [*group]));
+    let warning = |(group, kept): (&&String, &&[&String])| {
+        let kept = Vec::from_iter(kept.iter().map(|one| format!("{one:?}"))).join(" and ");
+        format!("the list's group {group:?} is taken for {kept}, as a directory does")
     };
-    let (warnings, others) = (
-        others.iter().map(warning).collect(),
-        HashMap::<_, _>::from_iter(others),
-    );
     let mut people = Cow::Borrowed(people);
     if !others.is_empty() {
         for groups in people.to_mut().iter_mut().flat_map(|one| &mut one.groups) {
             let mut seen = BTreeSet::new();
             let respelt = groups
                 .iter()
-                .map(|group| *others.get(group).unwrap_or(&group));
+                .flat_map(|group| others.get(group).map_or(vec![group], |kept| kept.to_vec()));
             *groups = respelt
                 .filter(|group| seen.insert(*group))
                 .cloned()
                 .collect();
         }
     }
-    (people, warnings)
+    (people, others.iter().map(warning).collect())
 }
 
 fn distinguished<'g>(groups: impl Iterator<Item = &'g String>) -> BTreeSet<&'g String> {
@@ -58,7 +66,7 @@ fn distinguished<'g>(groups: impl Iterator<Item = &'g String>) -> BTreeSet<&'g S
         let kind = group.split_once('=').unwrap_or_default().0.trim_end();
         kind.eq_ignore_ascii_case("cn") || kind.eq_ignore_ascii_case("ou")
     };
-    let distinct = std::collections::HashSet::<_>::from_iter(groups.filter(is_distinguished));
+    let distinct = HashSet::<_>::from_iter(groups.filter(is_distinguished));
     distinct.into_iter().collect()
 }
 

@@ -88,7 +88,7 @@ impl Login<'_> {
             return Ok(None);
         };
         if granted.is_some_and(|granted| granted != resource) {
-            return Err(OAuth::InvalidTarget.because("the login was for another resource"));
+            return Err(OAuth::InvalidTarget.because("the login was for another resource, which its request or default_resource has named"));
         }
         let api = self.check_call(app, resource)?;
         let unseen = OAuth::InvalidTarget

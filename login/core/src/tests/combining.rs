@@ -715,6 +715,11 @@ impl Run {
         self.model.grant_holds(thing.grant) && is_current && self.model.now < thing.expires
     }
 
+    fn may_have_the_scope(&self, device: usize, app: usize) -> bool {
+        let user = &self.model.users[self.model.devices[device].user];
+        self.model.allows_the_scope(app, &user.groups)
+    }
+
     fn reaches_its_api(&self, number: usize) -> bool {
         let grant = &self.model.grants[number];
         !grant.is_for_the_api || self.model.may_enter(grant.user, 1 - grant.app.unwrap())
@@ -938,7 +943,7 @@ impl Run {
             session: Some(session.sid),
             began: session.began,
             is_for_the_api,
-            has_the_scope: self.model.rules[app].is_some(),
+            has_the_scope: self.may_have_the_scope(session.device, app),
             ..self.grant(session.device, app)
         };
         assert_eq!(
@@ -966,7 +971,7 @@ impl Run {
         let scope = &format!("{SCOPE} {offline}");
         let grant = Grant {
             is_terminal: true,
-            has_the_scope: self.model.rules[app].is_some(),
+            has_the_scope: self.may_have_the_scope(device, app),
             ..self.grant(device, app)
         };
         let code = self

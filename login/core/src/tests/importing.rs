@@ -382,9 +382,18 @@ fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_
         groups_after(&world, [&["CN=STAFF,DC=A"], &[]]).0,
         ["cn=Staff,dc=a", ""]
     );
-    world.settings.apps[0].groups = vec!["cn=staff,dc=a".to_owned()];
+
+    // A setting renames nobody's group. Where users have several spellings, the settings say which stay.
+    let (lower, upper) = ("cn=staff,dc=a".to_owned(), "CN=STAFF,DC=A".to_owned());
+    world.settings.apps[0].groups = vec![lower.clone()];
     assert_eq!(
-        groups_after(&world, [&["cn=Staff,dc=a"], &["CN=STAFF,DC=A"]]).0,
-        ["cn=staff,dc=a"; 2]
+        groups_after(&world, [&["cn=Staff,dc=a"], &[&lower]]).0,
+        ["cn=Staff,dc=a"; 2]
+    );
+    world.settings.apps[0].groups.push(upper.clone());
+    world.put_into(world.user("u000").id, &[&lower, &upper]);
+    assert_eq!(
+        groups_after(&world, [&["cn=Staff,dc=a"], &[&lower]]).0,
+        [(); 2].map(|()| format!("{upper}+{lower}"))
     );
 }

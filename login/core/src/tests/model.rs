@@ -81,7 +81,7 @@ pub(super) struct Grant {
     pub(super) is_terminal: bool,
     /// Its application had a default resource, so all its tokens are for the other application's API.
     pub(super) is_for_the_api: bool,
-    /// When it began, a rule allowed its application that API's scope.
+    /// When it began, a rule allowed its application that API's scope for its user.
     pub(super) has_the_scope: bool,
     pub(super) is_invitation: bool,
     /// The member of the help desk who made it.

@@ -253,7 +253,7 @@ fn what_was_assumed_or_left_out_is_said() {
     let notes = roster.notes.join("\n");
     assert!(
         notes.contains("Windows-1252; if \"£ukasz\" on line 2")
-            && notes.contains("disabled count as not listed: 1"),
+            && notes.contains("disabled, count as not listed: 1"),
         "{notes}"
     );
     let roster = read(
@@ -698,6 +698,27 @@ fn a_primary_group_counts_and_one_that_the_file_lacks_is_named() {
 }
 
 #[test]
+fn a_primary_group_is_left_out_if_it_is_in_doubt_or_would_replace_the_groups_given_by_hand() {
+    let group = |dn| format!("dn: {dn}\nobjectClass: posixGroup\ngidNumber: 500\n\n");
+    let (ann, other) = (
+        "dn: uid=ann,dc=a\nuid: ann\ngidNumber: 500\n\n",
+        "dn: cn=c,dc=a\nmemberUid: cy\n",
+    );
+    for list in [
+        format!("{ann}{}", group("cn=a,dc=a")),
+        format!("{ann}{}{}{other}", group("cn=a,dc=a"), group("cn=b,dc=a")),
+        format!("{ann}{}{other}", group("cn=a,dc=b")),
+    ] {
+        let roster = read(list.as_bytes(), None).unwrap();
+        assert_eq!(roster.people[0].groups, None, "{list}");
+        assert!(
+            roster.notes[0].contains("primary group is left out"),
+            "{list}"
+        );
+    }
+}
+
+#[test]
 fn machines_trusts_and_deleted_entries_are_no_people() {
     for other in [
         "dn: cn=pc,dc=a\nuid: pc$",
@@ -709,6 +730,9 @@ fn machines_trusts_and_deleted_entries_are_no_people() {
         "dn: cn=x,dc=a\nuid: ann\nisDeleted: TRUE",
         "dn: nsuniqueid=1,uid=ann,dc=a\nuid: ann\nmail: old@example.com\nobjectClass: nsTombstone",
         "dn: uid=old,cn=Deleted Users,cn=accounts,dc=a\nuid: old",
+        "dn: uid=old,ou=Deleted Users,dc=a\nuid: old",
+        "dn: uid=sudo,cn=sysaccounts,cn=etc,dc=a\nuid: sudo",
+        "dn: uid=host,dc=a\nuid: host\nobjectClass: device",
         "dn: CN=Old\\0ADEL:1,CN=Deleted Objects,DC=a\nuid: old",
     ] {
         assert_eq!(

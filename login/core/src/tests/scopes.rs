@@ -231,7 +231,10 @@ fn each_token_for_an_api_keeps_its_own_scopes_and_its_five_minutes() {
 #[test]
 fn a_chain_gains_no_api_and_no_scope_and_ends_from_disuse() {
     let (mut world, browser) = with_scopes();
-    let tokens = log_in(&world, &browser, &[("scope", "openid read purge")]).unwrap();
+    let kim = world.user("kim").id;
+    world.put_into(kim, &[]);
+    let tokens = log_in(&world, &browser, &[("scope", "openid read write purge")]).unwrap();
+    world.put_into(kim, &["staff"]);
     world.change_app("console", |other| {
         other.resource = Some("urn:other".to_owned())
     });
@@ -373,6 +376,11 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
         doubts(&world, None),
         ["`help_desk.protected_groups`: no user has the group \"admins\" so far"]
     );
+    world.change_app("wiki", |wiki| wiki.service_groups = names(&["stuff"]));
+    assert_eq!(
+        [None, Some("wiki")].map(|app| doubts(&world, app).concat().contains("stuff")),
+        [false, true]
+    );
     let (rule, meant) = (
         json!([{ "name": "role", "group": "Staff", "value": "v" }]),
         "did you mean \"staff\"?",
@@ -387,7 +395,7 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
         ),
         ("claims", rule.clone(), meant),
         ("list_claims", rule, meant),
-        ("service_groups", json!(["robots", "Staff"]), meant),
+        ("service_groups", json!(["Staff"]), meant),
         (
             "allowed_scopes",
             json!([allowed(WIKI, "read", Some("Staff"))]),

@@ -112,3 +112,19 @@ fn a_logout_with_a_terminals_id_token_ends_its_offline_access_too() {
     assert!(next.unwrap().ends_with("#signed-out"));
     says(world.login().renew("shop", &tokens, ""), "invalid_grant");
 }
+
+#[test]
+fn a_terminal_can_be_ended_before_it_has_fetched_its_tokens() {
+    let world = site();
+    let phone = world.person("kim", &[]);
+    world.wait(1);
+    let (code, login) = (
+        world.approve_a_terminal(&phone, "shop", "").unwrap(),
+        world.login(),
+    );
+    let listed = login.sessions(phone.name.user()).unwrap().remove(0);
+    login
+        .end_one_session(phone.name.user(), &listed.id)
+        .unwrap();
+    says(login.buy_at_terminal("shop", &code), "access_denied");
+}

@@ -133,8 +133,9 @@ pub enum Order {
     Days(u16),
     /// Returns a warning for each of these groups that no user has.
     Doubts(Vec<String>),
-    /// Returns a warning for each group, resource and scope that the settings name, and that does not exist.
-    CheckSettings,
+    /// Returns a warning for each group, resource and scope that the settings name, and that does not exist. With an id,
+    /// only that application's settings count.
+    CheckSettings(Option<String>),
     /// Returns a warning if no administrator gets into the console.
     CheckAdministrators,
     /// These return [`Apps`].
@@ -347,8 +348,8 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
         Order::Doubts(groups) => {
             Answer::Warnings(context.on_store(|login| login.doubts_about(&groups))?)
         }
-        Order::CheckSettings => {
-            Answer::Warnings(context.on_store(|login| login.doubts_about_settings(None))?)
+        Order::CheckSettings(app) => {
+            Answer::Warnings(context.on_store(|login| login.doubts_about_settings(app.as_deref()))?)
         }
         Order::CheckAdministrators => {
             let lacks = context.on_store(|login| login.lacks_an_administrator())?;

@@ -11,7 +11,7 @@ pub(super) const NESTED: &str = "[{...}]";
 pub(super) const CUT_OFF: &str = "[...]";
 
 /// The classes of LDAP for machines, trusts and the addresses of outsiders. Active Directory counts some as persons.
-pub(super) const OTHER_CLASSES: &str = "computer contact trusteddomain sambatrusteddomain sambatrusteddomainpassword ipahost ipaservice \
+pub(super) const OTHER_CLASSES: &str = "computer device contact trusteddomain sambatrusteddomain sambatrusteddomainpassword ipahost ipaservice \
     msds-managedserviceaccount msds-groupmanagedserviceaccount";
 
 /// Without blanks, and without the quotation marks that stay when a blank comes before them.

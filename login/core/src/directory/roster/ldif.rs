@@ -16,8 +16,13 @@ use crate::names::shortened;
 
 const PERSON_CLASSES: &str = "person inetorgperson organizationalperson user account posixaccount";
 const GROUP_CLASSES: &str = "group groupofnames groupofuniquenames groupofmembers posixgroup";
-/// Active Directory and FreeIPA keep the entries of former and future people under these names.
-const WAITING_ROOMS: [&str; 3] = ["deleted objects", "deleted users", "staged users"];
+/// Directories keep former and future people, and their own accounts, in containers with these names.
+const OTHER_CONTAINERS: [&str; 4] = [
+    "deleted objects",
+    "deleted users",
+    "staged users",
+    "sysaccounts",
+];
 const NAMES: [&str; 4] = ["uid", "samaccountname", "userprincipalname", "mail"];
 const MEMBERS: [&str; 3] = ["member", "uniquemember", "memberuid"];
 /// What `memberOf` is called here if the directory has given only some of its values.
@@ -55,10 +60,9 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         }
         let (mut members, own) = (entry.members(), groups.of_person(entry));
         // One line of a group's entry can stand for a long name, so the file's size does not limit these.
-        memberships.count(own.iter().copied())?;
-        let primary = entry.primary_groups();
-        let is_known = |key| groups.by_member.contains_key(key);
-        without_primary += usize::from(!primary.is_empty() && !primary.iter().any(is_known));
+        memberships.add(own.iter().copied())?;
+        without_primary +=
+            usize::from(!entry.primary_ties().is_empty() && groups.primary_of(entry).is_empty());
         if members.remove(SOME_GROUPS).is_some() {
             members.insert("memberof".to_owned(), cells::CUT_OFF.into());
         } else if groups.have_members || !own.is_empty() {
@@ -73,7 +77,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
             others,
         ),
         (
-            "people whose primary group is left out, because no group in the file has its gidNumber or objectSid",
+            "people whose primary group is left out, because the file lacks it, has several with its number, or has no members and no memberOf",
             without_primary,
         ),
     ];
@@ -90,9 +94,12 @@ enum Tie {
     /// The person's distinguished name, made comparable.
     Dn(String),
     Uid(String),
-    /// The `gidNumber` of POSIX.
-    Gid(u32),
-    /// Active Directory's `primaryGroupID`, which counts within its domain.
+    /// The `gidNumber` of POSIX, within the domain of an entry's name.
+    Gid {
+        domain: String,
+        gid: u32,
+    },
+    /// Active Directory's `primaryGroupID`.
     Rid {
         domain: String,
         rid: u32,
@@ -137,7 +144,7 @@ impl<'e> Groups<'e> {
             });
             let by_uid = group.values("memberuid").iter().cloned().map(Tie::Uid);
             let is_group = group.is_group() || groups.are_named.contains(&group.key);
-            let as_primary = is_group
+            let as_primary = (is_group && !group.is_of(PERSON_CLASSES))
                 .then(|| group.numbers_as_a_group())
                 .into_iter()
                 .flatten();
@@ -149,18 +156,39 @@ impl<'e> Groups<'e> {
         groups
     }
 
+    /// A list with groups replaces all that were given by hand, and primary groups alone must not make it one.
+    fn primary_of(&self, person: &Entry) -> Vec<&'e Entry> {
+        let has_groups = self.have_members || !self.by_spelling.is_empty();
+        let the_only_one = |tie: &Tie| match self.by_member.get(tie)?[..] {
+            [group] if has_groups => Some(group),
+            _ => None,
+        };
+        person
+            .primary_ties()
+            .iter()
+            .filter_map(the_only_one)
+            .collect()
+    }
+
     fn of_person(&self, person: &Entry) -> Vec<&'e str> {
         let named = person
             .values("memberof")
             .iter()
             .map(|dn| &self.by_spelling[&**dn]);
-        let ties = person.values("uid").iter().cloned().map(Tie::Uid);
-        let ties = ties
-            .chain([Tie::Dn(person.key.clone())])
-            .chain(person.primary_groups());
-        let by_entries = ties.filter_map(|tie| self.by_member.get(&tie)).flatten();
-        let all = (named.map(|(dn, key)| (*dn, key)))
-            .chain(by_entries.map(|group| (&*group.dn, &group.key)));
+        let ties = person
+            .values("uid")
+            .iter()
+            .cloned()
+            .map(Tie::Uid)
+            .chain([Tie::Dn(person.key.clone())]);
+        let by_entries = ties
+            .filter_map(|tie| self.by_member.get(&tie))
+            .flatten()
+            .copied();
+        let by_entries = by_entries
+            .chain(self.primary_of(person))
+            .map(|group| (&*group.dn, &group.key));
+        let all = named.map(|(dn, key)| (*dn, key)).chain(by_entries);
         let mut seen = HashSet::new();
         all.filter_map(|(dn, key)| seen.insert(key).then_some(dn))
             .collect()
@@ -197,13 +225,13 @@ impl Entry {
         let mut marks = ["isdeleted", "isrecycled"]
             .iter()
             .flat_map(|name| self.values(name));
-        let is_in = |room: &&str| self.key.contains(&format!(",\"cn\"={room:?},"));
+        let is_in = |name: &&str| self.key.contains(&format!("\"={name:?},"));
         marks.any(|mark| mark.eq_ignore_ascii_case("true"))
             || self.is_of("nstombstone")
-            || WAITING_ROOMS.iter().any(is_in)
+            || OTHER_CONTAINERS.iter().any(is_in)
     }
 
-    fn primary_groups(&self) -> Vec<Tie> {
+    fn primary_ties(&self) -> Vec<Tie> {
         self.ties(self.values("primarygroupid").first().map(String::as_str))
     }
 
@@ -216,16 +244,25 @@ impl Entry {
     }
 
     fn ties(&self, rid: Option<&str>) -> Vec<Tie> {
+        let domain = || {
+            self.key
+                .find("\"dc\"=")
+                .map_or("", |at| &self.key[at..])
+                .to_owned()
+        };
         let gid = self
             .values("gidnumber")
             .first()
             .and_then(|gid| gid.parse().ok());
-        let domain = self.key.find("\"dc\"=").map_or("", |at| &self.key[at..]);
+        let gid = gid.map(|gid| Tie::Gid {
+            domain: domain(),
+            gid,
+        });
         let rid = rid.and_then(|rid| rid.parse().ok()).map(|rid| Tie::Rid {
-            domain: domain.to_owned(),
+            domain: domain(),
             rid,
         });
-        gid.map(Tie::Gid).into_iter().chain(rid).collect()
+        gid.into_iter().chain(rid).collect()
     }
 
     /// As an entry in JSON would have them. Of several values the first counts, except where it names the user.
@@ -233,7 +270,7 @@ impl Entry {
         let mut members = Map::new();
         for (name, values) in &self.attributes {
             let value = match &**name {
-                "objectclass" | "name" => continue,
+                "objectclass" | "name" | "gidnumber" | "primarygroupid" => continue,
                 "uid" => {
                     let is_own =
                         |uid: &&String| self.key.starts_with(&comparable(&format!("uid={uid},")));

@@ -26,8 +26,10 @@ use crate::users::Person;
 pub const MOST_PEOPLE: usize = 100_000;
 /// As many more may be marked as disabled.
 const MOST_ROWS: usize = 2 * MOST_PEOPLE;
-/// The groups of all people together, and the bytes of their names.
-const MOST_MEMBERSHIPS: (usize, usize) = (5_000_000, 256 << 20);
+/// The groups of all people together.
+const MOST_MEMBERSHIPS: usize = 5_000_000;
+/// The names of those groups together, in bytes.
+const LONGEST_MEMBERSHIPS: usize = 256 << 20;
 /// The maximum number of mistakes reported.
 const MOST_MISTAKES: usize = 20;
 
@@ -83,17 +85,22 @@ enum Source {
 
 /// How many groups the people so far have, and the bytes of their names.
 #[derive(Default)]
-struct Memberships(usize, usize);
+struct Memberships {
+    count: usize,
+    bytes: usize,
+}
 
 impl Memberships {
-    fn count<'g>(&mut self, groups: impl Iterator<Item = &'g str>) -> Result<(), String> {
-        groups.for_each(|group| *self = Self(self.0 + 1, self.1 + group.len()));
-        let (most, longest) = MOST_MEMBERSHIPS;
-        match self.0 <= most && self.1 <= longest {
+    fn add<'g>(&mut self, groups: impl Iterator<Item = &'g str>) -> Result<(), String> {
+        for group in groups {
+            self.count += 1;
+            self.bytes += group.len();
+        }
+        match self.count <= MOST_MEMBERSHIPS && self.bytes <= LONGEST_MEMBERSHIPS {
             true => Ok(()),
             false => Err(format!(
-                "all people of a list can have at most {most} groups together, with {} MiB of names; export only the groups that applications need",
-                longest >> 20
+                "all people of a list can have at most {MOST_MEMBERSHIPS} groups together, with {} MiB of names; export only the groups that applications need",
+                LONGEST_MEMBERSHIPS >> 20
             )),
         }
     }
@@ -213,7 +220,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
             .iter()
             .flat_map(|one| one.groups.iter().flatten());
         memberships
-            .count(groups.map(String::as_str))
+            .add(groups.map(String::as_str))
             .map_err(|mistake| vec![mistake])?;
         if is_refused && mistakes.len() >= MOST_MISTAKES {
             break;
@@ -232,7 +239,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
     keep_out(&shut_out, &mut roster, *source);
     if disabled > 0 {
         roster.notes.push(format!(
-            "people whom the list marks as expired or disabled count as not listed: {disabled}"
+            "machines, and people whom the list marks as expired or disabled, count as not listed: {disabled}"
         ));
     }
     match roster.people.len() {
