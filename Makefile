@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 # The first would put the program for tests in the place of the one for users. The second changes the instruction counts.
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
-.PHONY: help release program package dist book clients demo demo-clean test-tools test-programs test-docs check test test-login test-login-core test-long fuzz bench lint formatting lint-clients clippy docs links workflows licences advisories
+.PHONY: help release program package dist book clients demo demo-clean test-tools test-programs test-docs check test test-login test-login-core test-long models fuzz bench lint formatting lint-clients clippy docs links workflows licences advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --locked
@@ -84,6 +84,9 @@ test-long: test-tools program ## every test with 1,000 or more repetitions, plus
 	@tests/package/processors.sh
 	@tests/package/image.sh
 	@packaging/scripts/wasm.sh compare
+
+models: ## prove the models of the protocols, and run their controls (needs proverif on the PATH)
+	@tests/models/run.sh
 
 fuzz: ## fuzz every parser of untrusted input for 10 seconds (SECONDS=60: longer)
 	@packaging/scripts/fuzz.sh $(or $(SECONDS),10)
