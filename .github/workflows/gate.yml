@@ -24,8 +24,9 @@ jobs:
     # The gate is written for Debian 12, and installs Debian's packages as root.
     container:
       image: rust:1.95-bookworm
-      # Tests leave processes for init to collect, lock memory, and trace their own processes.
-      options: --init --shm-size 2g --ulimit memlock=-1 --cap-add IPC_LOCK --cap-add SYS_PTRACE
+      # Tests leave processes for init to collect, lock memory, and trace their own processes. They keep their files in
+      # /dev/shm if more than 4 GB are free there and programs can run from it.
+      options: --init --tmpfs /dev/shm:rw,exec,size=5g --ulimit memlock=-1 --cap-add IPC_LOCK --cap-add SYS_PTRACE
     steps:
       - uses: actions/checkout@v5
         with:
@@ -38,4 +39,16 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
+      # Compiled dependencies. A change of Cargo.lock or of the compiler renews them.
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.npm
+            ~/.cache/pip
+          key: packages-${{ hashFiles('**/package-lock.json', '**/*requirements*.txt', 'tests/*.txt') }}
+          restore-keys: packages-
       - run: .ci/run

@@ -33,7 +33,7 @@ ip link set lo up
 ip link add lan up type bridge
 ip address add 192.0.2.100/24 dev lan
 
-# boot NAME [FLAG...]: an empty machine with only the package. The flags are systemd-nspawn's.
+# boot NAME [FLAG...]: an empty machine with only the package, or the one that `earlier` names. The flags are systemd-nspawn's.
 boot() {
   name=$1
   if [ ! -e "/run/netns/$name" ]; then
@@ -62,7 +62,9 @@ boot() {
   await pgrep --parent $! --exact systemd
   pgrep --parent $! --exact systemd >"$work/$name.pid"
   await on "$name" systemctl is-active multi-user.target
-  on "$name" 'apt-get install --yes ./dta_*.deb softhsm2' >"$work/install.log" 2>&1
+  local package='dta_*.deb'
+  [ -z "${earlier:-}" ] || { package=earlier.deb; cp "$earlier" "$work/$name/root/$package"; }
+  on "$name" "apt-get install --yes ./$package softhsm2" >"$work/install.log" 2>&1
   rm "$work/install.log"
 }
 

@@ -34,7 +34,8 @@ struct Args {
     /// An earlier `dta`, which takes turns with this one. It needs a release with PostgreSQL for that database.
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
-    #[arg(long, value_delimiter = ',', default_value = "sqlite,postgres", value_parser = ["sqlite", "postgres"])]
+    /// They take turns too. `postgres` is reached by a Unix socket, and `postgres-tls` as sites reach it.
+    #[arg(long, value_delimiter = ',', default_value = "sqlite,postgres,postgres-tls", value_parser = ["sqlite", "postgres", "postgres-tls"])]
     databases: Vec<String>,
     #[arg(long, value_delimiter = ',', default_value = "100,100000")]
     devices: Vec<usize>,
@@ -101,36 +102,37 @@ fn main() {
     let args = Args::parse();
     let mut runs = Vec::new();
     for &devices in &args.devices {
-        for database in &args.databases {
-            let programs = args.against.as_deref().map(Some).into_iter().chain([None]);
-            let scene = |against| Scene::new(against, database == "postgres", devices, &args);
-            let scenes = Vec::from_iter(programs.clone().map(scene));
-            let sizes = Vec::from_iter(scenes.iter().map(Scene::database_mib));
-            let loads = [
-                medians(&scenes, &args, ("PIN login", sign_in), 1),
-                medians(&scenes, &args, ("PIN login", sign_in), PHONES),
-                medians(&scenes, &args, CODE_FLOW, 1),
-                medians(&scenes, &args, CODE_FLOW, PHONES),
-            ];
-            for (at, (against, scene)) in programs.zip(scenes).enumerate() {
-                scene.show_statements(|| load(&scene, &args, CODE_FLOW, PHONES).count);
-                let run = Run {
-                    program: against.map_or("this", |_| "against"),
-                    database: database.clone(),
-                    devices,
-                    database_mib: sizes[at],
-                    start_seconds: scene.start.as_secs_f64(),
-                    loads: Vec::from_iter(loads.iter().map(|of_each| of_each[at])),
-                    waits: match devices >= MANY_DEVICES {
-                        true => waits(&scene, devices, &args.during),
-                        false => Vec::new(),
-                    },
-                };
-                if !args.json {
-                    print(&run, &runs);
-                }
-                runs.push(run);
+        let programs = args.against.as_deref().map(Some).into_iter().chain([None]);
+        let with_each_program = |database| programs.clone().map(move |against| (database, against));
+        let kinds = Vec::from_iter(args.databases.iter().flat_map(with_each_program));
+        let scene =
+            |&(database, against): &(&String, _)| Scene::new(against, database, devices, &args);
+        let scenes = Vec::from_iter(kinds.iter().map(scene));
+        let sizes = Vec::from_iter(scenes.iter().map(Scene::database_mib));
+        let loads = [
+            medians(&scenes, &args, ("PIN login", sign_in), 1),
+            medians(&scenes, &args, ("PIN login", sign_in), PHONES),
+            medians(&scenes, &args, CODE_FLOW, 1),
+            medians(&scenes, &args, CODE_FLOW, PHONES),
+        ];
+        for (at, ((database, against), scene)) in kinds.into_iter().zip(scenes).enumerate() {
+            scene.show_statements(|| load(&scene, &args, CODE_FLOW, PHONES).count);
+            let run = Run {
+                program: against.map_or("this", |_| "against"),
+                database: database.clone(),
+                devices,
+                database_mib: sizes[at],
+                start_seconds: scene.start.as_secs_f64(),
+                loads: Vec::from_iter(loads.iter().map(|of_each| of_each[at])),
+                waits: match devices >= MANY_DEVICES {
+                    true => waits(&scene, devices, &args.during),
+                    false => Vec::new(),
+                },
+            };
+            if !args.json {
+                print(&run, &runs);
             }
+            runs.push(run);
         }
     }
     if args.json {

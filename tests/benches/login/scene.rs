@@ -5,17 +5,21 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use sql::harness::Cluster;
+
 use crate::Args;
 use crate::common::faulty_hsm::compile;
 use crate::common::login_site::{DATABASE, ETC, LoginSite};
 use crate::common::machine::Machine;
 use crate::common::phone::Phone;
-use crate::common::process::{Ran, Server, children_of, wait_for};
+use crate::common::process::{Ran, Server, children_of, free_port, wait_for};
 use crate::common::visitor::Visitor;
+use crate::common::write_private;
 
 pub const PHONES: usize = 32;
 /// No fewer than the D-TAs allow, so that none is fetched.
 const PERMIT_DAYS: usize = 3;
+const PASSWORD: &str = "made up";
 
 pub struct Scene {
     others: Vec<Machine>,
@@ -38,8 +42,15 @@ pub struct Used {
 
 impl Scene {
     /// `against` is an earlier program, which serves in place of this one.
-    pub fn new(against: Option<&Path>, on_postgres: bool, devices: usize, args: &Args) -> Self {
+    pub fn new(against: Option<&Path>, database: &str, devices: usize, args: &Args) -> Self {
+        let (on_postgres, tls_port) = (
+            database != "sqlite",
+            (database == "postgres-tls").then(free_port),
+        );
         let mut site = LoginSite::prepare("https").with_postgres(on_postgres);
+        if let Some(port) = tls_port {
+            site.postgres = Some(cluster_with_tls(&site, port));
+        }
         let (library, count) = (site.path("syncs.so"), site.path("syncs"));
         compile("tests/benches/login/syncs.c", &library);
         fs::write(&count, [0; 8]).unwrap();
@@ -55,6 +66,19 @@ impl Scene {
             }
         }
         let mut site = site.running();
+        if let Some(port) = tls_port {
+            site.cluster()
+                .sql("postgres", &format!("ALTER ROLE dta PASSWORD '{PASSWORD}'"));
+            let (password, ca) = (site.path("db.password"), site.path("db.crt"));
+            write_private(&password, PASSWORD);
+            let url = format!("postgres://dta@localhost:{port}/login");
+            site.configure(
+                "verifier",
+                &format!(
+                    "database = {{ url = '{url}', password_file = {password:?}, ca_file = {ca:?} }}"
+                ),
+            );
+        }
         let secret = site.app("app --redirect https://app.example/cb");
         site.configure("portal", "requests_per_minute = 10000000");
         site.enrolled("sample");
@@ -132,7 +156,7 @@ impl Scene {
 
     pub fn used(&self) -> Used {
         let site = &self.site;
-        let postmaster = site.postgres.iter().map(sql::harness::Cluster::postmaster);
+        let postmaster = site.postgres.iter().map(Cluster::postmaster);
         let database = postmaster.flat_map(|id| children_of(id).into_iter().chain([id]));
         let syncs = fs::read(site.path("syncs")).unwrap().try_into().unwrap();
         let of_role = |first: &Option<Server>, at: usize| {
@@ -208,4 +232,14 @@ fn fill(site: &LoginSite, devices: usize, events: usize) {
     );
     let file = rusqlite::Connection::open(site.path("many.db")).unwrap();
     file.execute_batch(&script).unwrap();
+}
+
+fn cluster_with_tls(site: &LoginSite, port: u16) -> Cluster {
+    let make = "openssl ecparam -name prime256v1 -genkey -out db.key; openssl req -x509 -key db.key -subj /CN=localhost -out db.crt";
+    Ran::from(site.command("sh", "-ec").arg(make).output().unwrap()).ok();
+    let cluster = Cluster::made(port);
+    cluster.configure("listen_addresses = '127.0.0.1'\nssl = on");
+    cluster.put("data/server.key", &site.read("db.key"));
+    cluster.put("data/server.crt", &site.read("db.crt"));
+    cluster
 }

@@ -92,17 +92,12 @@ fn the_suite_milagro_is_pinned<C: Curve>() {
 
 /// Apache Milagro's published records are not ours, so they are kept outside the repository.
 fn every_milagro_record_is_met_byte_for_byte<C: Curve>() {
-    let named = std::env::var_os("DTA_OUTSIDE_VECTORS").map(PathBuf::from);
-    let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/vectors");
-    let path = named
-        .as_ref()
-        .unwrap_or(&beside)
-        .join("milagro_bls381.json");
-    if named.is_none() && !path.exists() {
+    let Some(folder) = std::env::var_os("DTA_OUTSIDE_VECTORS") else {
         // The harness captures `eprintln!`, and this line must be seen.
         let skipped = "SKIPPED Apache Milagro's records: set DTA_OUTSIDE_VECTORS to the folder of milagro_bls381.json\n";
         return std::io::stderr().write_all(skipped.as_bytes()).unwrap();
-    }
+    };
+    let path = PathBuf::from(folder).join("milagro_bls381.json");
     check_milagro_records::<C>(&records_in(&path), 50);
 }
 
