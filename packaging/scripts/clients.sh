@@ -30,7 +30,7 @@ case ${1:-} in
     python_tools
     page_tools
     (cd login/page; npx prettier --log-level warn --check web/*.js tests/*.js; npx tsc; npx eslint --max-warnings 0 .)
-    "$home/bin/ruff" check --no-cache tests/outside tests/system/logins tests/system/hardware_keys/age-plugin-stick
+    "$home/bin/ruff" check --no-cache tests/outside tests/system/logins tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
     cd clients/python
     sources=(src tests "$root/tests/system/packages" "$root"/packaging/scripts/*.py)
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Other people's servers that the gate leaves out: Authlib, oauth2-proxy, mod_auth_openidc, slapd, Mosquitto,
-# Spring Security, go-oidc, the MCP SDK and kube-apiserver.
+# Spring Security, go-oidc, the MCP SDK and kube-apiserver. This script also tests the PIN page in Firefox and WebKitGTK.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export PATH=$PWD/target/oauth2-proxy/bin:$PATH no_proxy="localhost,127.0.0.1,${no_proxy:-}"
@@ -20,6 +20,8 @@ from_conda() {
   echo "$*" >"$home/pinned"
 }
 from_conda kubernetes kubernetes-server=1.34.3 etcd=3.4.16
+# Debian 12 has Firefox, but not its WebDriver server.
+from_conda geckodriver geckodriver=0.37.1
 # The Go of Debian 12 is too old for go-oidc.
 from_conda go-compiler go-nocgo=1.26.3
 CGO_ENABLED=0 GOPATH=$PWD/target/go GOCACHE=$PWD/target/go/cache \
