@@ -11,7 +11,13 @@ from urllib.parse import urlsplit
 import httpx2
 import jwt
 from mcp import Client
-from mcp.client.oauth import BrowserAuth, ClientCredentialsAuth, RegisteredClient, ServerSettings, issuer_hash
+from mcp.client.oauth import (
+    BrowserAuth,
+    ClientCredentialsAuth,
+    RegisteredClient,
+    ServerSettings,
+    issuer_hash,
+)
 from mcp.client.streamable_http import streamable_http_client
 from mcp.server import MCPServer
 from mcp.server.auth.middleware.auth_context import get_access_token
@@ -57,7 +63,7 @@ async def call(url: str, auth: httpx2.Auth) -> None:
     try:
         async with httpx2.AsyncClient(auth=auth) as http, Client(streamable_http_client(url, http_client=http)) as mcp:
             print((await mcp.call_tool("whoami")).structured_content["result"])
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 (the SDK wraps its errors in groups of several kinds)
         print(repr(error))
 
 

@@ -1,4 +1,4 @@
-//! Other people's software: Chromium on the page and the console, clients of OpenID Connect, and servers of APIs.
+//! Other people's software: browsers on the page and the console, clients of OpenID Connect, and servers of APIs.
 
 use std::net::TcpStream;
 use std::process::Command;
