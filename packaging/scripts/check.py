@@ -94,6 +94,8 @@ AREAS = [
     Area("clients/python/* clients/javascript/*", "packages"),
     # Only `make test-long` runs these programs.
     Area("tests/outside/*"),
+    # No test runs this bench. `make lint-clients` checks its code.
+    Area("tests/benches/peers/*"),
     Area("tests/compat/*", "compat"),
     # This module computes the names of its golden files. `golden_readers` finds the modules that spell a name out.
     Area("tests/golden/script/*", "scripts"),

@@ -29,7 +29,7 @@ case ${1:-} in
     packaging/scripts/wasm.sh check
     python_tools
     page_tools
-    (cd login/page; npx prettier --log-level warn --check web/*.js tests/*.js; npx tsc; npx eslint --max-warnings 0 .)
+    (cd login/page; npx prettier --config package.json --log-level warn --check web/*.js tests/*.js "$root"/tests/benches/peers/*.js; npx tsc; npx eslint --max-warnings 0 .)
     "$home/bin/ruff" check --no-cache tests/outside tests/system/logins tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
     cd clients/python
     sources=(src tests "$root/tests/system/packages" "$root"/packaging/scripts/*.py)
@@ -38,6 +38,8 @@ case ${1:-} in
     "$home/bin/mypy" --cache-dir "$home/mypy" "${sources[@]}"
     declarations
     npx eslint --max-warnings 0 .
+    npx tsc --project "$root/tests/benches/peers"
+    (cd "$root"; clients/javascript/node_modules/.bin/eslint --config clients/javascript/eslint.config.js --max-warnings 0 tests/benches/peers)
     for file in index errors; do
       diff "types/$file.d.ts" "$root/target/types/$file.d.ts" || { echo "try: make clients" >&2; exit 1; }
     done ;;

@@ -1,0 +1,169 @@
+// Our own rows: a client share from a D-TA, and the login's code flow.
+import assert from 'node:assert/strict';
+import crypto from 'node:crypto';
+import fs from 'node:fs';
+import { dirname } from 'node:path';
+
+import { readConfig } from '../../../clients/javascript/src/config.js';
+import { Dta } from '../../../clients/javascript/src/dta.js';
+import { signedPost, verify } from '../../../clients/javascript/src/http.js';
+import { ed25519Key, sha256 } from '../../../clients/javascript/src/keys.js';
+import { mpin } from '../../../clients/javascript/src/mpin.js';
+import { CONNECTIONS, REDIRECT_URI, codeFlow } from './flow.js';
+import { Link, location, newAddress } from './link.js';
+import { certificates, folder, lazy, program, run, serve, until } from './machine.js';
+import { PIN, Phone } from './phone.js';
+import { newDatabase } from './postgres.js';
+
+/** @import { Contender } from './main.js' */
+
+export const DTA = program('DTA', 'dta');
+const options = {
+  env: { DTA, SOFTHSM2_CONF: 'softhsm.conf', DTA_SOCKET: 'op.sock', DTA_LOGIN_CONFIG: 'etc/dta/login/verifier.toml' },
+};
+
+/** @param {string} dir @param {string} script */
+const withDta = (dir, script) => run(dir, `dta() { command "$DTA" "$@"; }; ${script}`, options);
+
+/** Founds and unlocks a D-TA with one customer, whose rates have no practical limit. @param {string} name */
+async function startDta(name) {
+  const [dir, address, { ca, cert, key }] = [folder(name), newAddress(), certificates()];
+  const [at, prefix] = [`127.0.0.1:${address.port}`, dirname(String(program('SOFTHSM2_UTIL', 'softhsm2-util')))];
+  const module = fs.realpathSync(`${prefix}/../lib/softhsm/libsofthsm2.so`);
+  const sockets = { hsm_socket: 'hsm.sock', operator_socket: 'op.sock', proxy_socket: 'px.sock' };
+  for (const [role, settings] of Object.entries({
+    hsm: { module, token_label: 'east', pin_file: 'pin', socket: 'hsm.sock' },
+    authority: { state_dir: 'state', anchor_dir: 'anchor', public_authority: at, ...sockets },
+    proxy: { listen: at, public_authority: at, tls_cert: cert, tls_key: key, authority_socket: 'px.sock' },
+  })) {
+    const lines = Object.entries(settings).map(([setting, value]) => `${setting} = "${value}"\n`);
+    fs.writeFileSync(`${dir}/${role}.toml`, lines.join(''));
+  }
+  const holder = '--holder-key ann.holder --passphrase-file pass';
+  withDta(
+    dir,
+    `mkdir tokens anchor; echo "directories.tokendir = $PWD/tokens" >softhsm.conf
+    echo 13579246 >pin; echo correct horse battery >pass
+    "${prefix}/softhsm2-util" --init-token --free --label east --pin 13579246 --so-pin 86429753
+    dta holder new ann --passphrase-file pass
+    dta ceremony plan --authority east --m 1 --hsm-config hsm.toml --holder-pub ann.holder.pub >plan.toml
+    dta ceremony run plan.toml --state-dir state --hsm-config hsm.toml --out ceremony ${holder}`,
+  );
+  const servers = [];
+  for (const [role, isReady] of Object.entries({
+    hsm: () => fs.statSync(`${dir}/hsm.sock`),
+    authority: () => fs.statSync(`${dir}/op.sock`),
+    proxy: () => new Link(address).send(200, '/v1/authority'),
+  })) {
+    if (role === 'proxy') withDta(dir, `dta unlock --share ceremony/*-1-1.share ${holder} --no-wait`);
+    servers.push(serve(dir, `"$DTA" ${role} --config ${role}.toml`, options));
+    await until(servers[servers.length - 1], isReady);
+  }
+  withDta(
+    dir,
+    `dta request new-key --out acme.key
+    dta customer add acme --key acme.pub --key-file "$PWD/acme.key" --ca-file "${ca}" >customer.toml
+    printf '[rates.%s]\nper_minute = 1000000\nburst = 1000000\n' client-share time-permit >policy.toml
+    dta customer policy set acme --file policy.toml`,
+  );
+  return { customer: `${dir}/customer.toml`, address, servers, version: withDta(dir, 'dta --version') };
+}
+
+/** @returns {Promise<Contender>} */
+export async function share() {
+  const { customer, address, servers, version } = await startDta('issuing');
+  const config = readConfig(customer);
+  const [[pins], seed] = [config.dtas, crypto.randomBytes(32)];
+  const { response_key } = await new Link(address).json(200, '/v1/authority');
+  const responseKey = ed25519Key(Buffer.from(response_key.statement.public_key, 'hex'));
+  const [dta, recipient] = [new Dta(config, pins), mpin('recipient', seed).toString('hex')];
+  function newRequest() {
+    const identity = crypto.randomBytes(32).toString('hex');
+    const body = JSON.stringify({ identity, proof: true, recipient });
+    return { identity, ...signedPost(pins, config.key, '/v1/client-shares', body) };
+  }
+  /** @type {ReturnType<typeof newRequest>[]} */
+  let stock = [];
+  let replies = 0;
+  return {
+    address,
+    servers,
+    version,
+    // A new connection is a stranger's until its first signed request, and a customer gets less CPU beside strangers.
+    leadIn: 1.5,
+    prepare: (count) => (stock = Array.from({ length: count }, newRequest)),
+    async operate(link) {
+      const request = stock.pop() ?? newRequest();
+      const reply = await link.send(200, request.path, request.body, request.fields);
+      return () => {
+        verify(reply, request, responseKey);
+        const { enc, ciphertext } = JSON.parse(String(reply.body));
+        assert(enc && ciphertext);
+        // In WebAssembly, the check of a proof takes many times as long as the D-TA takes for a share.
+        if (replies++ % 200) return;
+        const info = [Buffer.from('dta reply v1'), Buffer.from(pins.authority, 'hex'), sha256(request.base)];
+        const opened = JSON.parse(String(mpin('open', seed, Buffer.concat(info), enc, ciphertext)));
+        dta.checkProof('client-share', pins.keys[0], opened.proof, [request.identity, opened.share]);
+      };
+    },
+  };
+}
+
+/** The logins have a D-TA of their own. It is idle in the rounds, because a verifier keeps the day's permits. */
+const dtaOfLogins = lazy(() => startDta('behind'));
+
+/** @param {'sqlite' | 'socket' | 'tls'} storage @returns {Promise<Contender>} */
+export async function login(storage) {
+  const [{ customer, version }, dir] = [await dtaOfLogins(), folder(storage)];
+  const address = { ...newAddress(), ca: `${dir}/etc/dta/login/ca.pem` };
+  const database = storage === 'sqlite' ? undefined : await newDatabase();
+  let flags = '';
+  if (database) {
+    const { name, port, password } = database;
+    fs.writeFileSync(`${dir}/db.password`, password, { mode: 0o600 });
+    flags =
+      storage === 'socket'
+        ? `--database 'postgres://${name}@/${name}?host=${database.dir}&port=${port}'`
+        : `--database postgres://${name}@127.0.0.1:${port}/${name} \
+          --database-password-file db.password --database-ca-file "${certificates().ca}"`;
+  }
+  withDta(
+    dir,
+    `dta setup login --root . --self-signed --issuer ${address.origin} --listen 127.0.0.1:${address.port} \
+      --customer "${customer}" ${flags}
+    cd etc/dta/login
+    sed -i /^monitor_listen/d verifier.toml portal.toml
+    sed -i '1i requests_per_minute = 10000000' portal.toml
+    grep -q '^require_proof = true' verifier.toml`,
+  );
+  const servers = ['verifier', 'portal'].map((role) =>
+    serve(dir, `"$DTA" ${role} --config etc/dta/login/${role}.toml`, options),
+  );
+  await until(servers[0], () => new Link(address).send(200, '/jwks'));
+  const { client_secret } = JSON.parse(withDta(dir, `dta app add app --redirect ${REDIRECT_URI} --json`));
+  const phones = Array.from({ length: CONNECTIONS }, (_, user) => {
+    withDta(
+      dir,
+      `echo ${PIN} >pin; dta user add user${user} --no-mail >invitation
+      dta device enroll --invitation invitation --device ${user}.device --pin-file pin --ca-file "${address.ca}"`,
+    );
+    return new Phone(`${dir}/${user}.device`);
+  });
+
+  const operate = await codeFlow(address, address.origin, client_secret, async (link, user, authorize) => {
+    const phone = phones[user];
+    const { device } = phone;
+    // A flow leaves two events. Past 1,000 events of a user in a day, the verifier records fewer and would look too fast.
+    assert(phone.logins < 480, 'a user has logged in too often; lower ROUNDS or ROUND_S');
+    const call = (/** @type {string} */ name, /** @type {object} */ body) => link.json(200, `/api/${name}`, body);
+    const request = decodeURIComponent(location(await link.send(303, authorize)).split('#request=')[1]);
+    await call('context', { request });
+    const permit = await call('permit', device);
+    const { u, answer } = phone.begin(permit);
+    const begun = await call('begin', { device, purpose: { to: 'sign-in', request }, day: permit.day, u });
+    const { onward } = await call('finish', answer(begun));
+    return (await call('onward', { onward })).redirect;
+  });
+  // The verifier closes spare connections to PostgreSQL after five idle seconds, and opens them again in the lead-in.
+  return { address, servers, database, version, operate, leadIn: database && 1.5 };
+}

@@ -1,0 +1,152 @@
+// The peers' rows. Each function starts a peer that somebody has installed outside the project.
+import assert from 'node:assert/strict';
+import crypto from 'node:crypto';
+import fs from 'node:fs';
+import { fileURLToPath } from 'node:url';
+
+import { CONNECTIONS, REDIRECT_URI, codeFlow } from './flow.js';
+import { Link, location, newAddress } from './link.js';
+import { certificates, folder, lazy, program, read, serve, until } from './machine.js';
+import { newDatabase } from './postgres.js';
+
+/** @import { Contender } from './main.js' */
+
+export const VAULT = program('VAULT', 'vault');
+export const KEYCLOAK = program('KEYCLOAK', 'kc.sh');
+export const OIDC_PROVIDER = process.env.NODE_PATH?.split(':')
+  .map((modules) => `${modules}/oidc-provider`)
+  .find((path) => fs.existsSync(path));
+
+const vaultServer = lazy(async () => {
+  const [dir, address, { cert, key }] = [folder('vault'), newAddress(), certificates()];
+  const settings = {
+    listener: { tcp: { address: `127.0.0.1:${address.port}`, tls_cert_file: cert, tls_key_file: key } },
+    storage: { file: { path: 'data' } },
+    api_addr: address.origin,
+    disable_mlock: true,
+    disable_clustering: true,
+  };
+  fs.writeFileSync(`${dir}/vault.json`, JSON.stringify(settings));
+  // Vault links drivers that would look for a cloud's metadata service when it starts.
+  const env = { SNOWFLAKE_DISABLE_PLATFORM_DETECTION: 'true', AWS_EC2_METADATA_DISABLED: 'true' };
+  const [server, link] = [serve(dir, `"${VAULT}" server -config vault.json`, { env }), new Link(address)];
+  await until(server, () => link.send(200, '/v1/sys/init'));
+  const { keys, root_token } = await link.json(200, '/v1/sys/init', { secret_shares: 1, secret_threshold: 1 });
+  const asRoot = (/** @type {number} */ status, /** @type {string} */ path, /** @type {object} */ body) =>
+    link.json(status, `/v1/${path}`, body, { 'x-vault-token': root_token });
+  const { version } = await asRoot(200, 'sys/unseal', { key: keys[0] });
+  await asRoot(204, 'sys/audit/file', { type: 'file', options: { file_path: `${dir}/audit.log` } });
+  await asRoot(204, 'sys/mounts/transit', { type: 'transit' });
+  await asRoot(204, 'sys/policies/acl/signer', { policy: 'path "transit/sign/*" { capabilities = ["update"] }' });
+  const { auth } = await asRoot(200, 'auth/token/create', { policies: ['signer'], ttl: '1h' });
+  const { data } = await asRoot(200, 'transit/keys/signer', { type: 'ecdsa-p256' });
+  const tokens = { policy: auth.client_token, root: root_token };
+  return { address, server, version, tokens, publicKey: crypto.createPublicKey(data.keys[1].public_key) };
+});
+
+/** @param {'policy' | 'root'} caller @returns {Promise<Contender>} */
+export async function vault(caller) {
+  const { address, server, version, tokens, publicKey } = await vaultServer();
+  return {
+    address,
+    servers: [server],
+    version: `Vault ${version}`,
+    async operate(link) {
+      const [input, token] = [crypto.randomBytes(32), { 'x-vault-token': tokens[caller] }];
+      const { data } = await link.json(200, '/v1/transit/sign/signer', { input: input.toString('base64') }, token);
+      const signature = Buffer.from(data.signature.replace('vault:v1:', ''), 'base64');
+      return () => assert(crypto.verify('sha256', input, publicKey, signature));
+    },
+  };
+}
+
+/** @param {'memory' | 'synced'} storage @returns {Promise<Contender>} */
+export async function oidcProvider(storage) {
+  const [dir, address, secret] = [folder(storage), newAddress(), crypto.randomUUID()];
+  const pairs = Array.from({ length: CONNECTIONS }, () => crypto.generateKeyPairSync('ec', { namedCurve: 'P-256' }));
+  const users = pairs.map(({ publicKey }) => publicKey.export({ type: 'spki', format: 'pem' }));
+  const settings = { ...address, ...certificates(), storage, users, secret, redirectUri: REDIRECT_URI };
+  fs.writeFileSync(`${dir}/settings.json`, JSON.stringify(settings));
+  const script = fileURLToPath(new URL('provider.js', import.meta.url));
+  const env = { NODE_PATH: `${OIDC_PROVIDER}/..`, NODE_ENV: 'production' };
+  const server = serve(dir, `"${process.execPath}" "${script}" settings.json`, { env });
+  await until(server, () => new Link(address).send(200, '/jwks'));
+
+  const operate = await codeFlow(address, address.origin, secret, async (link, user, authorize) => {
+    const page = location(await link.send(303, authorize));
+    const { challenge } = await link.json(200, page);
+    const signature = crypto.sign('sha256', Buffer.from(challenge), pairs[user].privateKey).toString('hex');
+    const resume = location(await link.form(303, page, { user: String(user), signature }));
+    return location(await link.send(303, resume));
+  });
+  const { version } = JSON.parse(read(`${OIDC_PROVIDER}/package.json`));
+  return { address, servers: [server], version: `oidc-provider ${version} on Node.js ${process.version}`, operate };
+}
+
+/** @returns {Promise<Contender>} */
+export async function keycloak() {
+  const [dir, address, { ca, cert, key }] = [folder('keycloak'), newAddress(), certificates()];
+  const [database, password, secret] = [await newDatabase(), crypto.randomUUID(), crypto.randomUUID()];
+  const env = {
+    JAVA_HOME: process.env.JAVA_HOME,
+    JAVA_OPTS_KC_HEAP: process.env.JAVA_OPTS_KC_HEAP,
+    KC_CACHE: 'local',
+    KC_HOSTNAME: address.origin,
+    KC_HTTP_HOST: '127.0.0.1',
+    KC_HTTPS_PORT: String(address.port),
+    KC_HTTPS_CERTIFICATE_FILE: cert,
+    KC_HTTPS_CERTIFICATE_KEY_FILE: key,
+    KC_DB: 'postgres',
+    KC_DB_URL: `jdbc:postgresql://127.0.0.1:${database.port}/${database.name}?sslmode=verify-full&sslrootcert=${ca}`,
+    KC_DB_USERNAME: database.name,
+    KC_DB_PASSWORD: database.password,
+    KC_BOOTSTRAP_ADMIN_USERNAME: 'admin',
+    KC_BOOTSTRAP_ADMIN_PASSWORD: password,
+  };
+  const [server, admin] = [serve(dir, `"${KEYCLOAK}" start`, { env }), new Link(address)];
+  await until(server, () => admin.send(200, '/realms/master'));
+  const grant = { grant_type: 'password', client_id: 'admin-cli', username: 'admin', password };
+  const { body } = await admin.form(200, '/realms/master/protocol/openid-connect/token', grant);
+  const bearer = { authorization: `Bearer ${JSON.parse(String(body)).access_token}` };
+  await admin.json(201, '/admin/realms', realm(secret, password), bearer);
+  const { systemInfo } = await admin.json(200, '/admin/serverinfo', undefined, bearer);
+
+  const operate = await codeFlow(address, `${address.origin}/realms/bench`, secret, async (link, user, authorize) => {
+    const page = String((await link.send(200, authorize)).body);
+    const action = String(/<form [^>]*action="([^"]+)"/.exec(page)?.[1]).replaceAll('&amp;', '&');
+    return location(await link.form(302, action, { username: `user${user}`, password }));
+  });
+  const version = `Keycloak ${systemInfo.version} on Java ${systemInfo.javaVersion}`;
+  return { address, servers: [server], database, version, operate, leadIn: 1 };
+}
+
+/**
+ * A realm that spares Keycloak the work that our flow does not have: a slow password hash, a refresh token, and a
+ * second RSA signature for the access token.
+ * @param {string} secret @param {string} password
+ */
+function realm(secret, password) {
+  const salt = crypto.randomBytes(16);
+  const hash = crypto.pbkdf2Sync(password, salt, 1, 32, 'sha256');
+  const credential = {
+    type: 'password',
+    credentialData: JSON.stringify({ algorithm: 'pbkdf2-sha256', hashIterations: 1 }),
+    secretData: JSON.stringify({ value: hash.toString('base64'), salt: salt.toString('base64') }),
+  };
+  const attributes = { 'use.refresh.tokens': 'false', 'access.token.signed.response.alg': 'HS512' };
+  return {
+    realm: 'bench',
+    enabled: true,
+    // Under another policy, Keycloak would hash each password again at its first use.
+    passwordPolicy: 'hashAlgorithm(pbkdf2-sha256) and hashIterations(1)',
+    clients: [{ clientId: 'app', secret, redirectUris: [REDIRECT_URI], attributes }],
+    users: Array.from({ length: CONNECTIONS }, (_, user) => ({
+      username: `user${user}`,
+      email: `user${user}@app.example`,
+      firstName: 'Ann',
+      lastName: 'Example',
+      enabled: true,
+      credentials: [credential],
+    })),
+  };
+}
