@@ -246,6 +246,9 @@ pub(crate) struct Authorization {
     /// The scopes of the access token, if its refresh has asked for fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) narrowed: Option<Vec<String>>,
+    /// The claims that the parameter `claims` has asked of `/userinfo`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) claims: Vec<String>,
     /// The scopes of APIs that the request has asked for, until its [`Offer`] has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) api_scopes: Vec<String>,

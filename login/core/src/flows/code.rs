@@ -22,6 +22,15 @@ const REQUEST_LIFE: Seconds = HOUR;
 const READING_TIME: Seconds = 10 * MINUTE;
 /// The size limit for the request that the browser carries, in bytes.
 const LONGEST_REQUEST: usize = 8 * 1024;
+const PERSONAL_CLAIMS: [&str; 7] = [
+    "preferred_username",
+    "name",
+    "given_name",
+    "family_name",
+    "email",
+    "email_verified",
+    "groups",
+];
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Request {
@@ -317,6 +326,7 @@ impl Login<'_> {
                 client: app.id.clone(),
                 redirect: redirect.to_owned(),
                 scopes,
+                claims: claims_in(form),
                 nonce: form.owned("nonce"),
                 challenge: form.owned("code_challenge"),
                 ..of_apis
@@ -418,6 +428,19 @@ pub(super) fn prompt_and_max_age(form: &Form) -> Result<(Vec<&str>, Option<u64>)
         .transpose()
         .map_err(|_| invalid("max_age must be a number of seconds"))?;
     Ok((prompt, max_age))
+}
+
+/// The claims about a person that the member `userinfo` of the parameter `claims` names (OpenID Connect Core, section
+/// 5.5). The login ignores the rest of that parameter, and so does not announce it.
+fn claims_in(form: &Form) -> Vec<String> {
+    let asked = form
+        .get("claims")
+        .and_then(|text| serde_json::from_str(text).ok());
+    let asked: Value = asked.unwrap_or_default();
+    let named = PERSONAL_CLAIMS
+        .iter()
+        .filter(|name| asked["userinfo"].get(name).is_some());
+    named.map(|name| (*name).to_owned()).collect()
 }
 
 fn invalid(description: &'static str) -> Error {

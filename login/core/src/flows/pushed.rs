@@ -17,8 +17,9 @@ const LONGEST_FORM: usize = 48 << 10;
 /// Anybody can push under a public application's id. Such a request has no text to sign.
 const LONGEST_PUBLIC_FORM: usize = 10 << 10;
 /// What `/authorize` reads. The rest of a form is not stored.
-const PARAMETERS: [&str; 15] = [
+const PARAMETERS: [&str; 16] = [
     "authorization_details",
+    "claims",
     "code_challenge",
     "code_challenge_method",
     "id_token_hint",

@@ -11,7 +11,7 @@ use crate::applications::{Form, credentials};
 use crate::events::What;
 use crate::ids::UserId;
 use crate::records::Grant;
-use crate::settings::App;
+use crate::settings::{App, SCOPES};
 use crate::store::Note;
 use crate::{Error, Login, OAuth, Result, budgets, unless_refused};
 
@@ -49,7 +49,15 @@ impl Login<'_> {
         let app = app.ok_or(DEAD_TOKEN)?;
         let user = self.check_entry(token.device, token.user, app, Flow::Code);
         let user = unless_refused(user)?.ok_or(DEAD_TOKEN)?;
-        Ok(app.claims(&user, token.authorization.scopes_of_token()))
+        let asked = &token.authorization;
+        let mut claims = app.claims(&user, asked.scopes_of_token());
+        // A single claim needs no scope, but the application must be allowed the scope that has it.
+        for name in asked.claims.iter().filter(|_| asked.narrowed.is_none()) {
+            if let Some(value) = app.claims(&user, &SCOPES.map(str::to_owned)).get(name) {
+                claims[name] = value.clone();
+            }
+        }
+        Ok(claims)
     }
 
     /// Ends a token of either kind, with its grant. One that is unknown has ended already (RFC 7009). Another

@@ -427,3 +427,19 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
         assert!(said.len() == 1 && is_right(&said[0]), "{key}: {said:?}");
     }
 }
+
+#[test]
+fn userinfo_gives_a_single_claim_that_was_asked_for_if_the_application_may_read_it() {
+    let (mut world, browser) = with_scopes();
+    world.change_app("shop", |shop| shop.scopes = Some(names(&["profile"])));
+    let asked = r#"{"userinfo":{"preferred_username":{"essential":true},"email":null,"sid":null}}"#;
+    for (asked, name) in [(asked, json!("kim")), ("[no JSON", Value::Null)] {
+        let tokens = log_in(&world, &browser, &[("claims", asked)]).unwrap();
+        let told = world.login().claims_for(&tokens).unwrap();
+        assert_eq!(
+            [&told["preferred_username"], &told["email"]],
+            [&name, &Value::Null]
+        );
+        assert!(part(text(&tokens["id_token"]), 1)["preferred_username"].is_null());
+    }
+}
