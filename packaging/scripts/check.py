@@ -94,6 +94,8 @@ AREAS = [
     Area("clients/python/* clients/javascript/*", "packages"),
     # Only `make test-long` runs these programs.
     Area("tests/outside/*"),
+    # Only `make models` runs these.
+    Area("tests/models/*"),
     # No test runs this bench. `make lint-clients` checks its code.
     Area("tests/benches/peers/*"),
     Area("tests/compat/*", "compat"),

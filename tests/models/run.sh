@@ -62,7 +62,7 @@ variant() {
 # Prints `proof`, `trace`, or what else came of the run NAME.pv.
 outcome() {
     local output=$1.txt status=0 result
-    timeout "$SECONDS_FOR_A_RUN" proverif "$1.pv" >"$output" 2>&1 </dev/null || status=$?
+    timeout --foreground "$SECONDS_FOR_A_RUN" proverif "$1.pv" >"$output" 2>&1 </dev/null || status=$?
     # A result in brackets is about the weaker form of an injective query.
     result=$(grep '^RESULT [^(]' "$output" || true)
     if ((status == 124)); then
@@ -110,6 +110,11 @@ for model in "$@"; do
         esac
         runs=$((runs + 1))
         got=$(outcome "$name")
+        # ProVerif has two ways to turn a derivation into a trace, and each fails on some of the split's attacks.
+        if [[ $needed == trace && $got == neither* ]]; then
+            { echo "set unifyDerivation = false." && cat "$name.pv"; } >"$name.again.pv"
+            got=$(outcome "$name.again")
+        fi
         if [[ $got == "$needed" ]]; then
             printf '%-8s %-9s %s\n' "$verdict" "$model" "$run"
         else
