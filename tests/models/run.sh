@@ -16,7 +16,6 @@
 #   reached   The honest run gets to its end.
 #   attack    The claim fails once one check is taken out. This is a control.
 #   limit     The claim fails against an attacker to whom the threat model concedes it.
-#   fault     The claim fails although the threat model makes it. The product needs a mend.
 #
 # With MODELS_KEEP=DIRECTORY, the input and the output of every run stay in that directory.
 set -euo pipefail
@@ -92,7 +91,7 @@ for model in *.pv; do
 done
 
 (($# > 0)) || set -- *.pv
-runs=0 failures=0 faults=0
+runs=0 failures=0
 for model in "$@"; do
     model=${model%.pv}
     [[ -f $model.pv ]] || die "there is no model $model" "name one of: $(echo *.pv)"
@@ -105,8 +104,7 @@ for model in "$@"; do
         case $verdict in
         proved) needed=proof ;;
         reached | attack | limit) needed=trace ;;
-        fault) needed=trace faults=$((faults + 1)) ;;
-        *) die "$model.pv expects the verdict $verdict" "write proved, reached, attack, limit or fault" ;;
+        *) die "$model.pv expects the verdict $verdict" "write proved, reached, attack or limit" ;;
         esac
         runs=$((runs + 1))
         got=$(outcome "$name")
@@ -123,5 +121,5 @@ for model in "$@"; do
         fi
     done < <(sed -n 's/^(\* expect \(.*\) \*)$/\1/p' "$model.pv")
 done
-echo "$runs runs in $SECONDS seconds. Unexpected results: $failures. Known faults of the product: $faults."
+echo "$runs runs in $SECONDS seconds. Unexpected results: $failures."
 ((runs > 0 && failures == 0))

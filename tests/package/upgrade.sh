@@ -56,7 +56,7 @@ done
 step login dta backup folder login --recovery-key login.recovery-key
 for name in east west login; do step "$name" dta doctor; done
 says login "application example" dta user sessions bob
-step login '! dta user status | grep ALARM'
+step login 'dta user status >status.txt && ! grep ALARM status.txt'
 ok "the login is upgraded one process at a time, keeps its sessions, and every doctor is content"
 
 step east 'echo "drill_days = 90" >>/etc/dta/east/authority.toml; systemctl reload dta-authority@east'

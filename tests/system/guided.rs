@@ -270,6 +270,50 @@ fn set_policy(root: &Path, text: &str) {
 }
 
 #[test]
+fn a_customer_that_has_added_the_logins_key_does_not_pass_for_the_login() {
+    let directory = directory();
+    let root = directory.path();
+    let dta = |line: &str| typed(root, line);
+    let _east = trial(root, "east");
+    ask_anew(root, "https://a.example --customer shop");
+    let openssl = |line: &str| {
+        let mut openssl = Command::new("openssl");
+        let ran = openssl.args(line.split(' ')).current_dir(root).output();
+        Ran::from(ran.unwrap()).ok()
+    };
+    openssl("genpkey -algorithm ed25519 -out other.key");
+    openssl("pkey -in other.key -pubout -out other.pub");
+    openssl("pkey -in etc/dta/login/customer.key -pubout -out login.pub");
+    let added = json(dta("customer add shop --key other.pub --json"));
+    let keyid = added["signing_keys"][0]["keyid"].as_str().unwrap();
+    let roles = "--role enrol --role permit --role server-share --role revoke";
+    dta(&format!(
+        "customer key order shop --key login.pub {roles} --out order"
+    ))
+    .ok();
+    openssl("pkeyutl -sign -rawin -inkey other.key -in order -out signature");
+    let order = fs::read_to_string(root.join("order")).unwrap();
+    let signature = hex::encode(fs::read(root.join("signature")).unwrap());
+    let signed = format!("{order}signed-by {keyid}\nsignature {signature}\n");
+    fs::write(root.join("signed"), signed).unwrap();
+    dta("customer key add shop --signed-by signed").ok();
+    // The request changes nothing that is in force, which would otherwise need no question.
+    set_policy(
+        root,
+        "permit_window_days = 3\nrequire_sealed = ['client-share', 'permit', 'server-share']",
+    );
+
+    let unasked = dta("customer accept request");
+    assert_eq!(unasked.stdout, "");
+    let shown = unasked.failed(2);
+    assert!(shown.contains("was registered with another key"), "{shown}");
+    assert!(shown.contains(keyid), "{shown}");
+    dta("customer accept request --yes").ok();
+    let again = dta("customer accept request");
+    assert!(again.stderr.contains("nothing is changed"), "{again:?}");
+}
+
+#[test]
 fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted() {
     let directory = directory();
     let root = directory.path();

@@ -12,6 +12,7 @@ use crate::common::golden::golden;
 use crate::common::process::{Ran, dta};
 use crate::common::pty::assert_plain;
 use crate::common::{Dta, write_holder};
+use crate::remote_reshare::assert_knows_its_manifest;
 use crate::share_objects::with_a_scanner;
 
 /// A D-TA with a domain set of fred, gina and hans, 2 of 3, in a directory where relative paths look the same everywhere.
@@ -261,7 +262,7 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
     );
     golden("recover.txt", &without_times(&said));
 
-    red.start_again("recovery");
+    assert_knows_its_manifest(&red.dta.holder_key(1), || red.start_again("recovery"));
     acme.pin_again(&[&red.dta], "");
     assert_eq!(
         acme.client_share(&red.dta, &identity).json()["share"],

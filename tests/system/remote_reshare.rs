@@ -108,6 +108,22 @@ fn unwrapped(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// Checks that the key's tool knows the manifest of its new share before `unlock`, and keeps it as the newest after it.
+pub fn assert_knows_its_manifest(key: &Path, unlock: impl FnOnce()) {
+    let seen = || -> Value {
+        serde_json::from_slice(&std::fs::read(key.with_added_extension("seen")).unwrap()).unwrap()
+    };
+    let before = seen();
+    let dealt = before["dealt"].as_array().unwrap().last().unwrap();
+    unlock();
+    let (after, authority) = (seen(), dealt["authority"].as_str().unwrap());
+    assert_eq!(
+        after["authorities"][authority]["manifest"],
+        dealt["manifest"]
+    );
+    assert_eq!(after.get("dealt"), None);
+}
+
 #[test]
 fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     let dta = Dta::unlocked("afar");
@@ -197,7 +213,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     for (name, number) in [("new-3", 3), ("old-1", 1)] {
         let mut shares = std::fs::read_dir(dta.path(&format!("{name}-share"))).unwrap();
         let share = shares.next().unwrap().unwrap().path();
-        plan.enter(&share, number).ok();
+        assert_knows_its_manifest(&plan.key(number), || drop(plan.enter(&share, number).ok()));
     }
     assert_eq!(dta.status()["state"], "unlocked");
     dta.audit_verify().ok();

@@ -45,6 +45,7 @@ pub struct HolderSecrets {
     public: HolderPublic,
     identity: OwnIdentity,
     signing: HolderSigningKey,
+    file: Option<PathBuf>,
 }
 
 /// Why a key file could not be created or opened.
@@ -201,7 +202,16 @@ impl HolderSecrets {
             reason,
         };
         let text = std::str::from_utf8(&plaintext).map_err(|_| damaged("it is not text"))?;
-        parse(text).map_err(damaged)
+        let file = Some(path.to_owned());
+        Ok(Self {
+            file,
+            ..parse(text).map_err(damaged)?
+        })
+    }
+
+    /// The key file that was opened. A key that was just generated has none.
+    pub(crate) fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
     }
 
     /// The public half.
@@ -235,7 +245,10 @@ impl HolderSecrets {
 
     /// A copy of the key, for a script or a rehearsal, which keeps its keys from one turn to the next.
     pub(crate) fn twin(&self) -> Self {
-        parse(&self.plaintext()).expect("a key's own plaintext parses")
+        Self {
+            file: self.file.clone(),
+            ..parse(&self.plaintext()).expect("a key's own plaintext parses")
+        }
     }
 
     fn from_parts(name: HolderName, identity: OwnIdentity, signing: HolderSigningKey) -> Self {
@@ -243,6 +256,7 @@ impl HolderSecrets {
             public: HolderPublic::signed(name, identity.recipient(), &signing),
             identity,
             signing,
+            file: None,
         }
     }
 

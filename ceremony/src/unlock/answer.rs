@@ -177,6 +177,10 @@ pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
         Some((hash, None)) => return Err(AnswerError::Strayed(hash)),
         None => None,
     };
+    let mut dealt_under = seen.dealt_under(chain.current().unlock.set_id());
+    if let Some(hash) = dealt_under.find(|hash| manifest_in(chain, *hash).is_none()) {
+        return Err(AnswerError::DealtElsewhere(hash));
+    }
     let expected = match seen.manifest_of(id) {
         Some(hash) if !shown_log::recovered_since(chain, hash) => seen.log_of(id),
         _ => None,

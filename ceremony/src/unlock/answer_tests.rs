@@ -248,6 +248,58 @@ fn who_came_and_who_went_since_the_holder_answered_last_is_said_by_name() {
 }
 
 #[test]
+fn a_new_share_goes_to_no_other_successor_that_the_old_holders_sign() {
+    let dealt = Dealt::new(2, 3);
+    let genesis = dealt.chain.clone();
+    let mut room = Room::of(reshared(dealt).0);
+    let (authority, true_chain) = (genesis.authority_id(), room.dealt.chain.clone());
+    // What a holder's tool has stored when the holder has taken the new share.
+    let mut seen = Seen::default();
+    seen.remember(authority, Epoch::new(1), genesis.current().hash());
+    seen.remember_dealt(authority, true_chain.current());
+    let attempt = |room: &Room, seen: &Seen| {
+        let (session, share) = (room.open(), room.share(1));
+        let question = Question {
+            session: session.document(),
+            chain: &room.dealt.chain,
+            purpose: SessionPurpose::Unlock,
+            now: wall(1),
+            seen,
+            holder: room.holder(1),
+            share: &share,
+        };
+        examine(question).map(|answerable| answerable.recognised().remember())
+    };
+    let after = attempt(&room, &seen).unwrap();
+    let set = true_chain.current().unlock.set_id();
+    assert_eq!(after.dealt_under(set).count(), 0);
+
+    let mut manifest = true_chain.current().clone();
+    manifest.hsm_keys[0].hsm = "8a4b".parse().unwrap();
+    let old = &genesis.current().unlock;
+    let holders = room.dealt.holders.iter();
+    let signatures = holders.map(|holder| manifest.sign(old, holder.signing_key()).unwrap());
+    let signed = quorum::SignedManifest {
+        signatures: signatures.collect(),
+        manifest,
+        node_signature: None,
+    };
+    room.dealt.chain = genesis;
+    room.dealt.chain.append(signed).unwrap();
+    let error = attempt(&room, &seen).unwrap_err();
+    let hash = true_chain.current().hash();
+    assert!(matches!(error, AnswerError::DealtElsewhere(dealt) if dealt == hash));
+    assert!(error.remedy().unwrap().contains("do not answer"));
+    assert!(matches!(
+        attempt(&room, &after),
+        Err(AnswerError::Forked(_))
+    ));
+    // A second proposal of the same set does not displace the first.
+    seen.remember_dealt(authority, room.dealt.chain.current());
+    assert!(attempt(&room, &seen).is_err());
+}
+
+#[test]
 fn a_clock_that_is_a_little_wrong_is_said_and_answered() {
     let room = Room::new(1, 1);
     let (session, share, seen) = (room.open(), room.share(1), Seen::default());

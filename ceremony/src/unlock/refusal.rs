@@ -47,6 +47,11 @@ pub enum AnswerError {
     /// The manifest chain does not include the manifest that this holder has seen.
     #[error("the authority's manifest chain does not include {0}, which this holder has seen")]
     Strayed(ManifestHash),
+    /// The chain has the holder's new set, but not the manifest that came with the holder's share.
+    #[error(
+        "the authority's manifest chain does not include {0}, under which this holder took the new share"
+    )]
+    DealtElsewhere(ManifestHash),
     /// The audit log is not the one that this holder was shown.
     #[error(transparent)]
     Log(#[from] LogCut),
@@ -72,7 +77,10 @@ impl AnswerError {
             Self::NotOfThisManifest(_) | Self::NotSigned | Self::Purpose { .. } => {
                 Some("do not answer; tell the operator and the other holders")
             }
-            Self::RolledBack { .. } | Self::Forked(_) | Self::Strayed(_) => {
+            Self::RolledBack { .. }
+            | Self::Forked(_)
+            | Self::Strayed(_)
+            | Self::DealtElsewhere(_) => {
                 Some("do not answer; compare the manifest hash with the other holders")
             }
             Self::Log(_) => Some(LogCut::REMEDY),

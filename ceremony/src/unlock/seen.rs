@@ -3,7 +3,7 @@
 //! The format is canonical JSON: `{"v":1,"authorities":{"AUTHORITY
 //! ID":{"epoch":1,"manifest":"HASH","log":{"size":40,"root":"HASH"}, "note":"SIGNED
 //! NOTE","nodes":{"NODE":{"binary":"HASH","config":"HASH"}}}}}`. `log` and `note` appear once the authority has shown
-//! them.
+//! them. A member `dealt` lists the manifests under which the holder took a share that no session has asked for yet.
 //!
 //! The file contains no secret. If it is lost, this holder cannot detect an older manifest, a shorter log or a changed
 //! program until they have seen the newer state again.
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use base::files::{self, FileError, Privacy};
 use base::{Hex, json};
 use control::session::Checkpoint;
-use quorum::{AuthorityId, Epoch, ManifestHash, Name, Version1};
+use quorum::{AuthorityId, Epoch, Manifest, ManifestHash, Name, SetId, Version1};
 use serde::{Deserialize, Serialize};
 
 use super::history;
@@ -27,6 +27,22 @@ const LONGEST_FILE: u64 = 1024 * 1024;
 pub struct Seen {
     v: Version1,
     authorities: BTreeMap<String, SeenManifest>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dealt: Vec<Dealt>,
+}
+
+/// A manifest under which this holder took a new share. It is not the newest manifest yet, because its ceremony may
+/// still fail.
+///
+/// Without this record, the dismissed holders could sign a second successor of their own manifest, with the new set and
+/// a node key of theirs, and ask for the new shares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Dealt {
+    authority: AuthorityId,
+    epoch: Epoch,
+    manifest: ManifestHash,
+    set: SetId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,7 +119,7 @@ impl SeenFile {
     }
 
     /// Merges the records from both locations. For each authority the higher epoch wins, then the more recently written
-    /// file.
+    /// file. The new shares of both count.
     pub fn load(&self) -> Result<Seen, SeenError> {
         let mut paths = vec![&self.beside_key];
         paths.extend(
@@ -114,7 +130,9 @@ impl SeenFile {
         paths.sort_by_cached_key(|path| path.metadata().and_then(|facts| facts.modified()).ok());
         let mut seen = Seen::default();
         for path in paths {
-            for (id, later) in Seen::load(path)?.authorities {
+            let record = Seen::load(path)?;
+            seen.dealt.extend(record.dealt);
+            for (id, later) in record.authorities {
                 if seen
                     .authorities
                     .get(&id)
@@ -124,6 +142,7 @@ impl SeenFile {
                 }
             }
         }
+        seen.tidy_dealt();
         Ok(seen)
     }
 
@@ -226,6 +245,34 @@ impl Seen {
             nodes: BTreeMap::new(),
         });
         (seen.epoch, seen.manifest) = (epoch, manifest);
+        self.tidy_dealt();
+    }
+
+    /// Records that the holder takes a share under this proposed manifest.
+    pub fn remember_dealt(&mut self, authority: AuthorityId, manifest: &Manifest) {
+        self.dealt.push(Dealt {
+            authority,
+            epoch: manifest.unlock.epoch(),
+            manifest: manifest.hash(),
+            set: manifest.unlock.set_id(),
+        });
+        self.tidy_dealt();
+    }
+
+    /// The manifests under which this holder took a share of this unlock set.
+    pub(super) fn dealt_under(&self, set: SetId) -> impl Iterator<Item = ManifestHash> {
+        let of_set = self.dealt.iter().filter(move |dealt| dealt.set == set);
+        of_set.map(|dealt| dealt.manifest)
+    }
+
+    /// Drops repeats, and the records of epochs that the holder has seen: the newest manifest fixes those epochs' sets.
+    fn tidy_dealt(&mut self) {
+        for dealt in std::mem::take(&mut self.dealt) {
+            let is_ahead = self.epoch_of(dealt.authority) < Some(dealt.epoch);
+            if is_ahead && !self.dealt.contains(&dealt) {
+                self.dealt.push(dealt);
+            }
+        }
     }
 
     /// The latest self-report from one of this authority's nodes.

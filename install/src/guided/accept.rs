@@ -126,10 +126,10 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
     let accepted = accepted.and_then(|file| steps::read(file, Request::from_armour).ok());
 
     let is_new = !is_registered(socket, &name, &key.keyid())?;
-    let in_force = match is_new {
-        true => None,
-        false => Some(serving_policy(show()?, &key.keyid())?),
-    };
+    let customer = (!is_new).then(show).transpose()?;
+    let earlier = earlier_keys(customer.as_ref(), &key.keyid());
+    let in_force = customer.map(|customer| serving_policy(customer, &key.keyid()));
+    let in_force = in_force.transpose()?;
     let changes_policy = in_force
         .as_ref()
         .is_none_or(|policy| *policy != granting(request, policy.clone()));
@@ -141,8 +141,18 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
     }
 
     describe(request, &name, accepted.as_ref(), in_force.as_ref())?;
+    let is_vouched =
+        earlier.is_empty() || accepted.as_ref().is_some_and(|it| it.key == request.key);
+    if !is_vouched {
+        let warning = format!(
+            "the customer {name} was registered with another key, and whoever has held one of its keys can have its \
+             server share. Accept only if the login's operator confirms each of these as the login's own: {}",
+            earlier.join(", ")
+        );
+        print_wrapped("warning: ", &warning);
+    }
     // Without a copy, the request may well be the one that was accepted. A script may repeat that without --yes.
-    let may_be_repeated = !changes_policy && accepted.is_none();
+    let may_be_repeated = is_vouched && !changes_policy && accepted.is_none();
     if may_be_repeated && !args.yes && !console::can_ask() {
         return show();
     }
@@ -201,6 +211,14 @@ fn is_registered(socket: &SocketArgs, name: &str, keyid: &str) -> Result<bool> {
         .remedy_is("choose a name for this one with --name")),
         None => Ok(false),
     }
+}
+
+/// The ids of the keys that the customer had before this one, revoked ones too. Any customer can add any public key to
+/// itself, so a later key does not show that the customer is this login.
+fn earlier_keys(customer: Option<&CustomerReport>, keyid: &str) -> Vec<String> {
+    let keys = customer.iter().flat_map(|one| &one.signing_keys);
+    let ids = keys.map(|key| key.keyid.clone());
+    ids.take_while(|id| id != keyid).collect()
 }
 
 /// The customer's policy, if the D-TA serves this key as a login needs it. A request lifts no block that an operator

@@ -94,7 +94,7 @@ impl Checked {
             return Err(has_no_part(holder));
         }
         let agreed = args.turn().take(holder, &part)?;
-        memory.save(&part.recognised.remember())?;
+        memory.save(&part.remember())?;
         if args.asks() {
             agreed.choose_pins(&mut copies)?;
         }

@@ -273,7 +273,7 @@ impl Ceremony<'_> {
             return Ok(());
         }
         let agreed = self.args.turn().take(key, &part)?;
-        memory.save(&part.recognised.remember())?;
+        memory.save(&part.remember())?;
         self.key_files.push(key_file.to_owned());
         self.prepare_shares(&agreed)?;
         let fetched = part

@@ -131,6 +131,16 @@ impl Part<'_> {
         self.old.is_none() && !self.brings_key && self.new.is_empty() && self.waives.is_empty()
     }
 
+    /// What the tool must store before the holder takes a share or signs.
+    pub(super) fn remember(&self) -> Seen {
+        let mut seen = self.recognised.remember();
+        if !self.new.is_empty() {
+            let authority = self.proposed.request.chain.authority_id();
+            seen.remember_dealt(authority, self.proposed.reviewed.manifest());
+        }
+        seen
+    }
+
     /// One sentence for each thing that the holder signs.
     fn deeds(&self, holder: &HolderPublic) -> Vec<String> {
         let mut lines = Vec::new();

@@ -1,7 +1,7 @@
 //! Known-answer tests: RFC 9380, Apache Milagro, and the pinned vectors of our own formats.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use mpin::device::{DatedPermit, Device, Ephemeral, Factors};
 use mpin::server::{Login, PermitPolicy, Verifier};
