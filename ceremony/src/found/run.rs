@@ -29,7 +29,6 @@ use super::outputs::{CANNOT_WRITE, Dealt, Present};
 use super::prepare::Token;
 use super::steps;
 use crate::failure::{Failure, Leftovers};
-use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{CANNOT_WRITE_SHARE, HandOverError, NewCopy, differs, not_read_back};
 use crate::keys::sharefile::ShareLabel;
 use crate::terminal::{Agreed, Prompter, PrompterError, Seat, forgive_no};
@@ -340,7 +339,7 @@ impl<'a> Ceremony<'a> {
             let (share, recipient) = draft
                 .share(seat.set, seat.index)
                 .ok_or_else(|| no_such_share(seat.index))?;
-            remember_successor(agreed.key(), share.genesis, draft.manifest())?;
+            remember_successor(agreed.key().file(), share.genesis, draft.manifest())?;
             let medium = self.prompter.medium(seat, number)?;
             let pin = self.prompter.pin(seat, number)?;
             let copy = NewCopy {
@@ -472,8 +471,12 @@ pub(crate) fn of_own_process(error: Error) -> Error {
 
 /// Records a recovery's manifest beside a new holder's key. A founding needs no record, because each share names its
 /// genesis manifest.
-fn remember_successor(key: &HolderSecrets, authority: AuthorityId, manifest: &Manifest) -> Result {
-    if let (Some(key_file), Some(_)) = (key.file(), manifest.predecessor) {
+fn remember_successor(
+    key_file: Option<&Path>,
+    authority: AuthorityId,
+    manifest: &Manifest,
+) -> Result {
+    if let (Some(key_file), Some(_)) = (key_file, manifest.predecessor) {
         let memory = SeenFile::of(key_file, None);
         let mut seen = memory.load()?;
         seen.remember_dealt(authority, manifest);
