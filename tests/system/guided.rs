@@ -300,7 +300,7 @@ fn a_customer_that_has_added_the_logins_key_does_not_pass_for_the_login() {
     // The request changes nothing that is in force, which would otherwise need no question.
     set_policy(
         root,
-        "permit_window_days = 3\nrequire_sealed = ['client-share', 'permit', 'server-share']",
+        "permit_window_days = 3\nrequire_sealed = ['client-share', 'time-permit', 'server-share']",
     );
 
     let unasked = dta("customer accept request");

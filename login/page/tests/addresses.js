@@ -54,7 +54,7 @@ const ada = await member('ada', 'root');
 stopClock(0);
 const join = async () => {
   await ada.goto(`${DESK}/user?name=neo`);
-  await ada.getByRole('textbox', { name: 'Group' }).fill('root');
+  await ada.getByRole('combobox', { name: 'Group' }).fill('root');
   await click(ada, 'Add to the group');
   await sees(ada, 'Add neo to the group root.');
 };

@@ -302,6 +302,7 @@ fn wrong_values(site: &LoginSite, other: &Customer) -> Vec<(&'static str, String
         ("session_idle_minutes", "1"),
         ("session_hours", "1"),
         ("refresh_days", "1"),
+        ("refresh_idle_days", "1"),
         ("event_days", "1"),
         ("site_name", "'Old'"),
         ("help_contact", "'nobody'"),
