@@ -66,6 +66,11 @@ impl Scene {
             }
         }
         let mut site = site.running();
+        let secret = site.app("app --redirect https://app.example/cb");
+        site.configure("portal", "requests_per_minute = 10000000");
+        site.enrolled("sample");
+        site.run("user backup --out sample.db").ok();
+        site.verifier = None;
         if let Some(port) = tls_port {
             site.cluster()
                 .sql("postgres", &format!("ALTER ROLE dta PASSWORD '{PASSWORD}'"));
@@ -79,11 +84,6 @@ impl Scene {
                 ),
             );
         }
-        let secret = site.app("app --redirect https://app.example/cb");
-        site.configure("portal", "requests_per_minute = 10000000");
-        site.enrolled("sample");
-        site.run("user backup --out sample.db").ok();
-        site.verifier = None;
         fill(&site, devices - PHONES, args.events);
         if let Some(program) = against {
             program.clone_into(&mut site.program);
