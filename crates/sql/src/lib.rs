@@ -3,8 +3,8 @@
 //! Callers write statements as for SQLite, with `?1` for a parameter. Values are integers, text and bytes. Every call
 //! is synchronous. On a Tokio runtime, a call that has to wait first hands its thread's other tasks to another thread.
 //!
-//! Each optimisation states its gain and its invariant where it is implemented. The figures are from
-//! `docs/performance.md`.
+//! Each optimisation states its gain and its invariant where it is implemented. `docs/performance.md` has the
+//! login's figures with all of them.
 //!
 //! | optimisation | where |
 //! |---|---|
