@@ -306,11 +306,12 @@ fn a_customer_that_has_added_the_logins_key_does_not_pass_for_the_login() {
     let unasked = dta("customer accept request");
     assert_eq!(unasked.stdout, "");
     let shown = unasked.failed(2);
-    assert!(shown.contains("was registered with another key"), "{shown}");
+    assert!(shown.contains("has other keys too"), "{shown}");
     assert!(shown.contains(keyid), "{shown}");
     dta("customer accept request --yes").ok();
     let again = dta("customer accept request");
     assert!(again.stderr.contains("nothing is changed"), "{again:?}");
+    assert!(again.stderr.contains(keyid), "{again:?}");
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
 
     let is_new = !is_registered(socket, &name, &key.keyid())?;
     let customer = (!is_new).then(show).transpose()?;
-    let earlier = earlier_keys(customer.as_ref(), &key.keyid());
+    let others = other_keys(customer.as_ref(), &key.keyid());
     let in_force = customer.map(|customer| serving_policy(customer, &key.keyid()));
     let in_force = in_force.transpose()?;
     let changes_policy = in_force
@@ -137,22 +137,15 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
         console::say(&format!(
             "This login is the customer {name} already, and nothing is changed."
         ));
+        // Whoever sent this request first may have been the borrower of its key.
+        warn_of(&others, &name);
         return show();
     }
 
     describe(request, &name, accepted.as_ref(), in_force.as_ref())?;
-    let is_vouched =
-        earlier.is_empty() || accepted.as_ref().is_some_and(|it| it.key == request.key);
-    if !is_vouched {
-        let warning = format!(
-            "the customer {name} was registered with another key, and whoever has held one of its keys can have its \
-             server share. Accept only if the login's operator confirms each of these as the login's own: {}",
-            earlier.join(", ")
-        );
-        print_wrapped("warning: ", &warning);
-    }
+    warn_of(&others, &name);
     // Without a copy, the request may well be the one that was accepted. A script may repeat that without --yes.
-    let may_be_repeated = is_vouched && !changes_policy && accepted.is_none();
+    let may_be_repeated = others.is_empty() && !changes_policy && accepted.is_none();
     if may_be_repeated && !args.yes && !console::can_ask() {
         return show();
     }
@@ -213,12 +206,23 @@ fn is_registered(socket: &SocketArgs, name: &str, keyid: &str) -> Result<bool> {
     }
 }
 
-/// The ids of the keys that the customer had before this one, revoked ones too. Any customer can add any public key to
-/// itself, so a later key does not show that the customer is this login.
-fn earlier_keys(customer: Option<&CustomerReport>, keyid: &str) -> Vec<String> {
+/// The ids of the customer's other keys, revoked ones too. Any customer can add any public key to itself, and a report
+/// does not say which key came first.
+fn other_keys(customer: Option<&CustomerReport>, keyid: &str) -> Vec<String> {
     let keys = customer.iter().flat_map(|one| &one.signing_keys);
     let ids = keys.map(|key| key.keyid.clone());
-    ids.take_while(|id| id != keyid).collect()
+    ids.filter(|id| id != keyid).collect()
+}
+
+fn warn_of(others: &[String], name: &str) {
+    if !others.is_empty() {
+        let warning = format!(
+            "the customer {name} has other keys too, and whoever has held one of them may have its server share. Give \
+             the answer only if the login's operator confirms each of these as the login's own: {}",
+            others.join(", ")
+        );
+        print_wrapped("warning: ", &warning);
+    }
 }
 
 /// The customer's policy, if the D-TA serves this key as a login needs it. A request lifts no block that an operator
