@@ -22,14 +22,15 @@ const REQUEST_LIFE: Seconds = HOUR;
 const READING_TIME: Seconds = 10 * MINUTE;
 /// The size limit for the request that the browser carries, in bytes.
 const LONGEST_REQUEST: usize = 8 * 1024;
-const PERSONAL_CLAIMS: [&str; 7] = [
-    "preferred_username",
-    "name",
-    "given_name",
-    "family_name",
-    "email",
-    "email_verified",
-    "groups",
+/// Each claim about a person, and the scope that has it.
+const PERSONAL_CLAIMS: [(&str, &str); 7] = [
+    ("preferred_username", "profile"),
+    ("name", "profile"),
+    ("given_name", "profile"),
+    ("family_name", "profile"),
+    ("email", "email"),
+    ("email_verified", "email"),
+    ("groups", "groups"),
 ];
 
 #[derive(Serialize, Deserialize)]
@@ -326,7 +327,7 @@ impl Login<'_> {
                 client: app.id.clone(),
                 redirect: redirect.to_owned(),
                 scopes,
-                claims: claims_in(form),
+                claims: claims_in(form, app),
                 nonce: form.owned("nonce"),
                 challenge: form.owned("code_challenge"),
                 ..of_apis
@@ -431,16 +432,17 @@ pub(super) fn prompt_and_max_age(form: &Form) -> Result<(Vec<&str>, Option<u64>)
 }
 
 /// The claims about a person that the member `userinfo` of the parameter `claims` names (OpenID Connect Core, section
-/// 5.5). The login ignores the rest of that parameter, and so does not announce it.
-fn claims_in(form: &Form) -> Vec<String> {
+/// 5.5). The login ignores the rest of that parameter, and so does not announce it. The grant gains no claim whose
+/// scope the application is given later.
+fn claims_in(form: &Form, app: &App) -> Vec<String> {
     let asked = form
         .get("claims")
         .and_then(|text| serde_json::from_str(text).ok());
     let asked: Value = asked.unwrap_or_default();
     let named = PERSONAL_CLAIMS
         .iter()
-        .filter(|name| asked["userinfo"].get(name).is_some());
-    named.map(|name| (*name).to_owned()).collect()
+        .filter(|(name, scope)| asked["userinfo"].get(name).is_some() && app.may_see(scope));
+    named.map(|(name, _)| (*name).to_owned()).collect()
 }
 
 fn invalid(description: &'static str) -> Error {

@@ -52,7 +52,8 @@ impl Login<'_> {
         let asked = &token.authorization;
         let mut claims = app.claims(&user, asked.scopes_of_token());
         // A single claim needs no scope, but the application must be allowed the scope that has it.
-        for name in asked.claims.iter().filter(|_| asked.narrowed.is_none()) {
+        let is_whole = asked.scopes_of_token() == asked.scopes;
+        for name in asked.claims.iter().filter(|_| is_whole) {
             if let Some(value) = app.claims(&user, &SCOPES.map(str::to_owned)).get(name) {
                 claims[name] = value.clone();
             }

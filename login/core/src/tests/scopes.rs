@@ -442,4 +442,8 @@ fn userinfo_gives_a_single_claim_that_was_asked_for_if_the_application_may_read_
         );
         assert!(part(text(&tokens["id_token"]), 1)["preferred_username"].is_null());
     }
+    let tokens = log_in(&world, &browser, &[("claims", asked)]).unwrap();
+    world.change_app("shop", |shop| shop.scopes = None);
+    let told = world.login().claims_for(&tokens).unwrap();
+    assert!(told["email"].is_null(), "a later scope adds nothing");
 }
