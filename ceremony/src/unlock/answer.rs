@@ -10,7 +10,7 @@ use control::session::{
     ENVELOPE, Envelope, SessionDocument, SessionPurpose, SignedSession, sealing,
 };
 use quorum::{
-    Collector, Holder, HolderSigningKey, Manifest, ManifestChain, ManifestHash, Name,
+    Collector, Epoch, Holder, HolderSigningKey, Manifest, ManifestChain, ManifestHash, Name,
     SetDescription, SetKind, Timestamp, Verdict, Version1,
 };
 
@@ -286,6 +286,11 @@ impl<'a> Recognised<'a> {
     pub fn notice(&self) -> Option<String> {
         let (epoch, hash) = (self.session().epoch, self.session().manifest_hash);
         match self.compared {
+            // A false successor has the true id.
+            Compared::First if epoch != Epoch::GENESIS => Some(format!(
+                "This key has not answered this authority before. Compare its id, {}, and its manifest's hash: {hash}",
+                self.session().authority_id
+            )),
             Compared::First => Some(format!(
                 "This key has not answered this authority before. Compare its id: {}",
                 self.session().authority_id

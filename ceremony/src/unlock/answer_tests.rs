@@ -271,6 +271,17 @@ fn a_new_share_goes_to_no_other_successor_that_the_old_holders_sign() {
         examine(question).map(|answerable| answerable.recognised().remember())
     };
     let after = attempt(&room, &seen).unwrap();
+    let opened = room.open();
+    let without_file = recognise(Asked {
+        session: opened.document(),
+        chain: &true_chain,
+        purpose: SessionPurpose::Unlock,
+        now: wall(1),
+        seen: &Seen::default(),
+    })
+    .map(|recognised| recognised.notice());
+    let hash = true_chain.current().hash().to_string();
+    assert!(without_file.unwrap().unwrap().contains(&hash));
     let set = true_chain.current().unlock.set_id();
     assert_eq!(after.dealt_under(set).count(), 0);
 
