@@ -192,7 +192,7 @@ impl Decision {
             }
         };
         let gone = match review.seen {
-            Some(seen) => format!("The {seen} entries that you had seen are gone."),
+            Some(seen) => format!("Up to {seen} entries that you had seen are gone."),
             None => "All entries that you had seen are gone.".to_owned(),
         };
         let shown = format!("{says} Its new log has {size} entries. {gone}");
