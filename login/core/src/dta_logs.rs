@@ -168,6 +168,14 @@ impl Login<'_> {
         ))
     }
 
+    /// When the log of this authority was last read to its end, with any signing key. A cursor's name begins with the
+    /// authority id.
+    pub fn log_read_at(&self, authority: &str) -> Result<Option<Seconds>> {
+        let cursors = self.comparison()?.cursors.into_iter();
+        let own = cursors.filter(|(name, _)| name.starts_with(authority));
+        Ok(own.map(|(_, cursor)| cursor.read_at).max())
+    }
+
     /// Compares a page with the notes, and moves its cursor. Returns how many unknown requests it has, or `None` if
     /// another verifier has read the page first.
     pub fn compare_log(&self, stretch: &Stretch<'_>) -> Result<Option<u64>> {

@@ -127,3 +127,11 @@ fn a_flood_of_unknown_requests_is_counted_and_an_acknowledgement_covers_only_wha
     );
     says(world.login().acknowledge(500), "acknowledged already");
 }
+
+#[test]
+fn a_new_signing_key_learns_when_the_old_one_has_last_read_the_log() {
+    let world = begun();
+    compare(&world, "east old", Vec::new());
+    assert_eq!(world.login().log_read_at("east").unwrap(), Some(0));
+    assert_eq!(world.login().log_read_at("west").unwrap(), None);
+}

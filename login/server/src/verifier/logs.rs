@@ -190,7 +190,10 @@ impl<'a> Reader<'a> {
             Some(cursor) if cursor.log == log => cursor.next,
             Some(_) => 0,
             None => {
-                let begin = (noted_since - OVERLAP).max(0).cast_unsigned();
+                // An earlier signing key may have been revoked long before this one came.
+                let read_at = context.on_store(|login| login.log_read_at(&self.authority))?;
+                let since = read_at.map_or(noted_since, |read_at| read_at.min(noted_since));
+                let begin = (since - OVERLAP).max(0).cast_unsigned();
                 client
                     .log_index_at(dta, Timestamp::from_unix_millis(begin * 1_000))
                     .await?
