@@ -153,12 +153,16 @@ impl HelpDesk {
         [&self.group].into_iter().chain(protected)
     }
 
+    /// Whether the members of `group` are out of the help desk's reach. The case of its name does not count.
+    pub fn protects(&self, group: &str) -> bool {
+        self.shields().any(|one| folded(one) == folded(group))
+    }
+
     /// The first of `groups` that is out of the help desk's reach, and that `user` does not have yet.
     pub fn promotion<'g>(&self, user: &User, groups: &'g [String]) -> Option<&'g String> {
-        let is_a_shield = |group: &str| self.shields().any(|one| folded(one) == folded(group));
         groups
             .iter()
-            .find(|group| is_a_shield(group) && !user.is_in(group))
+            .find(|group| self.protects(group) && !user.is_in(group))
     }
 
     /// The group that puts this user out of the help desk's reach. A slip in its case must not lift that.

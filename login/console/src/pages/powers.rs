@@ -154,9 +154,10 @@ pub(crate) fn of_a_group(
     let all = html! {
         @if admin_group.is_some_and(|admins| is_it(&admins.to_owned())) { li { "Its members administer in this console." } }
         @if is_it(&desk.group) { li { "Its members are the help desk." } }
-        @if desk.shields().any(is_it) { li { "The help desk cannot change its members." } }
+        @if desk.protects(group) { li { "The help desk cannot change its members." } }
         @for app in apps {
             @if app.groups.iter().any(is_it) { li { "Its members may enter " (app_link(app)) "." } }
+            @if app.visible_groups.iter().flatten().any(is_it) { li { (app_link(app)) " may see this group." } }
             @for ClaimRule { name, value, .. } in rules(app) {
                 li { "A rule of " (app_link(app)) " gives its members " (code(&value)) " in the claim " (code(&name)) "." }
             }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::UserId;
-use crate::names::{composed, folded, is_among, shortened};
+use crate::names::{LONGEST_TEXT, composed, folded, is_among, shortened, visible};
 use crate::records::{Person, User};
 use crate::settings::NamedGroup;
 use crate::{Error, Login, Result};
@@ -110,6 +110,11 @@ impl Login<'_> {
                 .binary_search(&composed(named.group).into_owned())
                 .is_err()
         });
+        // The case of a protected group does not count.
+        named.retain(|named| {
+            named.key != "protected_groups"
+                || !of_users.iter().any(|own| folded(own) == folded(named.group))
+        });
         for NamedGroup {
             app, key, group, ..
         } in named
@@ -136,10 +141,9 @@ impl Login<'_> {
 
 fn nobody_has(group: &str, advice: Option<String>) -> String {
     let advice = String::from_iter(advice.map(|advice| format!("; {advice}")));
-    format!(
-        "no user has the group {:?} so far{advice}",
-        shortened(group)
-    )
+    // A slip may be anywhere in a distinguished name, so the warning has all of it.
+    let group = String::from_iter(visible(group).chars().take(LONGEST_TEXT));
+    format!("no user has the group {group:?} so far{advice}")
 }
 
 fn did_you_mean(typed: &str, known: &[String]) -> Option<String> {

@@ -64,10 +64,12 @@ pub(super) fn unified<'p>(
 fn distinguished<'g>(groups: impl Iterator<Item = &'g String>) -> BTreeSet<&'g String> {
     let is_distinguished = |group: &&String| {
         let kind = group.split_once('=').unwrap_or_default().0.trim_end();
-        kind.eq_ignore_ascii_case("cn") || kind.eq_ignore_ascii_case("ou")
+        kind.eq_ignore_ascii_case("cn")
+            || kind.eq_ignore_ascii_case("ou")
+            || comparable(group).contains(",\"dc\"=")
     };
-    let distinct = HashSet::<_>::from_iter(groups.filter(is_distinguished));
-    distinct.into_iter().collect()
+    let distinct = HashSet::<_>::from_iter(groups.filter(|group| group.contains('=')));
+    distinct.into_iter().filter(is_distinguished).collect()
 }
 
 /// A distinguished name without what may differ between its spellings: case, the number of blanks, and the two

@@ -67,7 +67,7 @@ impl Login<'_> {
         let token = form.required("token", "token is missing")?;
         if self
             .api_token(token)
-            .is_some_and(|token| token.is_a_services())
+            .is_some_and(|token| token.is_a_services() && token.client_id == app.id)
         {
             return Err(OAuth::UnsupportedTokenType
                 .because("a service's token cannot be revoked, and expires within minutes"));

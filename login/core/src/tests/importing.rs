@@ -383,6 +383,11 @@ fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_
         ["cn=Staff,dc=a", ""]
     );
 
+    assert_eq!(
+        groups_after(&world, [&["cn=Staff,dc=a", "gid=7,dc=a"], &["GID=7, dc=a"]]).0,
+        ["cn=Staff,dc=a+GID=7, dc=a", "GID=7, dc=a"]
+    );
+
     // A setting renames nobody's group. Where users have several spellings, the settings say which stay.
     let (lower, upper) = ("cn=staff,dc=a".to_owned(), "CN=STAFF,DC=A".to_owned());
     world.settings.apps[0].groups = vec![lower.clone()];

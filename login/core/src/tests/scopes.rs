@@ -358,8 +358,13 @@ fn no_token_is_longer_than_a_form_may_be_and_the_refusal_spends_nothing() {
 fn another_applications_token_is_unknown_at_revoke() {
     let (world, browser) = with_scopes();
     let tokens = log_in(&world, &browser, &[("resource", WIKI)]).unwrap();
-    for kind in ["access_token", "refresh_token"] {
-        let asked = form(&[("token", text(&tokens[kind]))]);
+    let of_a_service = world.login().serve("shop", &[]).unwrap();
+    for token in [
+        &tokens["access_token"],
+        &tokens["refresh_token"],
+        &of_a_service["access_token"],
+    ] {
+        let asked = form(&[("token", text(token))]);
         world
             .login()
             .revoke_token(app("wiki", &world), &asked)
