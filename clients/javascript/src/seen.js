@@ -71,7 +71,11 @@ export class Seen {
       await replace(this.refusedPath, text);
       throw new Error(`its ${this.what} contradicts ${this.path}: its state was rolled back; tell the operators`);
     }
-    if (mark.number > ((await this.newest())?.number ?? -1)) await this.keep(text);
+    try {
+      if (mark.number > ((await this.newest())?.number ?? -1)) await this.keep(text);
+    } catch (error) {
+      if (!(error instanceof DiskFullError)) throw error;
+    }
     return true;
   }
 
@@ -140,6 +144,9 @@ export class SeenLog extends Seen {
   }
 }
 
+/** A full disk must stop no request, least of all a revocation. */
+class DiskFullError extends ConfigError {}
+
 /** @param {string} path @param {string} text */
 async function replace(path, text) {
   const draft = `${path}.${randomUUID()}`;
@@ -149,6 +156,9 @@ async function replace(path, text) {
     await fs.writeFile(draft, text, { flag: 'as', mode: 0o600 });
     await fs.rename(draft, path);
   } catch (error) {
-    throw new ConfigError(`${reason(error)}; set seen_dir to a writable directory`);
+    await fs.rm(draft, { force: true }).catch(() => undefined);
+    const { code } = /** @type {NodeJS.ErrnoException} */ (error);
+    const Kind = code === 'ENOSPC' || code === 'EDQUOT' ? DiskFullError : ConfigError;
+    throw new Kind(`${reason(error)}; set seen_dir to a writable directory`);
   }
 }

@@ -196,10 +196,19 @@ impl Check<'_> {
             if statement.to >= end {
                 break;
             }
-            page = client
-                .log_page(dta, statement.to, to)
-                .await
-                .map_err(unread)?;
+            page = match client.log_page(dta, statement.to, to).await {
+                // A D-TA that stops answering must not silence an alarm. The next run reads the rest.
+                Err(error) if !statement.unknown.is_empty() && !error.is_a_contradiction() => {
+                    let text = format!(
+                        "the log of {dta} is read only up to entry {}: {}",
+                        statement.to,
+                        error.why_unread()
+                    );
+                    ceremony::terminal::console::print_complaint("warning: ", &text);
+                    break;
+                }
+                page => page.map_err(unread)?,
+            };
         }
         statement.unproved = client.prove_log(dta).await.map_err(unread)?;
         if args.since.is_none() {

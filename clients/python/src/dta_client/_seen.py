@@ -1,12 +1,14 @@
 """Verifies checkpoints and response keys, and remembers the newest of each. Uses the same files as `dta request`."""
 
+import errno
 import json
 import os
 import time
 from base64 import b64decode
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
-from tempfile import NamedTemporaryFile
+from tempfile import mkstemp
 
 from ._config import Pins
 from ._errors import ConfigError
@@ -18,6 +20,10 @@ Mark = tuple[int, str]
 # So many checkpoints may wait for a proof. A new response key, with which a log can have gone back, has further room.
 _ROOM, _ROOM_AT_NEW_KEY = 1000, 2000
 _SET_ASIDE_EVERY = 60
+
+
+class _DiskFullError(ConfigError):
+    """A full disk must stop no request, least of all a revocation."""
 
 
 def certificate_mark(pins: Pins, text: str) -> Mark | None:
@@ -65,7 +71,8 @@ class Seen:
                 f"its {self._what} contradicts {self._path}: its state was rolled back; tell the operators"
             )
         if mark != before and mark > (self.newest() or (-1, "")):
-            self._keep(text)
+            with suppress(_DiskFullError):
+                self._keep(text)
         return mark != before
 
     def _keep(self, text: str) -> None:
@@ -75,12 +82,18 @@ class Seen:
     def _write(path: Path, text: str) -> None:
         try:
             path.parent.mkdir(0o700, parents=True, exist_ok=True)
-            with NamedTemporaryFile(dir=path.parent, delete=False, buffering=0) as draft:
-                draft.write(text.encode())
-                os.fsync(draft.fileno())
-            os.replace(draft.name, path)
+            descriptor, draft = mkstemp(dir=path.parent)
+            try:
+                with open(descriptor, "wb") as file:
+                    file.write(text.encode())
+                    file.flush()
+                    os.fsync(descriptor)
+                os.replace(draft, path)
+            finally:
+                Path(draft).unlink(missing_ok=True)
         except OSError as error:
-            raise ConfigError(f"{error}; set seen_dir to a writable directory") from None
+            kind = _DiskFullError if error.errno in (errno.ENOSPC, errno.EDQUOT) else ConfigError
+            raise kind(f"{error}; set seen_dir to a writable directory") from None
 
 
 class SeenLog(Seen):

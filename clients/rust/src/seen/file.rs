@@ -23,6 +23,14 @@ pub(super) fn read(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
+/// A full disk must stop no request, least of all a revocation. The files that are saved already stay as they are.
+pub(super) fn is_disk_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
+}
+
 /// A lock on a file's directory. While it is held, no other process replaces a file there.
 pub(super) struct Locked {
     _directory: File,

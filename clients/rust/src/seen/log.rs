@@ -366,7 +366,10 @@ impl SeenLog {
         {
             return Ok(());
         }
-        latest.head = Some(self.keep(&checkpoint)?);
+        latest.head = Some(match self.keep(&checkpoint) {
+            Err(LogError::Keep { source, .. }) if file::is_disk_full(&source) => checkpoint.head(),
+            kept => kept?,
+        });
         *known = Some(latest);
         Ok(())
     }

@@ -154,9 +154,10 @@ impl SeenResponseKey {
             return Ok(());
         }
         let text = serde_json::to_string(certificate).expect("strings and integers only");
-        locked
-            .replace(&self.path, &text)
-            .map_err(|source| self.keep_error(source))
+        match locked.replace(&self.path, &text) {
+            Err(source) if !file::is_disk_full(&source) => Err(self.keep_error(source)),
+            _ => Ok(()),
+        }
     }
 
     fn keep_error(&self, source: io::Error) -> ResponseKeyError {
