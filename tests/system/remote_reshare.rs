@@ -110,18 +110,27 @@ fn unwrapped(text: &str) -> String {
 
 /// Checks that the key's tool knows the manifest of its new share before `unlock`, and keeps it as the newest after it.
 pub fn assert_knows_its_manifest(key: &Path, unlock: impl FnOnce()) {
-    let seen = || -> Value {
-        serde_json::from_slice(&std::fs::read(key.with_added_extension("seen")).unwrap()).unwrap()
+    let seen = |extension: &str| -> Value {
+        serde_json::from_slice(&std::fs::read(key.with_added_extension(extension)).unwrap())
+            .unwrap()
     };
-    let before = seen();
+    // Earlier releases refuse any further member.
+    assert!(
+        seen("seen")
+            .as_object()
+            .unwrap()
+            .keys()
+            .eq(["authorities", "v"])
+    );
+    let before = seen("seen.dealt");
     let dealt = before["dealt"].as_array().unwrap().last().unwrap();
     unlock();
-    let (after, authority) = (seen(), dealt["authority"].as_str().unwrap());
+    let (after, authority) = (seen("seen"), dealt["authority"].as_str().unwrap());
     assert_eq!(
         after["authorities"][authority]["manifest"],
         dealt["manifest"]
     );
-    assert_eq!(after.get("dealt"), None);
+    assert_eq!(seen("seen.dealt")["dealt"], serde_json::json!([]));
 }
 
 #[test]

@@ -478,9 +478,13 @@ fn remember_successor(
 ) -> Result {
     if let (Some(key_file), Some(_)) = (key_file, manifest.predecessor) {
         let memory = SeenFile::of(key_file, None);
-        let mut seen = memory.load()?;
-        seen.remember_dealt(authority, manifest);
-        memory.save(&seen)?;
+        let remembered = memory.load().and_then(|mut seen| {
+            seen.remember_dealt(authority, manifest);
+            memory.save(&seen)
+        });
+        // Several holders are at this keyboard.
+        let whose = format!("cannot record the new share for {}", key_file.display());
+        remembered.map_err(|error| Error::from(error).context(whose))?;
     }
     Ok(())
 }

@@ -3,7 +3,10 @@
 //! The format is canonical JSON: `{"v":1,"authorities":{"AUTHORITY
 //! ID":{"epoch":1,"manifest":"HASH","log":{"size":40,"root":"HASH"}, "note":"SIGNED
 //! NOTE","nodes":{"NODE":{"binary":"HASH","config":"HASH"}}}}}`. `log` and `note` appear once the authority has shown
-//! them. A member `dealt` lists the manifests under which the holder took a share that no session has asked for yet.
+//! them.
+//!
+//! `NAME.holder.seen.dealt` lists the manifests under which the holder took a share that no session has asked for yet.
+//! It is a file of its own, because earlier releases call a `.seen` file with a further member damaged.
 //!
 //! The file contains no secret. If it is lost, this holder cannot detect an older manifest, a shorter log or a changed
 //! program until they have seen the newer state again.
@@ -15,11 +18,13 @@ use base::files::{self, FileError, Privacy};
 use base::{Hex, json};
 use control::session::Checkpoint;
 use quorum::{AuthorityId, Epoch, Manifest, ManifestHash, Name, SetId, Version1};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::history;
 
 const LONGEST_FILE: u64 = 1024 * 1024;
+const DEALT: &str = "dealt";
 
 /// The newest manifest seen from each authority.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +32,14 @@ const LONGEST_FILE: u64 = 1024 * 1024;
 pub struct Seen {
     v: Version1,
     authorities: BTreeMap<String, SeenManifest>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip)]
+    dealt: Vec<Dealt>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DealtFile {
+    v: Version1,
     dealt: Vec<Dealt>,
 }
 
@@ -88,9 +100,9 @@ impl SeenError {
             Self::File(_) => Some(
                 "pass a writable file with --seen, or set XDG_STATE_HOME to a writable directory",
             ),
-            Self::Damaged(_) => {
-                Some("compare the epoch on screen with a colleague's, then remove NAME.holder.seen")
-            }
+            Self::Damaged(_) => Some(
+                "compare the epoch on screen with a colleague's, then remove NAME.holder.seen and any NAME.holder.seen.dealt",
+            ),
         }
     }
 }
@@ -185,21 +197,41 @@ pub(super) enum Compared {
     Forked,
 }
 
+fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, SeenError> {
+    match files::read(path, LONGEST_FILE) {
+        Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
+        Err(FileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
+            Ok(T::default())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
 impl Seen {
     /// Reads the record at `path`. A missing file counts as empty.
     pub fn load(path: &Path) -> Result<Self, SeenError> {
-        match files::read(path, LONGEST_FILE) {
-            Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
-            Err(FileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
-                Ok(Self::default())
-            }
-            Err(error) => Err(error.into()),
-        }
+        let DealtFile { dealt, .. } = read(&path.with_added_extension(DEALT))?;
+        let mut seen = Self {
+            dealt,
+            ..read(path)?
+        };
+        seen.tidy_dealt();
+        Ok(seen)
     }
 
-    /// Writes the record to `path` atomically.
+    /// Writes the record to `path`, each file atomically. The newest manifest is on the disk before the list of new shares
+    /// loses the entry that it replaces.
     pub fn save(&self, path: &Path) -> Result<(), SeenError> {
         files::replace(path, &json::canonical(self), Privacy::Secret)?;
+        let beside = path.with_added_extension(DEALT);
+        if beside.exists() || !self.dealt.is_empty() {
+            let (v, dealt) = (self.v, self.dealt.clone());
+            files::replace(
+                &beside,
+                &json::canonical(&DealtFile { v, dealt }),
+                Privacy::Secret,
+            )?;
+        }
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! The file in which a holder's tool records epochs either fails to parse or round-trips.
+//! The file in which a holder's tool records epochs either fails to parse or round-trips. Its two companions never panic.
 #![no_main]
 
 use ceremony::unlock::{Seen, history};
@@ -7,6 +7,10 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|bytes: &[u8]| {
     let path = dta_fuzz::file("fuzz.holder.seen", bytes);
     if let Err(error) = history::read(&path) {
+        dta_fuzz::say(&error);
+    }
+    let alone = dta_fuzz::file("other.seen.dealt", bytes).with_extension("");
+    if let Err(error) = Seen::load(&alone) {
         dta_fuzz::say(&error);
     }
     match Seen::load(&path) {
