@@ -47,6 +47,9 @@ pub(super) fn run(args: ServerArgs) -> Result {
         false => PermitPolicy::NotRequired,
     };
     let share = files::read_server_share(&args.server_share)?;
+    if let Err(error) = base::files::check_secret(&args.server_share) {
+        ceremony::terminal::console::print_complaint("warning: ", &error.to_string());
+    }
     let listener =
         TcpListener::bind(args.listen).map_err(|error| Error::new(Exit::Failed, error))?;
     let address = listener

@@ -71,7 +71,7 @@ pub(super) fn run(command: PolicyCommand) -> Result {
 
 /// A file that sets nothing would lift every restriction. It is usually what a failed `policy show >FILE` left.
 fn read(file: &Path, customer: &str) -> Result<(Policy, toml::Table)> {
-    let (policy, written) = config::load_with_table(file)?;
+    let (policy, config::Source { table: written, .. }) = config::load_with_source(file)?;
     let is_setting = |value: &toml::Value| value.as_table().is_none_or(|table| !table.is_empty());
     if written.values().any(is_setting) {
         return Ok((policy, written));

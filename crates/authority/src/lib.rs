@@ -80,7 +80,7 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
-    let (config, table): (Config, _) = service::config::load_with_table(&file)?;
+    let (config, source): (Config, _) = service::config::load_with_source(&file)?;
     refuse_root_in(&config.state_dir)?;
     process::check_file_limit(NEEDED_FILES);
     state::try_locking(1).map_err(|error| {
@@ -88,8 +88,8 @@ pub fn run(file: PathBuf) -> Result {
         Error::new(Exit::Failed, error).remedy_is(remedy)
     })?;
     let remote = serve::remote::Setup::configured(&config)?;
-    let found = start::open(&config, start::digests(&file)?)?;
-    let reloader = Reloader::new(file, (table, found.digests.config), hangups);
+    let found = start::open(&config, start::digests(source.hash)?)?;
+    let reloader = Reloader::new(file, source, hangups);
     let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
     let served = runtime.block_on(serve(config, remote, found, inherited, reloader));
     // A thread may still be waiting for a hanging disk.

@@ -9,11 +9,11 @@ use audit::Event;
 use base::error::{causes, failed};
 use base::sync::lock;
 use base::{Hex, Result};
+use service::config::{Source, load_with_source};
 use tokio::sync::watch;
 
 use crate::config::Config;
 use crate::controller::Controller;
-use crate::start;
 use crate::unlock::phase::Phase;
 
 /// The keys that [`Reloader::reload`] puts in force.
@@ -27,8 +27,8 @@ const RELOADED: [&str; 5] = [
 
 pub(crate) struct Reloader {
     file: PathBuf,
-    /// The settings that the process started with, and the hash of their file.
-    started: (toml::Table, [u8; 32]),
+    /// The file that the process started with.
+    started: Source,
     /// The last hash in the log.
     logged: [u8; 32],
     hangups: watch::Receiver<()>,
@@ -36,14 +36,10 @@ pub(crate) struct Reloader {
 }
 
 impl Reloader {
-    pub(crate) fn new(
-        file: PathBuf,
-        started: (toml::Table, [u8; 32]),
-        hangups: watch::Receiver<()>,
-    ) -> Self {
+    pub(crate) fn new(file: PathBuf, started: Source, hangups: watch::Receiver<()>) -> Self {
         Self {
             file,
-            logged: started.1,
+            logged: started.hash,
             started,
             hangups,
             has_failed: Arc::default(),
@@ -62,8 +58,8 @@ impl Reloader {
 
     /// Nothing takes effect before its log entry is durable.
     fn reload(&mut self, controller: &Controller) -> Result {
-        let (config, table): (Config, _) = service::config::load_with_table(&self.file)?;
-        let (hash, waiting) = (start::digest(&self.file)?, self.waiting(&table));
+        let (config, Source { table, hash }): (Config, _) = load_with_source(&self.file)?;
+        let waiting = self.waiting(&table);
         if !waiting.is_empty() {
             tracing::warn!(
                 keys = waiting.join(", "),
@@ -79,7 +75,7 @@ impl Reloader {
         // What is in force is then a mix of two files, and holders must not take it for either.
         let shown = match waiting.is_empty() {
             true => hash,
-            false => base::sha256(&[self.started.1, hash].concat()).0,
+            false => base::sha256(&[self.started.hash, hash].concat()).0,
         };
         let event = Event::ConfigReloaded {
             config: Hex(hash),
@@ -100,7 +96,7 @@ impl Reloader {
 
     /// The keys that differ from those of the start, and are not reloaded.
     fn waiting(&self, table: &toml::Table) -> Vec<String> {
-        let (started, _) = &self.started;
+        let started = &self.started.table;
         let keys = BTreeSet::from_iter(started.keys().chain(table.keys()));
         let waits = |key: &&String| {
             !RELOADED.contains(&key.as_str()) && started.get(*key) != table.get(*key)

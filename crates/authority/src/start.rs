@@ -328,17 +328,11 @@ fn refuse_destroyed(
     })
 }
 
-/// SHA-256 of this program and of its configuration file.
-pub(crate) fn digests(config_path: &Path) -> Result<Digests, StartError> {
-    Ok(Digests {
-        binary: digest(Path::new("/proc/self/exe"))?,
-        config: digest(config_path)?,
-    })
-}
-
-pub(crate) fn digest(path: &Path) -> Result<[u8; 32], StartError> {
-    let path = path.to_owned();
-    sha256_of(&path).map_err(|source| StartError::Read { path, source })
+/// SHA-256 of this program, beside that of its configuration file.
+pub(crate) fn digests(config: [u8; 32]) -> Result<Digests, StartError> {
+    let path = PathBuf::from("/proc/self/exe");
+    let binary = sha256_of(&path).map_err(|source| StartError::Read { path, source })?;
+    Ok(Digests { binary, config })
 }
 
 /// The SHA-256 by which the log, the status and the holders know a program or a configuration.

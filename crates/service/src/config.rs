@@ -2,6 +2,7 @@
 //!
 //! A configuration file holds paths to secrets, never the secrets.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,17 +18,31 @@ pub const OTHER_FILES: u64 = 64;
 
 /// Reads and parses `path` as the configuration of a role.
 pub fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
-    load_with_table(path).map(|(config, _)| config)
+    load_with_source(path).map(|(config, _)| config)
 }
 
-/// Like [`load`]. The table shows which keys the file sets.
-pub fn load_with_table<T: DeserializeOwned>(path: &Path) -> Result<(T, toml::Table), ConfigError> {
-    let text = base::text::read(path).map_err(|source| ConfigError::Read {
+/// What a file was when it was parsed. A second read could find another file.
+#[derive(Debug)]
+pub struct Source {
+    /// Shows which keys the file sets.
+    pub table: toml::Table,
+    /// The SHA-256 of the file's bytes.
+    pub hash: [u8; 32],
+}
+
+/// Like [`load`], and also describes the file.
+pub fn load_with_source<T: DeserializeOwned>(path: &Path) -> Result<(T, Source), ConfigError> {
+    let unread = |source| ConfigError::Read {
         path: path.to_owned(),
         source,
-    })?;
+    };
+    let bytes = base::text::read_bytes(path, base::text::LONGEST_FILE).map_err(unread)?;
+    let text = base::text::decode(&bytes)
+        .map_err(|error| unread(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+    let hash = base::sha256(&bytes).0;
     base::text::parse(&text, |text| {
-        Ok((parse(text, path)?, text.parse().unwrap_or_default()))
+        let table = text.parse().unwrap_or_default();
+        Ok((parse(text, path)?, Source { table, hash }))
     })
 }
 
