@@ -113,7 +113,9 @@ impl Login<'_> {
         // The case of a protected group does not count.
         named.retain(|named| {
             named.key != "protected_groups"
-                || !of_users.iter().any(|own| folded(own) == folded(named.group))
+                || !of_users
+                    .iter()
+                    .any(|own| folded(own) == folded(named.group))
         });
         for NamedGroup {
             app, key, group, ..
