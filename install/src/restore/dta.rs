@@ -81,7 +81,7 @@ impl Restore<'_> {
             self.consent()?;
         }
         heading(2, 5, "this machine");
-        let _lock = self.lay_out()?;
+        let _lock = self.lay_out(has_state)?;
         let anchor_flag = flags.anchor_dir.as_ref().map(|it| it.display());
         site.expect_setting("--anchor-dir", anchor_flag, ("authority", "anchor_dir"))?;
         site.socket_directory()?;

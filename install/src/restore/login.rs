@@ -42,10 +42,10 @@ impl Restore<'_> {
             self.consent()?;
         }
         heading(2, 4, "this machine");
-        let _lock = self.lay_out()?;
+        let _lock = self.lay_out(has_state)?;
         site.private_directory(&state_dir, VERIFIER)?;
         make_directories(site)?;
-        for entry in &self.configuration.seen {
+        for entry in self.configuration.seen.iter().filter(|_| !has_state) {
             entry.lay_out(site, &state_dir, &self.moves, 0)?;
         }
         self.certify("portal")?;

@@ -346,13 +346,16 @@ impl Restore<'_> {
     }
 
     /// Writes the configuration, and takes the folder over. Returns the lock that keeps a second restore out.
-    fn lay_out(&self) -> Result<File> {
+    ///
+    /// A site that `has_state` has its files already. One that is gone since, such as a checkpoint that `dta login
+    /// accept-log` has put aside, must not come back.
+    fn lay_out(&self, has_state: bool) -> Result<File> {
         let (site, marker) = (&self.site, self.site.etc(RESTORING));
         let lock = File::open(&marker).map_err(at(&marker))?;
         lock.try_lock().map_err(|_| {
             conflict("another restore of this site is running").remedy_is("let it end")
         })?;
-        for entry in &self.configuration.files {
+        for entry in self.configuration.files.iter().filter(|_| !has_state) {
             entry.lay_out(site, &site.root, &self.moves, 0)?;
         }
         site.write_missing(&[])?;

@@ -155,6 +155,45 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
 }
 
 #[test]
+fn a_restore_that_is_run_again_brings_back_no_checkpoint_of_a_log_that_was_left_behind() {
+    let world = World::new();
+    let (east, west) = (world.dta("east"), world.dta("west"));
+    let login = world.login(&[&east, &west]);
+    let asks = "dta request key --config etc/dta/login/customer.toml";
+    let grow_beyond = |east: &Machine, size| {
+        wait_for("a longer log", || {
+            fetch_shares(east).code == 0 && entries_seen(&world, "acme/seen") > size
+        });
+    };
+    grow_beyond(&east, 15);
+    login
+        .sh(&format!("{asks}; {asks}; dta backup folder --root ."))
+        .ok();
+    let old_size = entries_seen(&world, "acme/seen") + 20;
+    login.lose();
+    east.lose();
+    let east = restored(&world, "east2", "east");
+
+    let mut login = world.machine("login2", "login");
+    let restore = "dta restore ../login-kept/folder --root . --recovery-key ../recovery-key --yes";
+    login.sh(restore).failed(WAITING);
+    login.servers = start(&login.root, "login", ["verifier", "portal", "console"]).into();
+    login
+        .sh("dta login accept-log --root . --dta east --yes")
+        .ok();
+    wait_for("the end of the restore", || login.sh(restore).code == 0);
+
+    east.sh("rm -r ../acme").ok();
+    east.sh("mkdir ../acme; cp etc/dta/east/ca.pem ../acme; cd ../acme; dta request new-key --out acme.key
+             dta customer add second --key acme.pub --key-file acme.key --ca-file ca.pem >customer.toml").ok();
+    grow_beyond(&east, old_size);
+    login
+        .sh(&format!("{asks}; ! find . -name fork | grep ."))
+        .ok();
+    login.enrol("add", "new");
+}
+
+#[test]
 fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_old_evidence() {
     let world = World::new();
     let east = world.dta("east");
