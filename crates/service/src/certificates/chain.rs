@@ -204,6 +204,18 @@ impl Chain {
         ending[0]
     }
 
+    /// An issuer that is not valid yet, and for which no other certificate of its CA stands in.
+    fn early_issuer(&self) -> Option<&Link> {
+        let mut early =
+            Vec::from_iter((self.links.iter()).map(|link| (link.begins > now()).then_some(link)));
+        for (at, link) in self.links.iter().enumerate().rev() {
+            let issuers = (at + 1..early.len()).filter(|it| link.is_issued_by(&self.links[*it]));
+            let best = issuers.map(|it| early[it]).min_by_key(Option::is_some);
+            early[at] = early[at].or(best.flatten());
+        }
+        early[0]
+    }
+
     /// Verifies the chain as our client does, at a time when it is valid.
     fn verify(&self, roots: &RootCertStore) -> Result<(), rustls::Error> {
         let time = now().max(self.leaf().begins).min(self.first_to_end().ends);
@@ -313,6 +325,9 @@ impl Certificate {
             Some(self.ending("has expired"))
         } else if self.chain.leaf().begins > now() {
             Some("is not valid yet".to_owned())
+        } else if let Some(issuer) = self.chain.early_issuer() {
+            let name = &issuer.subject.name;
+            Some(format!("has an issuer, {name}, that is not valid yet"))
         } else {
             self.flaw.clone()
         }

@@ -280,3 +280,18 @@ fn a_renewal_that_callers_would_refuse_is_worse() {
     let surplus = served(&[&new, &issuing, &next]).surplus().unwrap();
     assert!(surplus.ends_with("is not served: CN=next"), "{surplus}");
 }
+
+#[test]
+fn an_issuer_that_is_not_valid_yet_is_a_fault_unless_its_ca_has_a_current_certificate() {
+    let [root, issuing, leaf] = usual();
+    let early = make("issuing", 500, Some(&root), Some(&issuing), |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_before = (SystemTime::now() + Duration::from_secs(3 * 86_400)).into();
+    });
+    let fault = "has an issuer, CN=issuing, that is not valid yet".to_owned();
+    assert_eq!(
+        served(&[&leaf, &early]).worse_than(&served(&[&leaf, &issuing])),
+        Some(Worse::Faulty(fault))
+    );
+    assert_eq!(served(&[&leaf, &early, &issuing]).fault(), None);
+}
