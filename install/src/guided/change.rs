@@ -129,7 +129,14 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
     change.put_in_force()?;
     if splits || moved.is_empty() && in_force.is_some() && !change.is_finished() {
         heading(4, 4, "the finish");
-        change.expect_a_copy()?;
+        // This run has not shown the split, and `dta request split` may have made it.
+        if !splits {
+            steps::confirm(
+                args.yes,
+                "Finish the last split, so that every D-TA wipes its old keys for good?",
+                "nothing was wiped; run the same command again once all your servers have the new customer.toml",
+            )?;
+        }
         change.finish()?;
     }
     change.announce()
@@ -352,6 +359,7 @@ impl<'a> Change<'a> {
 
     /// It asks nothing: the old keys were in use until the reload, and the operator has agreed to their end.
     pub(super) fn finish(&self) -> Result {
+        self.expect_a_copy()?;
         self.split_command("request split --finish")?
             .without_questions()
             .run(self.site)

@@ -212,7 +212,15 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
             .remedy_is(format!("run `dta login change --threshold {given}`")));
         }
         (_, Some(_)) if change.is_finished() => return Ok(()),
-        (_, Some(_)) => return change.put_in_force().and_then(|()| change.finish()),
+        (Some(_), Some(_)) => return change.put_in_force().and_then(|()| change.finish()),
+        // Another command may have made this split, and nobody has asked this one to wipe a key.
+        (None, Some(_)) => {
+            print_wrapped(
+                "note: ",
+                "this machine has no record that the last split is finished. To finish it, run `dta login change`.",
+            );
+            return Ok(());
+        }
         (Some(given), None) => given,
         (None, None) if parties < 3 => return Ok(()),
         (None, None) => {

@@ -49,6 +49,10 @@ fn join(login: &Machine, change: &str, members: &[&Machine]) -> String {
         .exists()
     {
         says(login.sh(change).failed(WAITING), "has left this machine");
+        says(
+            login.sh("dta login change --root .").failed(2),
+            "pass --yes",
+        );
         login.sh("dta backup copied --root .").ok();
     }
     let said = login.sh(change).ok();
