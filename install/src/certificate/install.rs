@@ -30,7 +30,7 @@ pub enum CertificateCommand {
 
 /// Give a new certificate to each proxy, portal and console on this machine whose host name it has.
 ///
-/// It refuses a certificate that is worse than the one being served. No connection is dropped, and no D-TA is sealed.
+/// It refuses a certificate that is worse than the one being served. No D-TA is sealed, and only the console may restart.
 /// As certbot's --deploy-hook it needs no flags.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
