@@ -69,17 +69,18 @@ impl Login<'_> {
             .scopes
             .iter()
             .filter(|scope| SCOPES.contains(&scope.as_str()) && *scope != "openid");
-        let apis = offer
-            .resources
-            .into_iter()
-            .filter(|resource| asked.covers(resource));
+        let mut apis = offer.resources;
+        apis.retain(|resource| asked.covers(resource));
+        // The terminal can read its tokens for an API, and so the claims of that API's rules.
+        let called = apis.iter().filter_map(|one| self.check_call(app, one).ok());
+        let mut readable = called.chain([app]);
         Terminal {
             code: code.as_meant(),
             stays: offer.refresh_life.is_some(),
             days: offer.refresh_life.map(|life| life / DAY),
             scopes: scopes.cloned().collect(),
-            roles: !(app.claims.is_empty() && app.list_claims.is_empty()),
-            apis: apis.map(describe).collect(),
+            roles: readable.any(|one| !(one.claims.is_empty() && one.list_claims.is_empty())),
+            apis: apis.into_iter().map(describe).collect(),
         }
     }
 

@@ -232,6 +232,13 @@ fn the_page_shows_what_the_application_may_get_back_and_the_days_that_it_shows_h
     make_apis(&mut world);
     let phone = world.person("kim", &[]);
     let (own, code) = world.terminal("shop", "offline_access").unwrap();
+    for has_rules in [true, false] {
+        let [name, group, value] = ["role", "staff", "Boss"].map(str::to_owned);
+        let rules = Vec::from_iter(has_rules.then_some(ClaimRule { name, group, value }));
+        world.change_app("wiki", |api| api.claims.clone_from(&rules));
+        let screen = world.login().screen_to_approve(&code).unwrap();
+        assert_eq!(screen.terminal.unwrap().roles, has_rules);
+    }
     world.change_app("shop", |app| {
         (app.may_call, app.refresh_tokens) = (Vec::new(), false);
         let [name, group, value] = ["role", "staff", "Admin"].map(str::to_owned);
