@@ -196,6 +196,7 @@ impl Decision {
             None => "All entries that you had seen are gone.".to_owned(),
         };
         let shown = format!("{says} Its new log has {size} entries. {gone}");
+        console::before_a_question(!self.yes);
         print_wrapped("", &shown);
         print_wrapped(
             "",

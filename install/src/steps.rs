@@ -57,7 +57,7 @@ impl Dta {
 
     /// Gives it the terminal.
     pub(crate) fn run(mut self, site: &Site) -> Result {
-        if site.is_quiet {
+        if site.is_quiet || console::is_output_unseen() {
             self.0.stdout(std::io::stderr());
         } else {
             self.0.stdout(Stdio::inherit());

@@ -76,6 +76,7 @@ impl Unlock<'_> {
             Needed::KEY_FILE,
             existing,
         )?;
+        console::before_a_question(true);
         print_wrapped(
             "",
             "This D-TA has lost its audit log, and has begun a new one. Your tool remembers the old log, and would refuse \

@@ -362,7 +362,7 @@ pub(super) fn status(
         }
     }
     if let Some(logs) = logs {
-        unknown_requests(&logs.findings);
+        print!("{}", unknown_requests(&logs.findings));
         if logs.findings.open() > 0 {
             println!("          try: {REVOKE_IT}");
         }
@@ -401,11 +401,10 @@ pub(super) fn status(
     }
 }
 
-pub(super) fn unknown_requests(findings: &Findings) {
-    theft(findings).inspect(|alarm| println!("ALARM     {alarm}"));
-    for request in &findings.unknown {
-        println!("          {}", unknown_request(request));
-    }
+pub(super) fn unknown_requests(findings: &Findings) -> String {
+    let alarm = theft(findings).map(|alarm| format!("ALARM     {alarm}\n"));
+    let line = |request| format!("          {}\n", unknown_request(request));
+    String::from_iter(alarm.into_iter().chain(findings.unknown.iter().map(line)))
 }
 
 /// Fails unless people can log in at this machine.

@@ -1,5 +1,6 @@
 //! `dta user`.
 
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use base::error::{failed, refused};
@@ -626,7 +627,9 @@ fn number(text: &str) -> Result<PhoneNumber, &'static str> {
 fn acknowledge(common: &Common, yes: bool) -> Result {
     let status: login_server::verifier::Status = ask(&common.config()?, &Order::Status)?;
     let findings = status.logs.unwrap_or_default().findings;
-    common.print(&findings, report::unknown_requests)?;
+    common.print(&findings, |findings| {
+        print!("{}", report::unknown_requests(findings))
+    })?;
     if findings.open() == 0 {
         eprintln!("there is no unknown request to acknowledge");
         return Ok(());
@@ -637,6 +640,9 @@ fn acknowledge(common: &Common, yes: bool) -> Result {
             instead: "pass --yes, or run this command in a terminal",
         };
         consent.check()?;
+        if !std::io::stdout().is_terminal() {
+            eprint!("{}", report::unknown_requests(&findings));
+        }
         if !console::ask_yes("Is that key revoked, or do you know who has made these requests?")? {
             return Err(base::error::refused("the alarm stays")
                 .remedy_is(login_server::verifier::summary::REVOKE_IT));

@@ -56,6 +56,22 @@ pub fn stand_aside() {
     ASIDE.store(true, Ordering::Relaxed);
 }
 
+/// Whether screens are repeated on standard error, until the next [`ask_yes`].
+static REPEATED: AtomicBool = AtomicBool::new(false);
+
+/// Call this before the screens that a question is about. If standard output goes to a file or a pipe, they also go to
+/// standard error, where the question will be.
+pub fn before_a_question(will_ask: bool) {
+    let is_unseen = !io::stdout().is_terminal() && !ASIDE.load(Ordering::Relaxed);
+    REPEATED.store(will_ask && can_ask() && is_unseen, Ordering::Relaxed);
+}
+
+/// Whether a question is to come, and its reader would not see standard output.
+#[must_use]
+pub fn is_output_unseen() -> bool {
+    REPEATED.load(Ordering::Relaxed)
+}
+
 impl Needed {
     /// Fails if prompting is not possible.
     pub fn check(self) -> Result<(), PrompterError> {
@@ -95,6 +111,7 @@ pub fn ask_path(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
 
 /// Asks until the answer is yes or no. An empty answer means no.
 pub fn ask_yes(question: &str) -> Result<bool, PrompterError> {
+    REPEATED.store(false, Ordering::Relaxed);
     loop {
         match ask(&format!("{question} [y/N] "), Needed::CONSENT)?
             .to_lowercase()
@@ -183,6 +200,9 @@ pub fn say(line: &str) {
 }
 
 fn show(bytes: &[u8]) {
+    if is_output_unseen() {
+        let _ = io::stderr().write_all(bytes);
+    }
     let _ = if ASIDE.load(Ordering::Relaxed) {
         let mut out = io::stderr().lock();
         out.write_all(bytes).and_then(|()| out.flush())

@@ -83,6 +83,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         || args.threshold.is_some_and(|it| Some(it) != in_force);
 
     if splits || !moved.is_empty() {
+        console::before_a_question(!args.yes);
         heading(1, 4, "the D-TAs");
         for one in &moved {
             print_wrapped("", "This member has another address, CA or node key:");

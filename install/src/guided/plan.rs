@@ -72,6 +72,7 @@ impl Planning<'_> {
             false => files::create(self.file, &self.draft()?, Privacy::Public)?,
         }
         let text = fs::read(self.file).ok();
+        console::before_a_question(!self.yes);
         Dta::new("ceremony check")?.arg(self.file).run(self.site)?;
         let approvals = self.approvals()?;
         print_wrapped(

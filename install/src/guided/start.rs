@@ -110,6 +110,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     } else {
         let console = Console::of(&args.console, &request.issuer)?;
         if !is_pinned {
+            console::before_a_question(!args.yes);
             heading(1, 4, "the D-TAs");
             answers.iter().for_each(Received::describe);
             steps::confirm(
@@ -228,6 +229,7 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
             let what = format!(
                 "\nThe login now needs all {parties} D-TAs. They can form a group instead, if their operators and holders are at hand."
             );
+            console::before_a_question(!args.yes);
             print_wrapped("", &format!("{what} {}", meaning(threshold)));
             if args.yes || !console::can_ask() || !console::ask_yes("Form that group now?")? {
                 print_wrapped(

@@ -68,6 +68,7 @@ impl Restore<'_> {
                     "move its files away. If its audit log is among them, name that with --audit",
                 ));
             }
+            console::before_a_question(!self.args.yes);
             heading(1, 5, "the backup");
             self.describe(&backup);
             self.show_configuration();

@@ -37,6 +37,7 @@ impl Restore<'_> {
                 let remedy = format!("move {} away", site.place("etc/dta").display());
                 return Err(conflict(format!("{other} is not this login's")).remedy_is(remedy));
             }
+            console::before_a_question(!self.args.yes);
             heading(1, 4, "the backup");
             self.describe_login(&self.try_out()?);
             self.consent()?;

@@ -220,7 +220,9 @@ fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_o
         environment: &[],
         term: "dumb",
     };
-    let mut declined = Pty::start(place, &["request", "accept-log"]);
+    // The person sees what the question is about, wherever standard output goes.
+    let output = fs::File::create(world.path().join("output")).ok();
+    let mut declined = Pty::start_into(place, &["request", "accept-log"], output);
     declined
         .expect("says that it was restored")
         .expect(&format!("{seen} entries"));
