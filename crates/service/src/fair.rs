@@ -66,6 +66,9 @@ pub struct NoPlace;
 struct Book<P> {
     taken: u32,
     lull: Option<Lull<P>>,
+    /// The last party that had a turn with a backlog. A flood runs dry now and then. If its next request caused a pause,
+    /// no occasional party could cause one for that long.
+    busy: Option<P>,
     /// The parties that hold places.
     parties: HashMap<P, Party>,
 }
@@ -103,6 +106,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
             book: Mutex::new(Book {
                 taken: 0,
                 lull: None,
+                busy: None,
                 parties: HashMap::new(),
             }),
             turns: Turns::new(limits.turns),
@@ -213,6 +217,15 @@ impl<P: Clone + Eq + Hash> Place<P> {
             .map_or(0, |party| party.held)
     }
 
+    /// Whether another party has a backlog.
+    pub fn is_beside_a_backlog(&self) -> bool {
+        let book = self.0.fair.book();
+        let other = book.busy.as_ref().filter(|busy| **busy != self.0.party);
+        other
+            .and_then(|busy| book.parties.get(busy))
+            .is_some_and(|busy| busy.held > FEW)
+    }
+
     /// The party that holds this place.
     pub fn party(&self) -> &P {
         &self.0.party
@@ -274,10 +287,15 @@ impl<P: Clone + Eq + Hash> Drop for Turn<P> {
         let took = now - began;
         self.permit.cost = u32::try_from(took.as_micros()).unwrap_or(u32::MAX).into();
         line.cost.store(self.permit.cost, Ordering::Relaxed);
-        if self.is_backlog || line.head.try_lock().is_err() {
+        let mut book = fair.book();
+        if book.busy.as_ref() == Some(party) {
             return;
         }
-        let lull = &mut fair.book().lull;
+        if self.is_backlog || line.head.try_lock().is_err() {
+            book.busy = Some(party.clone());
+            return;
+        }
+        let lull = &mut book.lull;
         if lull.as_ref().is_none_or(|lull| lull.may_be_followed(now)) {
             let cores = u32::try_from(fair.limits.turns).unwrap_or(u32::MAX);
             *lull = Some(Lull::after(party.clone(), took, now, cores));

@@ -233,8 +233,14 @@ async fn only_a_party_without_a_backlog_causes_a_pause() {
     let elsewhere = fair.enter("one", FEW).unwrap();
     drop(place.turn().await);
     assert!(fair.book().lull.is_none());
+    let other = fair.enter("other", 1).unwrap();
+    assert!(other.is_beside_a_backlog() && !place.is_beside_a_backlog());
     drop(elsewhere);
+    assert!(!other.is_beside_a_backlog());
+    // A flood that has run dry leaves the next pause to the others.
     drop(place.turn().await);
+    assert!(fair.book().lull.is_none());
+    drop(other.turn().await);
     assert!(fair.book().lull.is_some());
 }
 

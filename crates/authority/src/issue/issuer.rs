@@ -572,6 +572,8 @@ impl Issuer {
                 self.ledger().count(&event, arrived.now);
                 let patience = match place.held_by_its_party() {
                     CROWD.. => PATIENCE_IN_A_CROWD,
+                    // The entries that it would wait for are a flood's.
+                    1 if place.is_beside_a_backlog() => Duration::ZERO,
                     _ => audit::PATIENCE,
                 };
                 self.record(event, patience)
