@@ -166,11 +166,12 @@ pub fn holder(name: &str) -> HolderSecrets {
     HolderSecrets::generate(&name.parse().unwrap()).unwrap()
 }
 
-/// A key cannot be cloned, so this writes it out and opens it again.
+/// A key cannot be cloned, so this writes it out and opens it again. The directory stays, or a recovery would put the
+/// key's `.seen` file into the home of whoever runs the tests.
 pub fn same_key(key: &HolderSecrets) -> HolderSecrets {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap().keep();
     let passphrase = ceremony::keys::Passphrase::entered("a passphrase for tests".into()).unwrap();
-    let (path, _) = key.write_weakly(dir.path(), &passphrase).unwrap();
+    let (path, _) = key.write_weakly(&dir, &passphrase).unwrap();
     HolderSecrets::open(&path, &passphrase).unwrap()
 }
 
