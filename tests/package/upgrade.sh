@@ -61,5 +61,5 @@ ok "the login is upgraded one process at a time, keeps its sessions, and every d
 
 step east 'echo "drill_days = 90" >>/etc/dta/east/authority.toml; systemctl reload dta-authority@east'
 await says east config-reloaded dta audit show --log /var/lib/dta/east/audit
-step east ./old-dta audit verify --log /var/lib/dta/east/audit --vkey /etc/dta/east/authority.vkey
+step east ./old-dta audit verify --log /var/lib/dta/east/audit --vkey east-ceremony/authority.vkey
 ok "dta-authority reloads, and an auditor's 0.4.0 accepts its log"
