@@ -219,6 +219,31 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
         self
     }
 
+    /// So does `dta request`. Both leave the saved checkpoints as they were.
+    fn revokes_on_a_full_disk(self) -> Self {
+        self.calls(&format!("client-share {}", new_identity())).ok();
+        self.dtas.iter().for_each(Dta::sign_all);
+        let Package {
+            program, ending, ..
+        } = self.package;
+        let (one, other) = (new_identity(), new_identity());
+        sh(&self.customer.path("."), &format!(
+            "cp -a seen kept; unshare --map-root-user --mount bash -ec '
+            mount -t tmpfs -o size=1m none seen; cp -a kept/. seen; cat /dev/zero >seen/filler || true
+            {program} drive.{ending} customer.toml revoke {one}
+            dta request revoke --config customer.toml --identity {other}
+            find kept seen -type d -empty -delete
+            diff -r --exclude filler --exclude notes kept seen'"
+        )).ok();
+        for identity in [one, other] {
+            says(
+                self.calls(&format!("client-share {identity}")).failed(1),
+                "revoked",
+            );
+        }
+        self
+    }
+
     fn believes_nothing_but_its_pins(mut self) {
         // Each D-TA gets the other's pin.
         let mixed = |key: &str| {
@@ -273,6 +298,7 @@ fn the_python_package_works_from_an_empty_folder() {
         .gets_what_dta_request_gets()
         .signs_with_p256()
         .leaves_notes_and_evidence()
+        .revokes_on_a_full_disk()
         .believes_nothing_but_its_pins();
 }
 
@@ -282,6 +308,7 @@ fn the_javascript_package_works_from_an_empty_folder() {
         .gets_what_dta_request_gets()
         .signs_with_p256()
         .leaves_notes_and_evidence()
+        .revokes_on_a_full_disk()
         .believes_nothing_but_its_pins();
 }
 

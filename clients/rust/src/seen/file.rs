@@ -49,6 +49,9 @@ impl Locked {
 
     /// Replaces the file atomically and durably.
     pub(super) fn replace(&self, path: &Path, text: &str) -> io::Result<()> {
-        raw::rewrite(path, text.as_bytes(), Owner::Writer)
+        raw::rewrite(path, text.as_bytes(), Owner::Writer).inspect_err(|_| {
+            // Evidence is named after its content, so no later write would remove this draft.
+            let _ = raw::remove_if_there(&path.with_added_extension("new"));
+        })
     }
 }
