@@ -53,6 +53,10 @@ struct Registry {
     /// an old file can return at any time. A verifier of 0.4.0 drops them when it changes the set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     replaced_secrets: BTreeMap<String, Vec<String>>,
+    /// For each id, the digest of a secret that a command has taken away without giving another, such as by a removal.
+    /// It counts as replaced once a later command gives another.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    dropped_secrets: BTreeMap<String, String>,
 }
 
 /// What one verifier knows of the applications. It keeps this in its state directory.
@@ -289,14 +293,7 @@ impl Registry {
             return Err(Error::Mistake(format!("application {id:?}: {mistake}")));
         }
         self.merge(id, old.as_ref(), new.as_ref());
-        if let Some(secret) = secret_of(old.as_ref())
-            && secret_of(new.as_ref()).is_some_and(|new| new != secret)
-        {
-            remember(
-                self.replaced_secrets.entry(id.clone()).or_default(),
-                digest(secret),
-            );
-        }
+        self.note_secrets(id, secret_of(old.as_ref()), secret_of(new.as_ref()));
         if old != new {
             remember(self.overruled.entry(id.clone()).or_default(), digest(&old));
         }
@@ -313,6 +310,20 @@ impl Registry {
             }
         }
         Ok(())
+    }
+
+    /// Notes that a command has changed an application's secret from `old` to `new`.
+    fn note_secrets(&mut self, id: &str, old: Option<&Value>, new: Option<&Value>) {
+        let mut earlier = Vec::from_iter(self.dropped_secrets.remove(id));
+        earlier.extend(old.map(digest));
+        let Some(new) = new.map(digest) else {
+            let last = earlier.pop().map(|last| (id.to_owned(), last));
+            return self.dropped_secrets.extend(last);
+        };
+        for replaced in earlier.into_iter().filter(|earlier| *earlier != new) {
+            let known = self.replaced_secrets.entry(id.to_owned()).or_default();
+            remember(known, replaced);
+        }
     }
 
     /// For a new disk: the applications in force, but with whatever these `tables` still say against a command.

@@ -409,6 +409,25 @@ fn neither_a_reload_nor_a_start_brings_back_a_secret_that_a_command_has_replaced
 }
 
 #[test]
+fn an_application_that_was_removed_and_added_again_does_not_get_its_first_secret_back() {
+    let (world, leaked) = (World::new(), [with_a_secret("shop")]);
+    let (mut known, renewed) = (world.start_with(&leaked), with_a_secret("shop"));
+    world.command(&mut known, Some(leaked[0].clone()), None);
+    world.sync(&mut known, AGREED);
+    world.command(&mut known, None, Some(renewed.clone()));
+    world.sync(&mut known, AGREED);
+    world.reload(&mut known, &leaked, false);
+    assert_eq!(known.apps()[0].secret_sha256, renewed.secret_sha256);
+    assert_eq!(known.waiting(), ["shop"]);
+
+    // A file can still undo a mere removal.
+    world.command(&mut known, Some(renewed.clone()), None);
+    world.reload(&mut known, &[], false);
+    world.reload(&mut known, std::slice::from_ref(&renewed), false);
+    assert_eq!(known.apps()[0].secret_sha256, renewed.secret_sha256);
+}
+
+#[test]
 fn an_older_file_is_marked_where_it_undoes_a_command_that_this_machines_file_had() {
     let (world, older) = (World::new(), [app("shop", &[])]);
     let mut known = world.start_with(&older);
