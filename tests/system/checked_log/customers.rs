@@ -1,11 +1,13 @@
 //! What a customer's own tools notice, and what must not stop them.
 
 use std::fs;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::json;
 
 use super::*;
 use crate::common::customer::Draft;
+use crate::common::evil_proxy::{EvilProxy, Mischief};
 
 fn verify_against(dta: &Dta, seen: &str) -> Ran {
     dta.sh(&format!(
@@ -21,6 +23,9 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     acme.fetch().ok();
     dta.sign_all();
     acme.fetch().ok();
+    // The holder sees a checkpoint of the lost entries too. The one at the first unlock may be older than they are.
+    dta.sh("dta lock").ok();
+    dta.unlock(&[1]);
     verify_against(&dta, &acme.arg("seen")).ok();
     let history = format!("{}.seen.all", dta.key_name(1));
     dta.sh(&format!("cp {history} shown.all")).ok();
@@ -155,6 +160,40 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
             .unwrap()
             .len(),
         3
+    );
+}
+
+#[test]
+fn a_page_that_cannot_be_read_silences_no_alarm_of_an_earlier_page() {
+    let (mut dta, acme) = site();
+    acme.request(&["log", "--declare"]).ok();
+    acme.is_robbed_at(&dta);
+    dta.authority = None;
+    let mut entry = dta.last_event(&["client-share"]);
+    dta.append_to_the_log((0..3_000).map(|number| {
+        entry["nonce"] = format!("{number:022}").into();
+        entry.clone()
+    }));
+    dta.start_authority();
+    dta.unlock(&[1]);
+    dta.sign_all();
+    let (proxy, pages) = (EvilProxy::of(&mut dta), AtomicUsize::new(0));
+    proxy.begin(Mischief::ChangeReply(Box::new(move |reply| {
+        let is_a_page = String::from_utf8_lossy(reply.body()).contains("\"nonce\"");
+        if is_a_page && pages.fetch_add(1, Ordering::Relaxed) > 0 {
+            *reply.status_mut() = hyper::StatusCode::BAD_GATEWAY;
+        }
+    })));
+    let alarm = acme.request(&["log"]);
+    says(&alarm.stderr, "the log of east is read only up to entry");
+    says(alarm.failed(4), "revoke that key");
+
+    proxy.begin(Mischief::Listen);
+    let (code, statement) = acme.statement(&[]);
+    let listed = statement["unknown"].as_array().unwrap().len() as u64;
+    assert_eq!(
+        (code, statement["unlisted"].as_u64()),
+        (4, Some(3_001 - listed))
     );
 }
 

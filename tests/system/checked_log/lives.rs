@@ -235,10 +235,17 @@ impl Life {
         self.site.start_verifier();
     }
 
+    /// The shard is too young for the authority to start without it, so it returns once all have read past its gap.
     fn archive(&mut self) {
-        let dta = self.any_dta();
-        dta.close_a_shard();
-        dta.archive();
+        let at = self.dice.below(2) as usize;
+        self.site.dtas[at].close_a_shard();
+        self.site.dtas[at].archive();
+        self.work();
+        assert_eq!(self.compared()["found"], 0);
+        assert_eq!(self.shop.statement(&[]).0, 0);
+        self.site.dtas[at]
+            .sh("mv archive/* state/audit/shards")
+            .ok();
     }
 
     fn restore_the_login(&mut self) {

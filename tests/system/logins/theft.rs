@@ -2,6 +2,7 @@
 
 use rustix::process::Signal;
 
+use crate::common::clock::Clock;
 use crate::common::login_site::{ETC, LoginSite};
 use crate::common::process::wait_for;
 use crate::common::typed::says;
@@ -49,4 +50,39 @@ fn a_copy_of_the_key_raises_an_alarm_that_ends_no_login_and_stays_until_it_is_ac
     );
     rob(&site);
     says(site.run("user status").ok(), &alarm);
+}
+
+#[test]
+fn a_new_signing_key_finds_what_a_thief_did_an_hour_before_it_came() {
+    let mut site = LoginSite::start();
+    rob(&site);
+    site.verifier = None;
+    site.customer.is_robbed_at(&site.dtas[0]);
+    let roles = "$(printf -- '--role %s ' enrol permit server-share revoke)";
+    let order = format!(
+        "dta request new-key --out next.key; mkdir orders
+         dta request sign-key --config {ETC}/customer.toml --key next.pub --out orders {roles}
+         cp next.key {ETC}/customer.key"
+    );
+    site.customer.sh(&order).ok();
+
+    let an_hour_later = |file| {
+        let clock = Clock::of_the_machine(&site.customer.path(file));
+        clock.set(3_600);
+        Some(clock)
+    };
+    site.clock = an_hour_later("login.clock");
+    for (dta, file) in site.dtas.iter_mut().zip(["one.clock", "two.clock"]) {
+        let order = format!("{}/{}-*", site.customer.arg("orders"), dta.name);
+        dta.sh(&format!("dta customer key add login --signed-by {order}"))
+            .ok();
+        (dta.authority, dta.proxy, dta.clock) = (None, None, an_hour_later(file));
+        dta.start_authority();
+        dta.start_proxy();
+        dta.unlock(&[1]);
+    }
+    site.start_verifier();
+    wait_for("the second alarm", || {
+        site.run("user status").stdout.contains("for 2 requests")
+    });
 }
