@@ -339,26 +339,6 @@ impl HsmError {
         })
     }
 
-    /// Whether the request may succeed once access to the HSM is restored. Such an error casts no doubt on the token's
-    /// keys.
-    pub fn is_unavailable(&self) -> bool {
-        !matches!(
-            self,
-            Self::DoesNotOpen { .. }
-                | Self::KeyMissing { .. }
-                | Self::AlreadyExists { .. }
-                | Self::AmbiguousKey { .. }
-                | Self::UnsafeKey { .. }
-                | Self::BadLabel { .. }
-                | Self::TooLarge { .. }
-                | Self::MechanismUnsupported { .. }
-                | Self::NoDataObjects { .. }
-                | Self::Unfit { .. }
-        )
-    }
-}
-
-impl HsmError {
     pub fn unsafe_key(label: &str, problem: &str) -> Self {
         Self::UnsafeKey {
             label: label.to_owned(),

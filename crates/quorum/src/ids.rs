@@ -48,11 +48,6 @@ impl Threshold {
         self.n
     }
 
-    /// Whether a single holder can reconstruct the secret. There is then no real split, and the tools point that out.
-    pub fn opens_alone(self) -> bool {
-        self.m == 1
-    }
-
     /// Every index of the set, `1..=n` in order.
     pub fn indexes(self) -> impl Iterator<Item = ShareIndex> {
         (1..=self.n).map(ShareIndex)

@@ -96,7 +96,10 @@ fn an_hsm_that_is_gone_is_said_and_nothing_opens() {
     hsm.kill();
     let error = open_k_hsm(&client, &wrap, &context, &check).unwrap_err();
     assert!(
-        matches!(&error, OpenKHsmError::Hsm(e) if e.is_unavailable()),
+        matches!(
+            &error,
+            OpenKHsmError::Hsm(hsm_client::HsmError::NotRunning { .. })
+        ),
         "{error}"
     );
     assert!(error.remedy().is_some());

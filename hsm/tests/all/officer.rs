@@ -173,10 +173,7 @@ fn a_token_that_goes_away_is_reported_and_no_pin_is_called_wrong() {
     let refused = officer
         .log_in(&so_pin(&softhsm), LastTry::Spare)
         .unwrap_err();
-    assert!(
-        !matches!(refused, HsmError::WrongSoPin { .. }) && refused.is_unavailable(),
-        "{refused}"
-    );
+    assert!(matches!(refused, HsmError::NoSuchToken { .. }), "{refused}");
     drop(officer);
     fs::rename(&away, &tokens).unwrap();
     let mut officer = self::officer(&softhsm);

@@ -27,7 +27,6 @@ fn a_restarted_process_is_found_again_by_the_same_client() {
     softhsm.kill();
     let error = client.check_seal_key("seal-1").unwrap_err();
     assert!(matches!(error, HsmError::NotRunning { .. }), "{error}");
-    assert!(error.is_unavailable());
     softhsm.restart();
     client.check_seal_key("seal-1").unwrap();
     softhsm.restart();

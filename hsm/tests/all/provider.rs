@@ -109,7 +109,6 @@ fn another_seal_key_does_not_open() {
         let refused = client.open(&other, b"", &sealed).unwrap_err();
         client.destroy_key(&other).unwrap();
         assert_eq!(refused, HsmError::DoesNotOpen { label: other });
-        assert!(!refused.is_unavailable());
     });
 }
 

@@ -103,12 +103,8 @@ fn a_daemon_that_restarted_is_found_again() {
     rig.serve();
     rig.client().create_node_key("node").unwrap();
     rig.stop_daemons();
-    assert!(
-        rig.client()
-            .sign("node", b"away")
-            .unwrap_err()
-            .is_unavailable()
-    );
+    let away = rig.client().sign("node", b"away").unwrap_err();
+    assert!(matches!(away, HsmError::TokenRemoved { .. }), "{away:?}");
     rig.start_daemons("p11-kit-remote");
     rig.client().sign("node", b"back").unwrap();
 }

@@ -161,7 +161,8 @@ fn a_token_that_goes_away_during_the_login_gets_only_a_pin_that_it_has_accepted(
     rig.serve();
     rig.client().token_info().unwrap();
     rig.write("hsm/vanish", "1");
-    assert!(rig.log_in_again().is_unavailable());
+    let gone = rig.log_in_again();
+    assert!(matches!(gone, HsmError::TokenRemoved { .. }), "{gone:?}");
     // While it is locked, it gets no PIN.
     let logins = rig.logins();
     rig.client().token_info().unwrap_err();
