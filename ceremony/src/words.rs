@@ -52,7 +52,7 @@ pub fn of_hash(hash: &[u8; 32]) -> String {
         .join(" ")
 }
 
-/// The same as four lines of six words.
+/// The 24 words of `hash`, as four lines of six.
 #[must_use]
 pub fn lines_of_hash(hash: &[u8; 32]) -> Vec<String> {
     let words = of_hash(hash);

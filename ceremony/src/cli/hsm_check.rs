@@ -38,7 +38,7 @@ pub struct CheckArgs {
     /// The token's label.
     #[arg(long, value_name = "LABEL", required_unless_present = "config")]
     token_label: Option<String>,
-    /// Its serial number, if two tokens have that label.
+    /// The token's serial number, if two tokens have that label.
     #[arg(long, value_name = "SERIAL")]
     token_serial: Option<String>,
     /// The user PIN, in a file of mode 0600.

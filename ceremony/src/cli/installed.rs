@@ -7,7 +7,7 @@ pub fn installed(root: &Path) -> Vec<(String, PathBuf)> {
     configured(root, &["hsm.toml", "authority.toml", "proxy.toml"])
 }
 
-/// The same for login services.
+/// The name and path of each directory that configures a login's verifier or portal.
 pub fn logins(root: &Path) -> Vec<(String, PathBuf)> {
     configured(root, &["verifier.toml", "portal.toml"])
 }

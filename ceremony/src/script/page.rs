@@ -35,7 +35,7 @@ pub(super) fn tick(head: impl Into<String>, text: impl Into<String>) -> Entry {
     }
 }
 
-/// The same without a heading.
+/// Something to do, with a box for initials and no heading.
 pub(crate) fn to_do(text: impl Into<String>) -> Entry {
     tick("", text)
 }

@@ -187,7 +187,7 @@ impl SeenFile {
 pub(super) enum Compared {
     /// This holder has not seen the authority before.
     First,
-    /// The same manifest as last time.
+    /// The manifest has not changed since last time.
     Same,
     /// A later epoch.
     Newer,

@@ -19,7 +19,7 @@ use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{self, OpenedShare};
 use crate::testing::{Dealt, node_key, node_sign};
 
-/// The same holders after a reshare, with the encoded shares that it replaced.
+/// Reshares to the same holders. Also returns the encoded shares that the reshare has replaced.
 pub(super) fn reshared(dealt: Dealt) -> (Dealt, Vec<Zeroizing<Vec<u8>>>) {
     let Dealt {
         mut chain,

@@ -145,7 +145,7 @@ impl Room {
         self.so_pin_of(None, &self.newest)
     }
 
-    /// The same for another HSM.
+    /// The current set's SO PIN for another HSM.
     pub fn so_pin_at(&self, hsm: &SoftHsm) -> Pin {
         self.so_pin_of_hsm(None, &self.newest, hsm)
     }
@@ -428,7 +428,7 @@ impl Room {
         self.set_so_pin(&from, &to, number);
     }
 
-    /// The same before the first set.
+    /// Simulates a crash before the first set's `C_SetPIN`.
     pub fn put_back_first(&self) {
         let from = self.so_pin();
         self.set_so_pin(&from, &self.machine.hsm.so_pin(), 0);

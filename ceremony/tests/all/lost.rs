@@ -94,7 +94,7 @@ impl Lost {
         self.prompter_that_reports(shares, |_, _| {})
     }
 
-    /// The same with a callback after each step.
+    /// A prompter with these shares, which calls `report` after each step.
     pub fn prompter_that_reports(
         &self,
         shares: impl IntoIterator<Item = PathBuf>,

@@ -39,7 +39,7 @@ impl Machine {
         }
     }
 
-    /// The same with an admin set and a domain set, each `m` of its `names`. A name may also appear in another set.
+    /// A machine with an unlock, an admin and a domain set, each `m` of its `names`. A name may be in several sets.
     pub fn with_sets(
         (m, unlock): (u8, &[&str]),
         (admin_m, admin): (u8, &[&str]),

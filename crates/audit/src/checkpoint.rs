@@ -132,7 +132,7 @@ pub enum CheckpointFault {
     Empty,
     #[error("it belongs to the log {found:?}, expected {expected:?}")]
     OtherOrigin {
-        /// Its first line.
+        /// The checkpoint's first line.
         found: String,
         expected: String,
     },

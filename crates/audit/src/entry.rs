@@ -18,7 +18,7 @@ pub(crate) const VERSION: u64 = 1;
 /// An entry as stored in the journal, with its framing and canonical form checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
-    /// Its position in the log, from 0.
+    /// The entry's position in the log, from 0.
     pub index: u64,
     /// Where its record starts in the journal, in bytes.
     pub offset: u64,

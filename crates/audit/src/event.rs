@@ -335,7 +335,7 @@ pub enum Event {
     BackupMade {
         /// SHA-256 of the file.
         backup: Hash,
-        /// Its length in bytes.
+        /// The file's length in bytes.
         size: u64,
         /// The registry's generation in the backup.
         generation: u64,
@@ -518,7 +518,7 @@ pub enum Event {
     /// An operator declared that a removed HSM no longer exists, so nobody waits for its seal keys any more. Nothing
     /// was destroyed.
     HsmDeclaredGone {
-        /// Its serial number.
+        /// The HSM's serial number.
         hsm: String,
         /// The labels of the seal keys on it that were still to be destroyed.
         keys: Vec<String>,

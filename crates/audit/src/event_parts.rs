@@ -18,7 +18,7 @@ pub struct Roots {
 /// An HSM that was added or removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HsmEvent {
-    /// Its serial number.
+    /// The HSM's serial number.
     pub hsm: String,
     /// The label of its seal key.
     pub key: String,

@@ -31,7 +31,7 @@ pub enum Content {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tile {
     pub content: Content,
-    /// Its index within its level.
+    /// The tile's index within its level.
     pub index: u64,
     /// How many hashes or entries it holds, 1 to 256.
     pub width: u64,
@@ -74,7 +74,7 @@ impl Tile {
         format!("{}.p", self.full()).into()
     }
 
-    /// Its path, relative to the log's directory.
+    /// The tile's path, relative to the log's directory.
     pub fn path(self) -> PathBuf {
         self.to_string().into()
     }

@@ -29,7 +29,7 @@ pub struct Archived {
     pub end: u64,
     /// The time of its last entry.
     pub closed: Timestamp,
-    /// Its directory in the archive.
+    /// The shard's directory in the archive.
     pub path: PathBuf,
     /// Whether the archive already had it.
     pub was_there: bool,

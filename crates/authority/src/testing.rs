@@ -60,7 +60,7 @@ impl World {
         Self::of_suite(Suite::Ro)
     }
 
-    /// The same with another suite.
+    /// A world whose customer's master key has this suite.
     pub(crate) fn of_suite(suite: Suite) -> Self {
         let directory = directory_in_memory();
         let (mut state, key) = found(&directory.path().join("state"));

@@ -14,7 +14,7 @@ pub struct User {
 }
 
 impl User {
-    /// Its name and group id in `/etc/passwd`.
+    /// The user's name and group id in `/etc/passwd`.
     pub fn account(&self) -> Option<(String, u32)> {
         fs::read_to_string("/etc/passwd")
             .ok()?

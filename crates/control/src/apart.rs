@@ -34,7 +34,7 @@ pub fn keep_from_admin(unlock: &SetPlan, state: &StateDir) -> Result<(), ApartEr
     check(unlock, &in_force(state)?)
 }
 
-/// The same check for a recovery. Afterwards the newest of these admin sets also holds the new HSM's SO PIN.
+/// Keeps a recovery's holders apart from the backup's admin sets, of which the newest gets the new HSM's SO PIN.
 pub fn keep_from_recovered(plan: &Plan, backup: &Backup) -> Result<(), ApartError> {
     let Some(mut chain) = AdminChain::begin(backup.chain()) else {
         return Ok(());

@@ -171,7 +171,7 @@ impl Armoured {
             .ok_or(ArmourError::Mangled)
     }
 
-    /// The same, but also accepts the document as bare JSON.
+    /// Reads the document from its armour, or as bare JSON.
     pub(crate) fn read_or_bare(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
         match self.read(text) {
             Err(ArmourError::NoBegin(_)) => Ok(text::unwrapped_json(&text::decode(text)?)

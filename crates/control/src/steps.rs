@@ -8,7 +8,7 @@ use crate::transcript::StepRecord;
 /// A completed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// Its name in a transcript, such as `seal-key`.
+    /// The step's name in a transcript, such as `seal-key`.
     pub name: &'static str,
     /// What it established, in words.
     pub line: String,

@@ -253,7 +253,7 @@ pub struct TokenInfo {
     pub serial: String,
     pub manufacturer: String,
     pub model: String,
-    /// Its firmware version, `MAJOR.MINOR`.
+    /// The token's firmware version, `MAJOR.MINOR`.
     pub firmware: String,
     /// The state of the user PIN.
     pub pin: PinState,

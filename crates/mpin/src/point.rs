@@ -32,7 +32,7 @@ impl<C: Curve> IdentityPoint<C> {
         Self { point }
     }
 
-    /// The same point, in a form that is cheaper to encode. Worth it for a point that is encoded more than once.
+    /// Returns the point in a form that is cheaper to encode. That pays if the point is encoded more than once.
     #[must_use]
     pub fn normalised(mut self) -> Self {
         C::g1_normalise([&mut self.point]);

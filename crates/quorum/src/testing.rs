@@ -109,7 +109,7 @@ impl TestSet {
         }
     }
 
-    /// The same set as dealt for another authority.
+    /// This set, as if it had been dealt for another authority.
     pub(crate) fn of(self, genesis: AuthorityId) -> Self {
         let encode = |share: &Zeroizing<Vec<u8>>| {
             let mut share = Share::decode(share).unwrap();

@@ -11,7 +11,7 @@ use crate::Order;
 pub trait Message: Serialize {
     /// The first line of the signed bytes, which no other use of a node key has.
     const PURPOSE: &str;
-    /// Its name in refusals.
+    /// The message's name in refusals.
     const NAME: &str;
 }
 

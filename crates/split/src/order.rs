@@ -45,7 +45,7 @@ pub struct Member {
     pub customer: String,
     /// The keys that may sign its messages.
     pub node_keys: Vec<NodeKey>,
-    /// Its party. All machines of a party have one number, and get the same part.
+    /// The number of the member's party. All machines of a party have one number, and get the same part.
     pub number: u8,
 }
 

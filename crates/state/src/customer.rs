@@ -57,7 +57,7 @@ pub struct SigningKey {
     pub keyid: KeyId,
     pub customer: CustomerId,
     pub algorithm: KeyAlgorithm,
-    /// Its public bytes, see [`KeyAlgorithm::check`]; hex in JSON.
+    /// The key's public bytes, see [`KeyAlgorithm::check`]; hex in JSON.
     #[serde(with = "hex::serde")]
     pub public_key: Vec<u8>,
     pub roles: BTreeSet<Role>,
@@ -259,7 +259,7 @@ impl MasterKey {
         }
     }
 
-    /// Its escrow to the domain set, where there is one.
+    /// The secret's escrow to the domain set, where there is one.
     pub fn escrow(&self) -> Option<&EscrowedSecret> {
         self.escrow.as_ref()
     }

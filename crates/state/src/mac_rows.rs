@@ -24,7 +24,7 @@ impl Table {
         Self::Revocation,
     ];
 
-    /// Its name in the database.
+    /// The table's name in the database.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Customer => "customer",

@@ -34,7 +34,7 @@ impl World {
         Self::founded(|_| Vec::new())
     }
 
-    /// The same with a domain set of 2 of 3.
+    /// A D-TA with a domain set of 2 of 3.
     pub(crate) fn with_domain() -> Self {
         Self::founded(|manifest| {
             let domain = deal_domain(Epoch::GENESIS);
@@ -71,7 +71,7 @@ impl World {
         collector.combine().unwrap().domain_key(&set_id)
     }
 
-    /// The same with an admin set in its manifest.
+    /// A D-TA with an admin set in its manifest.
     pub(crate) fn with_admin() -> Self {
         Self::founded(|manifest| {
             manifest.admin = Some(deal(Epoch::GENESIS).0);
@@ -118,7 +118,7 @@ impl World {
         self.successor(|_| {})
     }
 
-    /// The same with a new domain set.
+    /// This D-TA after a reshare that has also replaced its domain set.
     pub(crate) fn next_with_new_domain(&self) -> World {
         let domain = deal_domain(Epoch::new(2));
         let next = self.successor(|next| next.domain = Some(domain.set.clone()));

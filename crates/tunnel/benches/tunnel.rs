@@ -130,7 +130,7 @@ async fn connect(to: SocketAddr) -> TcpStream {
         .unwrap()
 }
 
-/// Its name is its `side`.
+/// Starts a tunnel that is named after its `side`.
 async fn tunnel(
     directory: &Path,
     master: &MasterSecret,

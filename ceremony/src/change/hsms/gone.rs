@@ -23,7 +23,7 @@ use crate::terminal::{Needed, console, print_json, screens};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm gone 7f3a9b2c --yes 7f3a9b2c")]
 pub struct GoneArgs {
-    /// Its serial number, as in `dta status`.
+    /// The HSM's serial number, as in `dta status`.
     serial: String,
     /// Repeat the serial number here to skip the prompt.
     #[arg(long, value_name = "SERIAL")]

@@ -50,7 +50,7 @@ pub(crate) fn plan_text(dealt: &Dealt, m: u8, holders: &[HolderSecrets]) -> Stri
     plan_with_domain(dealt, (m, holders), None)
 }
 
-/// The same with a new domain set.
+/// The plan of a reshare to these holders, with a new domain set if one is given.
 pub(crate) fn plan_with_domain(
     dealt: &Dealt,
     (m, holders): (u8, &[HolderSecrets]),

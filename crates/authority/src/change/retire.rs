@@ -27,7 +27,7 @@ pub(crate) struct Retired {
     pub(crate) destroyed: Vec<DestroyedKey>,
     /// The failure on each HSM of the manifest that may still have obsolete keys.
     pub(crate) left: Vec<Problem>,
-    /// The same for removed HSMs.
+    /// The failure on each removed HSM that may still have obsolete keys.
     pub(crate) left_on_removed: Vec<Problem>,
 }
 

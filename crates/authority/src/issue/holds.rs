@@ -11,7 +11,7 @@ use state::{CustomerId, PointMark};
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub(crate) customer: CustomerId,
-    /// Its points `A` under every suite.
+    /// The identity's points `A` under every suite.
     pub(crate) points: [PointMark; 3],
     /// No permit is issued for this day or a later one.
     pub(crate) from: u32,

@@ -22,11 +22,11 @@ type Highest = BTreeMap<CustomerId, KeyVersion>;
 
 pub(crate) struct KeyNames {
     path: PathBuf,
-    /// What the file has.
+    /// The highest versions in the file.
     kept: Highest,
-    /// With what the log has named so far.
+    /// The highest versions in the file and in the log so far.
     named: Highest,
-    /// The same at the last restore.
+    /// The highest versions that had been named by the time of the last restore.
     lost: Highest,
 }
 

@@ -27,7 +27,7 @@ pub struct HsmListReply {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HsmReport {
-    /// Its serial number.
+    /// The HSM's serial number.
     pub serial: String,
     /// The label of its token.
     pub label: String,

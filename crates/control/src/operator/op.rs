@@ -154,7 +154,7 @@ pub enum Op {
     },
     /// Declares that a removed HSM is gone for good: [`HsmGoneReply`](super::HsmGoneReply).
     HsmGone {
-        /// Its serial number.
+        /// The HSM's serial number.
         serial: String,
         /// One more socket on which the HSM might answer, in addition to the configured ones.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -166,7 +166,7 @@ pub enum Op {
     CustomerAdd {
         /// The customer's name: 1 to 64 of `a-z 0-9 -`, beginning with a letter or digit.
         name: String,
-        /// Its first signing key, PEM `PUBLIC KEY`.
+        /// The customer's first signing key, PEM `PUBLIC KEY`.
         key_pem: String,
         /// The suite of its first master key.
         suite: Suite,

@@ -209,7 +209,7 @@ pub struct PlannedHolder {
 pub struct TokenChoice {
     /// `CKA_LABEL` of the token.
     pub label: String,
-    /// Its serial number.
+    /// The token's serial number.
     pub serial: String,
     /// How its seal key opens `k_hsm`.
     pub seal: SealWay,

@@ -200,7 +200,7 @@ impl<'t> Reader<'t> {
         self.only_but(section, known, &[]);
     }
 
-    /// The same, but skips the keys in `refused`, which the caller reports with its own message.
+    /// Reports unknown keys as [`Self::only`] does, except those in `refused`, for which the caller has its own message.
     pub(super) fn only_but(&mut self, section: &Section<'_>, known: &[&str], refused: &[&str]) {
         for key in section.table.keys() {
             let name = key.get_ref().as_ref();

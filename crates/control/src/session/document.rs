@@ -152,7 +152,7 @@ pub struct SessionDocument {
     /// The audit log, once it has a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
-    /// The same checkpoint as a signed note (c2sp.org/tlog-checkpoint), which can be kept as evidence.
+    /// The checkpoint as a signed note (c2sp.org/tlog-checkpoint), which a holder can keep as evidence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
     /// SHA-256 of the running program, as it reports itself.

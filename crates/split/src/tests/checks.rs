@@ -284,7 +284,7 @@ fn forged(world: &World, good: &Request, change: impl FnOnce(&mut Dealing)) -> R
     request
 }
 
-/// The same point with the other `y`.
+/// The point with this `x` and the other `y`.
 fn negated(point: CommitmentHex) -> CommitmentHex {
     let mut bytes = *point.as_bytes();
     bytes[0] ^= 0x20;

@@ -42,7 +42,7 @@ impl IpRange {
         false
     }
 
-    /// Its first and last address, as numbers.
+    /// The range's first and last address, as numbers.
     fn span(&self) -> (u128, u128) {
         let unused = if self.first.is_ipv4() { 96 } else { 0 };
         let hosts = u128::MAX.checked_shr(unused + u32::from(self.prefix));

@@ -22,7 +22,7 @@ pub struct Introduction {
     /// What the caller's policy allows. Absent if the request was not signed, or the D-TA is of an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operations: Option<Vec<Operation>>,
-    /// Those of the caller's master keys that are parts of a group's key, oldest first.
+    /// The caller's master keys that are parts of a group's key, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<PartInfo>,
     /// Present if the audit log has begun anew, and the request was signed.
@@ -84,9 +84,9 @@ pub struct LogBeginning {
 named!(
     /// How a D-TA has lost its earlier log.
     LogCause, "a cause" {
-        /// Its disk was lost, and it was restored from a backup.
+        /// The D-TA's disk was lost, and the D-TA was restored from a backup.
         Restore = "restore",
-        /// Its HSM was lost, and its domain set has recovered it.
+        /// The D-TA's HSM was lost, and its domain set has recovered the D-TA.
         Recovery = "recovery",
     }
 );

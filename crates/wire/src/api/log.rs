@@ -138,13 +138,13 @@ pub struct LogPage {
 /// An entry of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoggedEntry {
-    /// Its position in the log, from 0.
+    /// The entry's position in the log, from 0.
     pub index: u64,
     /// When it was written, by the D-TA's clock.
     pub time: Timestamp,
-    /// Its kind, such as `client-share`.
+    /// The entry's kind, such as `client-share`.
     pub event: String,
-    /// Its other fields, which depend on the kind.
+    /// The entry's other fields, which depend on the kind.
     #[serde(flatten)]
     pub fields: Map<String, Value>,
 }

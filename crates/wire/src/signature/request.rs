@@ -16,12 +16,12 @@ use crate::problem::{Problem, ProblemType};
 /// Values that the verifier knows itself and never takes from a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected<'a> {
-    /// Its public name, as clients write it in their URL: host in lower case, and the port unless
+    /// The D-TA's name, as clients write it in their URL: host in lower case, and the port unless
     /// it is 443. Configuration key `public_authority`.
     pub public_authority: &'a str,
-    /// Its authority id: 64 lower-case hex digits.
+    /// The D-TA's authority id: 64 lower-case hex digits.
     pub authority_id_hex: &'a str,
-    /// Its clock: seconds since 1970.
+    /// The D-TA's clock: seconds since 1970.
     pub now_unix: u64,
 }
 
@@ -30,7 +30,7 @@ pub struct Expected<'a> {
 pub struct VerifiedRequest {
     /// The key that signed.
     pub keyid: String,
-    /// Its algorithm.
+    /// The signing key's algorithm.
     pub algorithm: Algorithm,
     /// The nonce. The caller must burn it under this `keyid`.
     pub nonce: Nonce,

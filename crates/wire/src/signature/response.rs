@@ -28,9 +28,9 @@ use crate::ticket::{TICKET_DIGEST, TicketDigest};
 /// The request that a response answers.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestBinding<'a> {
-    /// Its method.
+    /// The request's method.
     pub method: &'a str,
-    /// Its path.
+    /// The request's path.
     pub path: &'a str,
     /// The credential that authorised the request.
     pub credential: Credential<'a>,

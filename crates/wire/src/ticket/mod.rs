@@ -96,7 +96,7 @@ pub struct Ticket {
     /// The customer, by its name in that D-TA's registry.
     #[serde(rename = "iss")]
     pub issuer: String,
-    /// Its id, never used before with this signing key.
+    /// The ticket's id, never used before with this signing key.
     #[serde(rename = "jti", serialize_with = "as_text")]
     pub id: Nonce,
     /// What it grants.

@@ -132,7 +132,7 @@ pub struct Missing {
     pub domain: Vec<Name>,
     /// How many more new holders must confirm in person, regardless of waivers.
     pub present: usize,
-    /// Those among the unconfirmed holders who must first bring a one-time key.
+    /// The unconfirmed holders who must first bring a one-time key.
     pub keys: Vec<Name>,
 }
 

@@ -59,7 +59,7 @@ pub fn share(plan: &Plan, index: ShareIndex, name: &Name, key: Option<&OneTimeKe
     )
 }
 
-/// The same for a holder of the new domain set.
+/// A holder of the new domain set has confirmed.
 pub fn domain_share(index: ShareIndex, name: &Name, key: Option<&OneTimeKey>) -> Step {
     let line = format!("domain share {index}: {}", confirmed(name, key));
     Step::new("domain-share", line)
