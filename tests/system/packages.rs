@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::evil_proxy::{EvilProxy, Mischief};
 use crate::common::process::Ran;
-use crate::common::typed::{says, shell};
+use crate::common::typed::{on_a_full_disk, says, shell};
 use crate::common::{Dta, write_private};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -219,28 +219,50 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
         self
     }
 
+    /// Makes a call while the disk of `seen` is full, and then runs `more` there.
+    fn calls_on_a_full_disk(&self, call: &str, more: &str) -> Ran {
+        let Package {
+            program, ending, ..
+        } = self.package;
+        let script = format!("{program} drive.{ending} customer.toml {call}; {more}");
+        sh(&self.customer.path("."), &on_a_full_disk("seen", &script))
+    }
+
     /// So does `dta request`. Both leave the saved checkpoints as they were.
     fn revokes_on_a_full_disk(self) -> Self {
         self.calls(&format!("client-share {}", new_identity())).ok();
         self.dtas.iter().for_each(Dta::sign_all);
-        let Package {
-            program, ending, ..
-        } = self.package;
         let (one, other) = (new_identity(), new_identity());
-        sh(&self.customer.path("."), &format!(
-            "cp -a seen kept; unshare --map-root-user --mount bash -ec '
-            mount -t tmpfs -o size=1m none seen; cp -a kept/. seen; cat /dev/zero >seen/filler || true
-            {program} drive.{ending} customer.toml revoke {one}
-            dta request revoke --config customer.toml --identity {other}
-            find kept seen -type d -empty -delete
-            diff -r --exclude filler --exclude notes kept seen'"
-        )).ok();
-        for identity in [one, other] {
-            says(
-                self.calls(&format!("client-share {identity}")).failed(1),
-                "revoked",
-            );
+        let more = format!(
+            "dta request revoke --config customer.toml --identity {other}
+             find seen.kept seen -type d -empty -delete
+             diff -r --exclude filler --exclude notes seen.kept seen"
+        );
+        self.calls_on_a_full_disk(&format!("revoke {one}"), &more)
+            .ok();
+        let permits = format!("permits {} {one} {other}", self.tomorrow());
+        assert_eq!(self.calls(&permits).ok(), "revoked at east\n".repeat(2));
+        self
+    }
+
+    fn names_a_rollback_on_a_full_disk(mut self) -> Self {
+        let call = format!("client-share {}", new_identity());
+        self.dtas[1].snapshot();
+        self.dtas[1].unlock(&[1, 2]);
+        for _ in 0..5 {
+            self.customer.client_share(&self.dtas[1], &new_identity());
         }
+        self.dtas[1].sign_all();
+        self.calls(&call).ok();
+        self.dtas[1].put_the_snapshot_back();
+        self.dtas[1].unlock_anew();
+        says(
+            self.calls_on_a_full_disk(&call, "").failed(1),
+            "its state was rolled back",
+        );
+        self.customer
+            .sh("dta request accept-log --dta west --yes --without-reason")
+            .ok();
         self
     }
 
@@ -299,6 +321,7 @@ fn the_python_package_works_from_an_empty_folder() {
         .signs_with_p256()
         .leaves_notes_and_evidence()
         .revokes_on_a_full_disk()
+        .names_a_rollback_on_a_full_disk()
         .believes_nothing_but_its_pins();
 }
 
@@ -309,6 +332,7 @@ fn the_javascript_package_works_from_an_empty_folder() {
         .signs_with_p256()
         .leaves_notes_and_evidence()
         .revokes_on_a_full_disk()
+        .names_a_rollback_on_a_full_disk()
         .believes_nothing_but_its_pins();
 }
 

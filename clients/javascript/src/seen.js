@@ -68,7 +68,8 @@ export class Seen {
     if (!mark) throw new Error(`no pinned node key has signed its ${this.what}`);
     if (mark.number === before?.number && mark.root === before.root) return false;
     if (before && mark.number <= before.number) {
-      await replace(this.refusedPath, text);
+      // Report the contradiction even if saving fails.
+      await replace(this.refusedPath, text).catch(() => undefined);
       throw new Error(`its ${this.what} contradicts ${this.path}: its state was rolled back; tell the operators`);
     }
     try {

@@ -210,17 +210,27 @@ impl Check<'_> {
                 page => page.map_err(unread)?,
             };
         }
-        statement.unproved = client.prove_log(dta).await.map_err(unread)?;
-        if args.since.is_none() {
+        let proved = client.prove_log(dta).await.map_err(unread);
+        let saved = proved.and_then(|unproved| {
+            statement.unproved = unproved;
+            if args.since.is_some() {
+                return Ok(());
+            }
             place.write(&Progress {
                 log,
                 next: statement.to,
                 unknown: statement.unknown.clone(),
                 unlisted: statement.unlisted,
                 acknowledged: statement.acknowledged.clone(),
-            })?;
+            })
+        });
+        match (saved, alarm(dta, &statement.unknown, statement.unlisted)) {
+            // A full disk must not silence an alarm either.
+            (Err(error), Some(alarm)) if error.exit() == base::Exit::Failed => {
+                Err(refused(format!("{alarm}; {}", causes(&error))).remedy_is(AFTER_AN_ALARM))
+            }
+            (saved, _) => saved.map(|()| statement),
         }
-        Ok(statement)
     }
 }
 

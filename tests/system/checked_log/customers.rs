@@ -8,6 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::common::customer::Draft;
 use crate::common::evil_proxy::{EvilProxy, Mischief};
+use crate::common::typed::on_a_full_disk;
 
 fn verify_against(dta: &Dta, seen: &str) -> Ran {
     dta.sh(&format!(
@@ -161,6 +162,19 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
             .len(),
         3
     );
+}
+
+#[test]
+fn a_full_disk_silences_no_alarm() {
+    let (dta, acme) = site();
+    acme.request(&["log", "--declare"]).ok();
+    acme.is_robbed_at(&dta);
+    let alarm = acme
+        .sh(&on_a_full_disk("seen", "dta request log"))
+        .failed(4);
+    says(&alarm, "No space left");
+    says(alarm, "revoke that key");
+    acme.request(&["log"]).failed(4);
 }
 
 #[test]

@@ -66,7 +66,9 @@ class Seen:
         if mark is None:
             raise ValueError(f"no pinned node key has signed its {self._what}")
         if before and mark[0] <= before[0] and mark != before:
-            self._write(self._path.with_suffix(f".refused-{self._what}"), text)
+            # Report the contradiction even if saving fails.
+            with suppress(ConfigError):
+                self._write(self._path.with_suffix(f".refused-{self._what}"), text)
             raise ValueError(
                 f"its {self._what} contradicts {self._path}: its state was rolled back; tell the operators"
             )
