@@ -52,7 +52,10 @@ pub(super) fn extend<'a>(
             } else {
                 "\n"
             };
-            text += &format!("{end}{}\n", serde_json::to_string(&shown)?);
+            text += &format!(
+                "{end}{}\n",
+                serde_json::to_string(&shown).expect("strings only")
+            );
         }
     }
     if text.len() > length {
@@ -65,7 +68,7 @@ pub(super) fn extend<'a>(
 pub fn read(path: &Path) -> Result<Vec<String>, SeenError> {
     let mut all: Vec<Shown> = Vec::new();
     for shown in lines(&files::read_text(path, LONGEST)?) {
-        let shown = shown?;
+        let shown = shown.map_err(|error| SeenError::Damaged(path.to_owned(), error))?;
         if shown.checkpoint.is_none() {
             all.retain(|one| one.authority != shown.authority);
         }

@@ -87,8 +87,8 @@ pub struct SelfReport {
 pub enum SeenError {
     #[error("cannot use the file that records the epochs you have seen")]
     File(#[from] FileError),
-    #[error("the file that records the epochs you have seen is damaged")]
-    Damaged(#[from] serde_json::Error),
+    #[error("the file that records the epochs you have seen is damaged: {}", .0.display())]
+    Damaged(PathBuf, #[source] serde_json::Error),
 }
 
 base::into_error!(SeenError => |_| base::Exit::Failed);
@@ -100,9 +100,9 @@ impl SeenError {
             Self::File(_) => Some(
                 "pass a writable file with --seen, or set XDG_STATE_HOME to a writable directory",
             ),
-            Self::Damaged(_) => Some(
-                "compare the epoch on screen with a colleague's, then remove NAME.holder.seen and any NAME.holder.seen.dealt",
-            ),
+            Self::Damaged(..) => {
+                Some("compare the epoch on screen with a colleague's, then remove only that file")
+            }
         }
     }
 }
@@ -199,7 +199,8 @@ pub(super) enum Compared {
 
 fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, SeenError> {
     match files::read(path, LONGEST_FILE) {
-        Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
+        Ok(bytes) => serde_json::from_slice(&bytes)
+            .map_err(|error| SeenError::Damaged(path.to_owned(), error)),
         Err(FileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
             Ok(T::default())
         }
@@ -458,7 +459,10 @@ mod tests {
         let error = Seen::load(&path).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the file that records the epochs you have seen is damaged"
+            format!(
+                "the file that records the epochs you have seen is damaged: {}",
+                path.display()
+            )
         );
     }
 }
