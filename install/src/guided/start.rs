@@ -213,7 +213,15 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
             .remedy_is(format!("run `dta login change --threshold {given}`")));
         }
         (_, Some(_)) if change.is_finished() => return Ok(()),
-        (Some(_), Some(_)) => return change.put_in_force().and_then(|()| change.finish()),
+        (Some(_), Some(_)) => {
+            change.put_in_force()?;
+            steps::confirm(
+                args.yes,
+                "Finish the last split, so that every D-TA wipes its old keys for good?",
+                "nothing was wiped; run the same command again once all your servers have the new customer.toml",
+            )?;
+            return change.finish();
+        }
         // Another command may have made this split, and nobody has asked this one to wipe a key.
         (None, Some(_)) => {
             print_wrapped(
