@@ -166,6 +166,8 @@ impl Kind {
         };
         std::thread::scope(|scope| {
             scope.spawn(|| {
+                // The command inherits the priority.
+                let _ = rustix::process::nice(19);
                 while matches!(self, Self::Statements) && !over.load(Ordering::Relaxed) {
                     customer.request(&STATEMENT).ok();
                     answered.fetch_add(1, Ordering::Relaxed);

@@ -155,6 +155,12 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         self.active.load(Ordering::Relaxed) == 0
     }
 
+    /// Whether an occasional party had a turn a moment ago.
+    pub fn had_an_occasional_turn(&self) -> bool {
+        let is_recent = |lull: &Lull<P>| lull.is_recent(Instant::now());
+        self.book().lull.as_ref().is_some_and(is_recent)
+    }
+
     /// Whether anyone holds a place.
     pub fn is_in_use(&self) -> bool {
         self.book().taken > 0

@@ -12,6 +12,8 @@ const FACTOR: u32 = 48;
 const LONGEST: Duration = Duration::from_millis(6);
 /// A pause is followed by 1/`GAP` of its length without one, so no mix of requests can stop a busy party.
 const GAP: u32 = 4;
+/// A pause is recent for so many times its length after its end. Callers often send several requests in a row.
+const RECENT: u32 = 4;
 
 /// The latest pause.
 #[derive(Debug)]
@@ -20,6 +22,7 @@ pub(super) struct Lull<P> {
     end: Instant,
     /// The earliest start of the next pause.
     next: Instant,
+    recent_until: Instant,
 }
 
 impl<P: Eq> Lull<P> {
@@ -30,12 +33,18 @@ impl<P: Eq> Lull<P> {
             cause,
             end: now + length,
             next: now + length + length / GAP,
+            recent_until: now + length + length * RECENT,
         }
     }
 
     /// Whether another pause may start.
     pub(super) fn may_be_followed(&self, now: Instant) -> bool {
         self.next <= now
+    }
+
+    /// Whether the occasional party may well send its next request now.
+    pub(super) fn is_recent(&self, now: Instant) -> bool {
+        now < self.recent_until
     }
 
     /// Until when a `party` with a backlog pauses. No party pauses for itself.
@@ -68,6 +77,17 @@ mod tests {
         assert_eq!(left(250, 100_000, 1, "customer"), 94);
         assert_eq!(left(250, 10_000, 2, "customer"), 40);
         assert_eq!(left(250, 10_000, 12, "customer"), 90);
+    }
+
+    #[test]
+    fn a_pause_is_recent_in_proportion_to_its_turn_and_never_for_long() {
+        let start = Instant::now();
+        let millis = |micros| {
+            let lull = Lull::after((), Duration::from_micros(micros), start, 2);
+            let recent = |passed: &u64| lull.is_recent(start + Duration::from_millis(*passed));
+            (0..1_000).filter(recent).count()
+        };
+        assert_eq!([25, 250, 9_000].map(millis), [3, 30, 30]);
     }
 
     #[test]

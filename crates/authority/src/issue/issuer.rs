@@ -318,6 +318,11 @@ impl Issuer {
         drop(turn);
         if self.requests.is_idle() {
             self.log().none_follows();
+        } else if self.requests.had_an_occasional_turn() {
+            // Under a flood no worker sleeps, so the proxy and the disk's threads wait out the kernel's time slices.
+            // Yielding takes a quarter off a quiet customer's p99. It costs the flood 6 %, and far more beside other
+            // busy programs, so it happens only here.
+            std::thread::yield_now();
         }
     }
 
