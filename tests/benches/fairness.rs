@@ -223,6 +223,11 @@ fn log_permits(dta: &mut Dta, customer: &Customer, count: usize) {
     }));
     dta.start_authority();
     dta.unlock(&[1, 2]);
+    // After a start, the authority reads its whole shard again before it writes new tiles.
+    customer.lift_rate(dta);
+    common::process::wait_for("the tiles", || {
+        dta.ask_unsigned("/v1/log", "from=1").json()["proofs"] != json!([])
+    });
 }
 
 fn draft(dta: &Dta, customer: &Customer) -> Draft {
