@@ -132,11 +132,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         heading(4, 4, "the finish");
         // This run has not shown the split, and `dta request split` may have made it.
         if !splits {
-            steps::confirm(
-                args.yes,
-                "Finish the last split, so that every D-TA wipes its old keys for good?",
-                "nothing was wiped; run the same command again once all your servers have the new customer.toml",
-            )?;
+            Change::confirm_finish(args.yes)?;
         }
         change.finish()?;
     }
@@ -356,6 +352,15 @@ impl<'a> Change<'a> {
         let record = std::fs::read(self.config.customer.with_added_extension("split"));
         let record = serde_json::from_slice::<serde_json::Value>(&record.unwrap_or_default());
         record.is_ok_and(|record| record["is_finished"] == true)
+    }
+
+    /// Asks before the finish of a split that this run has not shown.
+    pub(super) fn confirm_finish(is_given: bool) -> Result {
+        steps::confirm(
+            is_given,
+            "Finish the last split, so that every D-TA wipes its old keys for good?",
+            "nothing was wiped; run the same command again once all your servers have the new customer.toml",
+        )
     }
 
     /// It asks nothing: the old keys were in use until the reload, and the operator has agreed to their end.

@@ -215,11 +215,7 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
         (_, Some(_)) if change.is_finished() => return Ok(()),
         (Some(_), Some(_)) => {
             change.put_in_force()?;
-            steps::confirm(
-                args.yes,
-                "Finish the last split, so that every D-TA wipes its old keys for good?",
-                "nothing was wiped; run the same command again once all your servers have the new customer.toml",
-            )?;
+            Change::confirm_finish(args.yes)?;
             return change.finish();
         }
         // Another command may have made this split, and nobody has asked this one to wipe a key.

@@ -320,8 +320,8 @@ impl Issuer {
             self.log().none_follows();
         } else if self.requests.had_an_occasional_turn() {
             // Under a flood no worker sleeps, so the proxy and the disk's threads wait out the kernel's time slices.
-            // Yielding takes a quarter off a quiet customer's p99. It costs the flood 6 %, and far more beside other
-            // busy programs, so it happens only here.
+            // Yielding takes a third off a quiet customer's p99. Yielding after every turn would cost 6 % of the rate,
+            // and far more beside other busy programs.
             std::thread::yield_now();
         }
     }
