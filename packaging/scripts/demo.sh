@@ -445,7 +445,8 @@ run dta user status
 chapter "Every step passed ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
 
-INVITATION=$(dta user add alice --group admins 2>/dev/null)
+INVITATION=$(dta user add alice --group admins 2>"$DEMO/invitation.log") ||
+  { cat "$DEMO/invitation.log" >&2; die "alice was not invited"; }
 cat <<TEXT
 
 Everything stays up until Ctrl-C. In another terminal, from this directory:

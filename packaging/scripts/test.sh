@@ -68,8 +68,11 @@ awk -F '[][]' '/^== the login on PostgreSQL/ { where = ", on PostgreSQL" }
                $1 ~ /^ +(PASS|LEAK) $/ { sub(/^ *(\([^)]*\))? */, "", $3); printf "%5.0f s  %s%s\n", $2, $3, where }' "$log" | sort -rn | head -n 10
 if [ "$status" -ne 0 ]; then
   printf '\n== what failed; %s has the output\n' "$log"
-  # A failed story of a browser has its reason far into the message.
-  grep -E -A 12 "thread '.*panicked at" "$log" | cut -c 1-200 | tail -n 40
+  # Both ends of each message: a browser's story has its reason near the start, and a process's log at the end.
+  awk 'function show(  i) { for (i = 1; i <= n; i++) if (i <= 13 || i > n - 12) print line[i]; else if (i == 14) print "    ..."; n = 0 }
+       /thread .*panicked at|^ *(stack backtrace:|note: run with `RUST_BACKTRACE)/ { show() }
+       /thread .*panicked at/ || (n && NF) { line[++n] = $0 }
+       END { show() }' "$log" | cut -c 1-200 | tail -n 60
   grep -E '^ +(FAIL|TIMEOUT|SIG[A-Z]+) +\[|^test .* FAILED$|^error(\[|:)' "$log" | sort -u | tail -n 40
 fi
 awk '/^ +Summary \[/ { for (i = 2; i <= NF; i++) if ($i ~ /^passed/) passed += $(i - 1); else if ($i ~ /^(failed|timed)/) failed += $(i - 1) }
