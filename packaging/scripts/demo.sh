@@ -8,6 +8,7 @@
 # Every step prints a one-line explanation and the command it runs.
 set -euo pipefail
 export no_proxy=localhost,127.0.0.1
+unset DTA_LOG # the steps read the servers' logs
 SCRIPT=$(realpath --no-symlinks "$0")
 [ -n "${DTA_DEMO_DIR:-}" ] || cd "$(dirname "$0")/../.."
 DEMO=${DTA_DEMO_DIR:-target/demo}
@@ -116,6 +117,8 @@ stop() {
 }
 
 port_is_open() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+# listens NAME PORT: the server must say so itself, because another program may have taken the port
+listens() { port_is_open "$2" && grep -qE ' listening |^open ' "$DEMO/$1".{log,out}; }
 free_port() {
   local port
   # Below the ports that the system gives to outgoing connections, and above those of the tests.
@@ -259,7 +262,7 @@ servers() {
   start "$name-authority" dta authority --config "$dir/authority.toml"
   await "$name-authority" listening test -S "$dir/operator.sock"
   start "$name-proxy" dta proxy --config "$dir/proxy.toml"
-  await "$name-proxy" listening port_is_open "$port"
+  await "$name-proxy" listening listens "$name-proxy" "$port"
 }
 
 # --- The demo ------------------------------------------------------------------------------------
@@ -363,7 +366,7 @@ why "Two processes: the private verifier, and the public portal with the PIN pag
 start verifier dta verifier --config "$ETC/verifier.toml"
 await verifier ready dta user status >/dev/null
 start portal dta portal --config "$ETC/portal.toml"
-await portal listening port_is_open "$LOGIN_PORT"
+await portal listening listens portal "$LOGIN_PORT"
 why "The application uses only OpenID Connect."
 APP_PORT=$(free_port)
 APP=http://localhost:$APP_PORT/
@@ -371,7 +374,7 @@ EXAMPLE=(dta app add example --phone --may-sign --redirect "$APP" --logout-redir
 show "${EXAMPLE[@]}"
 (umask 077; "${EXAMPLE[@]}" | sed -n 's/.*"client_secret": *"\([^"]*\)".*/\1/p' >"$DEMO/login/example.secret")
 start example dta app example --issuer "$ISSUER" --port "$APP_PORT" --secret-file "$DEMO/login/example.secret"
-await example listening port_is_open "$APP_PORT"
+await example listening listens example "$APP_PORT"
 why "Bob is invited. His device does what the page does, with the PIN 904711."
 printf 904711 >"$DEMO/login/pin"; printf 117409 >"$DEMO/login/wrong-pin"
 enrol bob
@@ -385,7 +388,7 @@ printf 'listen = "127.0.0.1:%s"\nurl = "%s"\nissuer = "%s"\nverifier_socket = "c
 sed -i '1i help_desk = { group = "helpdesk", admin_group = "admins" }' "$ETC/verifier.toml"
 run dta app add console --public --name Console --group helpdesk --group admins --redirect "$CONSOLE"
 start console dta console --config "$ETC/console.toml"
-await console listening port_is_open "$CONSOLE_PORT"
+await console listening listens console "$CONSOLE_PORT"
 refused 4 groups dta device login --device "$DEMO/login/bob.device" --at "$CONSOLE" --pin-file "$DEMO/login/pin"
 
 chapter "10. From 2 of 2 to 2 of 3"
