@@ -3,11 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, CheckpointFault, NoteError, TreeHead, VerifierKey};
-use base::error::causes;
 use base::files::raw::read_regular;
 use base::{Error, Exit, Hash, Result};
 use ceremony::terminal::console;
-use ceremony::unlock::{Seen, history};
+use ceremony::unlock::{Seen, SeenError, history};
 use quorum::AuthorityId;
 
 use super::input;
@@ -43,7 +42,7 @@ fn read_several(path: &Path, key: &VerifierKey) -> Result<Vec<(PathBuf, Checkpoi
         }
     } else {
         let shown = history::read(path)
-            .map_err(|error| unusable(format!("is not a holder's history: {}", causes(&error))))?;
+            .map_err(|error| Error::from(error).context("the log was not checked"))?;
         let own = shown
             .into_iter()
             .filter(|note| note.lines().next() == Some(key.origin().as_str()));
@@ -108,10 +107,13 @@ fn remembered(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
         .and_then(|id| id.parse::<AuthorityId>().ok());
     let seen = Seen::load(path).map_err(|error| {
         let cause = std::error::Error::source(&error).map(ToString::to_string);
-        failed(format!(
-            "was not written by a holder's tool: {}",
-            cause.unwrap_or_else(|| error.to_string())
-        ))
+        let cause = cause.unwrap_or_else(|| error.to_string());
+        failed(match error {
+            SeenError::Damaged(other, _) if other != path => {
+                format!("needs {}, which is damaged: {cause}", other.display())
+            }
+            _ => format!("was not written by a holder's tool: {cause}"),
+        })
     })?;
     let log = authority.and_then(|authority| seen.log_of(authority));
     let log = log.ok_or_else(|| failed(format!("has no record of the audit log of {origin}")))?;

@@ -25,7 +25,15 @@ struct Shown {
 /// Whether a file begins as a history does, and not as a `.seen` file or a checkpoint.
 #[must_use]
 pub fn is_one(bytes: &[u8]) -> bool {
-    base::text::decode(bytes).is_ok_and(|text| text.trim_start().starts_with("{\"authority\":"))
+    text_of(bytes).trim_start().starts_with("{\"authority\":")
+}
+
+/// Bytes that are no text spoil only their own line.
+fn text_of(bytes: &[u8]) -> String {
+    base::text::decode(bytes).map_or_else(
+        |_| String::from_utf8_lossy(bytes).into_owned(),
+        |text| text.to_string(),
+    )
 }
 
 /// Adds each authority's note, or the end of its log, to the history beside `seen_file`, unless that is its last line.
@@ -35,7 +43,7 @@ pub(super) fn extend<'a>(
 ) -> Result<(), SeenError> {
     let path = seen_file.with_added_extension("all");
     let mut text = match path.exists() {
-        true => files::read_text(&path, LONGEST)?.to_string(),
+        true => text_of(&files::read(&path, LONGEST)?),
         false => String::new(),
     };
     // A damaged line must not keep a holder from unlocking.
@@ -67,8 +75,8 @@ pub(super) fn extend<'a>(
 /// The notes in a history, without those of logs that have ended.
 pub fn read(path: &Path) -> Result<Vec<String>, SeenError> {
     let mut all: Vec<Shown> = Vec::new();
-    for shown in lines(&files::read_text(path, LONGEST)?) {
-        let shown = shown.map_err(|error| SeenError::Damaged(path.to_owned(), error))?;
+    for shown in lines(&text_of(&files::read(path, LONGEST)?)) {
+        let shown = shown.map_err(|number| SeenError::DamagedLine(path.to_owned(), number))?;
         if shown.checkpoint.is_none() {
             all.retain(|one| one.authority != shown.authority);
         }
@@ -77,8 +85,10 @@ pub fn read(path: &Path) -> Result<Vec<String>, SeenError> {
     Ok(all.into_iter().filter_map(|one| one.checkpoint).collect())
 }
 
-fn lines(text: &str) -> impl Iterator<Item = serde_json::Result<Shown>> {
-    text.lines()
-        .filter(|line| !line.trim().is_empty())
-        .map(serde_json::from_str)
+/// What each line says, or its number if it is damaged.
+fn lines(text: &str) -> impl Iterator<Item = Result<Shown, usize>> {
+    (1..)
+        .zip(text.lines())
+        .filter(|(_, line)| !line.trim().is_empty())
+        .map(|(number, line)| serde_json::from_str(line).map_err(|_| number))
 }

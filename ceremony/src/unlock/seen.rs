@@ -89,6 +89,8 @@ pub enum SeenError {
     File(#[from] FileError),
     #[error("the file that records the epochs you have seen is damaged: {}", .0.display())]
     Damaged(PathBuf, #[source] serde_json::Error),
+    #[error("line {} of {} is damaged", .1, .0.display())]
+    DamagedLine(PathBuf, usize),
 }
 
 base::into_error!(SeenError => |_| base::Exit::Failed);
@@ -100,8 +102,12 @@ impl SeenError {
             Self::File(_) => Some(
                 "pass a writable file with --seen, or set XDG_STATE_HOME to a writable directory",
             ),
-            Self::Damaged(..) => {
-                Some("compare the epoch on screen with a colleague's, then remove only that file")
+            Self::Damaged(..) => Some(
+                "remove only that file; at the next request, compare the manifest's hash with another holder's \
+                 before you answer",
+            ),
+            Self::DamagedLine(..) => {
+                Some("copy the file, remove that line from the copy, and pass the copy")
             }
         }
     }

@@ -80,6 +80,29 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
 }
 
 #[test]
+fn a_damaged_line_in_a_holders_history_stops_no_unlock_and_the_auditor_is_told_its_number() {
+    let (dta, _) = site();
+    let record = format!("{}.seen", dta.key_name(1));
+    let lines = dta.sh(&format!("wc -l <{record}.all")).ok();
+    let number = lines.trim().parse::<usize>().unwrap() + 1;
+    dta.sh(&format!("head -c 300 /dev/zero >>{record}.all; dta lock"))
+        .ok();
+    dta.sh(&format!("dta unlock --share $SHARE1 $KEY1 --seen {record}"))
+        .ok();
+    let refused = verify_against(&dta, &format!("{record}.all")).failed(1);
+    says(
+        refused,
+        &format!("line {number} of {record}.all is damaged"),
+    );
+    dta.sh(&format!("sed {number}d {record}.all >copy")).ok();
+    verify_against(&dta, "copy").ok();
+
+    dta.sh(&format!("echo '{{' >{record}.dealt")).ok();
+    let refused = verify_against(&dta, &record).failed(1);
+    says(refused, &format!("{record}.dealt, which is damaged"));
+}
+
+#[test]
 fn a_lost_or_damaged_file_hides_no_fork_and_stops_no_request() {
     let (mut dta, acme) = site();
     dta.snapshot();
@@ -169,11 +192,15 @@ fn a_full_disk_silences_no_alarm() {
     let (dta, acme) = site();
     acme.request(&["log", "--declare"]).ok();
     acme.is_robbed_at(&dta);
-    let alarm = acme
-        .sh(&on_a_full_disk("seen", "dta request log"))
-        .failed(4);
-    says(&alarm, "No space left");
-    says(alarm, "revoke that key");
+    // Another machine has seen a later checkpoint, for which there is no room either.
+    dta.sign_all();
+    acme.sh("mkdir other; cp *.toml *.key *.pem other; cd other; dta request key")
+        .ok();
+    for command in ["dta request log", "dta request log --seen-dir other/seen"] {
+        let alarm = acme.sh(&on_a_full_disk("seen", command)).failed(4);
+        says(&alarm, "No space left");
+        says(alarm, "revoke that key");
+    }
     acme.request(&["log"]).failed(4);
 }
 

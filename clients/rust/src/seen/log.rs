@@ -293,9 +293,10 @@ impl SeenLog {
             for path in checkpoints_in(other, self.key.origin())? {
                 // A key that is no longer pinned may have signed it.
                 if let Some(one) = file::read(&path)?.and_then(|note| self.open(&note).ok()) {
-                    self.evidence
-                        .set_aside(locked, one.note(), Occasion::NewKey)?;
-                    adopted.push(one);
+                    match (self.evidence).set_aside(locked, one.note(), Occasion::NewKey) {
+                        Err(error) if !file::is_disk_full(&error) => return Err(error),
+                        _ => adopted.push(one),
+                    }
                 }
             }
             Ok(adopted)
