@@ -59,7 +59,7 @@ pub struct StartArgs {
     /// The key to which backups encrypt the login's secrets. It is made unless it exists [default: NAME.recovery-key].
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
-    /// Trust the answers without asking.
+    /// Trust the answers without asking. With --threshold, also finish a split that is still open, which wipes the old keys.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

@@ -49,10 +49,9 @@ fn join(login: &Machine, change: &str, members: &[&Machine]) -> String {
         .exists()
     {
         says(login.sh(change).failed(WAITING), "has left this machine");
-        says(
-            login.sh("dta login change --root .").failed(2),
-            "pass --yes",
-        );
+        for unasked in ["dta login change --root .", &change.replace(" --yes", "")] {
+            says(login.sh(unasked).failed(2), "pass --yes");
+        }
         login.sh("dta backup copied --root .").ok();
     }
     let said = login.sh(change).ok();
@@ -200,6 +199,8 @@ fn three_answers_make_a_group_at_once_and_an_operator_joins_only_those_whose_wor
     attended.answer("here to sign? [y/N] ", "n");
     assert_eq!(attended.end().code, 0);
 
+    // A site that copies its backups stops before the finish, so the repeated command must ask.
+    login.sh("dta backup copied --root .").ok();
     says(
         join(&login, &begin, &[&east, &west, &north]),
         "Give this invitation only to kim",
