@@ -17,6 +17,7 @@ const WORDS = ['a', 'Bü', 'u\u0308', '<b>', '</textarea>', '&amp;', '&#10;', '"
 WORDS.push('a\u00a0b', '\ufffd', '{user}', '👩\u200d💻', 'שלום', '=');
 const text = () => `t${several(() => WORDS[below(WORDS.length)], 1).join('')}${below(1000)}`;
 const url = () => `https://h${below(1e6)}.example/${['', '?a=1&amp;b=%0A+', '"<\'>', ',;'][below(4)]}`;
+const USES = ['--redirect', '--device-grant', '--resource', '--client-credentials', '--may-enrol', '--radius'];
 
 /** In the first case every setting has a value, and every list several. Later cases draw them. */
 function flagsFor(number) {
@@ -68,7 +69,10 @@ async function saveUnchanged(address, number, read) {
 
 for (let number = 0; number < CASES; number++) {
   const id = `app${number}`;
-  dta('app', 'add', id, ...flagsFor(number));
+  const flags = flagsFor(number);
+  // The command refuses an application that nobody could use.
+  if (!flags.some((flag) => USES.includes(flag))) flags.push('--redirect', url());
+  dta('app', 'add', id, ...flags);
   await saveUnchanged(`/app?id=${id}`, number, () => app(id));
 
   const name = text();
