@@ -62,7 +62,8 @@ async function saveUnchanged(address, number, read) {
   if (number === 0) assert.deepEqual(kinds(await filled()), kinds(await fields()));
   const answered = ada.waitForResponse((reply) => reply.request().method() === 'POST');
   await click(ada, 'Save');
-  assert.equal((await answered).status(), 303, `seed ${SEED}, ${address}`);
+  const reply = await answered;
+  if (reply.status() !== 303) assert.fail(`seed ${SEED}, ${address}: ${reply.status()} ${await reply.text()}`);
   await ada.waitForLoadState();
   assert.deepEqual([read(), events()], before, `seed ${SEED}, ${address}`);
 }
