@@ -25,7 +25,8 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # Tests leave processes for init to collect, lock memory, and trace their own processes. They keep their files in
-      # /dev/shm if more than 4 GB are free there and programs can run from it. Those of a full disk mount a small one.
+      # /dev/shm if more than 4 GB are free there and programs can run from it.
+      # The tests of a full disk mount a small tmpfs, which needs the last two options.
       options: >-
         --init --tmpfs /dev/shm:rw,exec,size=5g --ulimit memlock=-1 --cap-add IPC_LOCK --cap-add SYS_PTRACE
         --cap-add SYS_ADMIN --security-opt apparmor=unconfined
