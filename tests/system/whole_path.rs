@@ -1,13 +1,15 @@
 //! The main job: two D-TAs, one customer, one device, one login.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use mpin::ProofVersion::{V1, V2};
 use mpin::ShareProof;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::common::customer::{Customer, new_identity, send_with};
+use crate::common::golden::masked;
 use crate::common::process::{dta, run};
 use crate::common::{Dta, write_private};
 
@@ -41,7 +43,13 @@ fn a_device_logs_in_with_shares_of_two_d_tas_and_only_with_the_right_pin_and_a_p
     )
     .ok();
     let stored = std::fs::read_to_string(&device).unwrap();
-    assert!(!stored.contains("4711"));
+    // The PIN's digits can occur by chance in random hex. A member that held the PIN would be a fifth.
+    assert!(!masked(&stored).contains("4711"), "{stored}");
+    let members: BTreeMap<String, Value> = serde_json::from_str(&stored).unwrap();
+    assert_eq!(
+        Vec::from_iter(members.keys()),
+        ["mpin_id", "suite", "token", "version"]
+    );
 
     let mut server = Command::new(dta())
         .args([

@@ -10,6 +10,7 @@ use hsm::harness::SoftHsm;
 
 use super::*;
 use crate::common::customer::Customer;
+use crate::common::golden::masked;
 use crate::reshare_two_hsms::started_hsm;
 
 /// The commands that take a holder's key for no ceremony of their own.
@@ -276,7 +277,8 @@ impl Room {
             terminal.answer(QUESTION, answer).answer(LEAVE, "");
         }
         terminal.expect("Key file (").break_off();
-        let screen = terminal.screen();
+        // The split's 24 words are random, and "undo" can be one of them.
+        let screen = masked(&terminal.screen());
         assert!(
             screen.contains("the key of alice signed nothing") && !screen.contains("undo"),
             "{screen}"
