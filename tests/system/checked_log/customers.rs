@@ -205,6 +205,38 @@ fn a_full_disk_silences_no_alarm() {
 }
 
 #[test]
+fn a_full_disk_hides_no_longer_fork() {
+    let (mut dta, acme) = site();
+    acme.request(&["log", "--declare"]).ok();
+    dta.snapshot();
+    dta.unlock(&[1]);
+    dta.sign_all();
+    // Only another machine sees the entries that get lost.
+    acme.sh("mkdir other; cp *.toml *.key *.pem other; cd other; dta request key")
+        .ok();
+    // With `--since` the command saves no statement, so that nothing else can fail.
+    let all = "dta request log --since 2020-01-01";
+    let runs = [
+        ("seen", format!("{all} --seen-dir other/seen")),
+        ("other/seen", format!("cd other; {all}")),
+    ];
+    for (directory, command) in &runs {
+        acme.sh(&on_a_full_disk(directory, command)).ok();
+    }
+
+    dta.fork();
+    for (directory, command) in &runs {
+        for command in [command, &command.replace(all, "dta request log")] {
+            says(
+                acme.sh(&on_a_full_disk(directory, command)).failed(4),
+                "does not contain entries that it had signed before",
+            );
+        }
+    }
+    acme.request(&["log"]).ok();
+}
+
+#[test]
 fn a_page_that_cannot_be_read_silences_no_alarm_of_an_earlier_page() {
     let (mut dta, acme) = site();
     acme.request(&["log", "--declare"]).ok();

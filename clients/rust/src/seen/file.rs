@@ -31,6 +31,14 @@ pub(super) fn is_disk_full(error: &io::Error) -> bool {
     )
 }
 
+/// Whether something was saved. Only a full disk is no error.
+pub(super) fn had_room(saved: io::Result<()>) -> io::Result<bool> {
+    match saved {
+        Err(error) if is_disk_full(&error) => Ok(false),
+        saved => saved.map(|()| true),
+    }
+}
+
 /// A lock on a file's directory. While it is held, no other process replaces a file there.
 pub(super) struct Locked {
     _directory: File,

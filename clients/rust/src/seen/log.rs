@@ -9,6 +9,7 @@
 //!
 //! Once a person has accepted a new log, all that was saved of the old one is in `old-logs/dta-ID.TIME`.
 
+use std::cmp::Reverse;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -126,6 +127,8 @@ pub(crate) struct SeenLog {
     /// The latest checkpoint, or `None` until the file has been read.
     known: Mutex<Option<Before>>,
     evidence: Evidence,
+    /// Adopted checkpoints for which the disk had no room, each with how many old logs there were by then.
+    unsaved: Mutex<Vec<(usize, Checkpoint)>>,
     /// Set if the saved checkpoint is to be set aside before the next one replaces it.
     occasion: Mutex<Option<Occasion>>,
     /// When the last round of proofs was due.
@@ -164,6 +167,7 @@ impl SeenLog {
             evidence: Evidence::beside(&path),
             path,
             known: Mutex::new(None),
+            unsaved: Mutex::default(),
             occasion: Mutex::new(Some(Occasion::Routine)),
             last_round: Mutex::new(Instant::now()),
             shown: None,
@@ -177,6 +181,7 @@ impl SeenLog {
             path: self.path.clone(),
             known: Mutex::new(Some(Before::default())),
             evidence: self.evidence.clone(),
+            unsaved: Mutex::default(),
             occasion: Mutex::default(),
             last_round: Mutex::new(Instant::now()),
             shown: Some(Mutex::default()),
@@ -228,14 +233,26 @@ impl SeenLog {
         is_due
     }
 
-    /// Sets the saved checkpoints aside, and returns all that wait for a proof.
+    /// Sets the saved checkpoints aside, and returns all that wait for a proof, the largest first.
     pub(super) fn due_for_proof(&self) -> Result<Vec<TreeHead>, LogError> {
-        self.before()?;
+        let known = self.before()?.head.map_or(0, |head| head.size);
         *lock(&self.last_round) = Instant::now();
-        self.with_evidence(|locked| {
-            self.set_aside(locked, Occasion::Routine)?;
-            self.evidence.heads()
-        })
+        let mut heads = self.with_evidence(|locked| {
+            let had_room = file::had_room(self.set_aside(locked, Occasion::Routine))?;
+            let mut heads = self.evidence.heads()?;
+            if !had_room {
+                let loose = self.loose()?;
+                heads.extend(loose.iter().filter_map(|note| Checkpoint::head_in(note)));
+            }
+            Ok(heads)
+        })?;
+        heads.sort_by_key(|head| Reverse((head.size, head.root)));
+        heads.dedup();
+        // The latest checkpoint needs no proof until there is another.
+        if matches!(heads[..], [only] if only.size >= known) {
+            heads.clear();
+        }
+        Ok(heads)
     }
 
     pub(super) fn give_way(
@@ -243,7 +260,10 @@ impl SeenLog {
         earlier: &[TreeHead],
         proved: &Checkpoint,
     ) -> Result<(), LogError> {
-        self.with_evidence(|locked| self.evidence.give_way(locked, earlier, proved))
+        lock(&self.unsaved).retain(|(_, one)| !earlier.contains(&one.head()));
+        self.with_evidence(|locked| {
+            file::had_room(self.evidence.give_way(locked, earlier, proved)).map(drop)
+        })
     }
 
     /// Returns since when a proof `is_missing`.
@@ -264,7 +284,12 @@ impl SeenLog {
     ) -> Result<(), LogError> {
         let path = self.evidence.fork();
         let recorded = self.with_evidence(|locked| {
-            let Some(kept) = file::read(&self.evidence.file_of(kept))? else {
+            let is_it = |note: &String| Checkpoint::head_in(note) == Some(kept);
+            let note = match file::read(&self.evidence.file_of(kept))? {
+                None => self.loose()?.into_iter().find(is_it),
+                set_aside => set_aside,
+            };
+            let Some(kept) = note else {
                 return Ok(false);
             };
             if !path.exists() {
@@ -292,11 +317,14 @@ impl SeenLog {
             let mut adopted = Vec::new();
             for path in checkpoints_in(other, self.key.origin())? {
                 // A key that is no longer pinned may have signed it.
-                if let Some(one) = file::read(&path)?.and_then(|note| self.open(&note).ok()) {
-                    match (self.evidence).set_aside(locked, one.note(), Occasion::NewKey) {
-                        Err(error) if !file::is_disk_full(&error) => return Err(error),
-                        _ => adopted.push(one),
-                    }
+                adopted.extend(file::read(&path)?.and_then(|note| self.open(&note).ok()));
+            }
+            for one in &adopted {
+                if !file::had_room(
+                    self.evidence
+                        .set_aside(locked, one.note(), Occasion::NewKey),
+                )? {
+                    lock(&self.unsaved).push((self.old_logs(), one.clone()));
                 }
             }
             Ok(adopted)
@@ -309,10 +337,19 @@ impl SeenLog {
     }
 
     fn set_aside(&self, locked: &Locked, occasion: Occasion) -> io::Result<()> {
+        let mut notes = self.loose()?.into_iter();
+        notes.try_for_each(|note| self.evidence.set_aside(locked, &note, occasion))
+    }
+
+    /// The checkpoints of the current log that may not be set aside yet.
+    fn loose(&self) -> io::Result<Vec<String>> {
         let newest = file::read(&self.path)?.filter(|note| self.open(note).is_ok());
         // The two differ if a client of an earlier release has replaced the first.
-        let mut notes = newest.into_iter().chain(self.evidence.latest()?);
-        notes.try_for_each(|note| self.evidence.set_aside(locked, &note, occasion))
+        let mut notes = Vec::from_iter(newest.into_iter().chain(self.evidence.latest()?));
+        let mut unsaved = lock(&self.unsaved);
+        unsaved.retain(|(old_logs, _)| *old_logs == self.old_logs());
+        notes.extend(unsaved.iter().map(|(_, one)| one.note().to_owned()));
+        Ok(notes)
     }
 
     fn with_evidence<T>(&self, work: impl FnOnce(&Locked) -> io::Result<T>) -> Result<T, LogError> {

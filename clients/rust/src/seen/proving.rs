@@ -46,8 +46,7 @@ where
     let kept = log.blocking(SeenLog::due_for_proof).await?;
     // Each call also proves the checkpoint that the previous call has led to.
     let (mut carried, mut missing) = (None, None);
-    let batches = kept.chunks(MAX_PROOF_SIZES - 1).filter(|_| kept.len() > 1);
-    for batch in batches.take(most_calls) {
+    for batch in kept.chunks(MAX_PROOF_SIZES - 1).take(most_calls) {
         let heads = Vec::from_iter(batch.iter().copied().chain(carried));
         let sizes = heads.iter().map(|head| head.size).collect();
         let reply = fetch(ProofQuery { sizes }).await.and_then(|reply| {

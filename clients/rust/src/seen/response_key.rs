@@ -154,10 +154,9 @@ impl SeenResponseKey {
             return Ok(());
         }
         let text = serde_json::to_string(certificate).expect("strings and integers only");
-        match locked.replace(&self.path, &text) {
-            Err(source) if !file::is_disk_full(&source) => Err(self.keep_error(source)),
-            _ => Ok(()),
-        }
+        file::had_room(locked.replace(&self.path, &text))
+            .map(drop)
+            .map_err(|source| self.keep_error(source))
     }
 
     fn keep_error(&self, source: io::Error) -> ResponseKeyError {
