@@ -22,18 +22,22 @@ struct Shown {
     checkpoint: Option<String>,
 }
 
-/// Whether a file begins as a history does, and not as a `.seen` file or a checkpoint.
+/// Whether a file has a line of a history, and so is no `.seen` file or checkpoint.
 #[must_use]
 pub fn is_one(bytes: &[u8]) -> bool {
-    text_of(bytes).trim_start().starts_with("{\"authority\":")
+    let is_a_line = |line: &str| line.trim_start().starts_with("{\"authority\":");
+    text_of(bytes).lines().any(is_a_line)
 }
 
 /// Bytes that are no text spoil only their own line.
 fn text_of(bytes: &[u8]) -> String {
-    base::text::decode(bytes).map_or_else(
-        |_| String::from_utf8_lossy(bytes).into_owned(),
-        |text| text.to_string(),
-    )
+    let as_utf8 = String::from_utf8_lossy(bytes);
+    // Each note has this dash. Without this check, one stray byte would have every line read as Windows-1252.
+    let is_utf8 = as_utf8.contains('\u{2014}');
+    match base::text::decode(bytes) {
+        Ok(text) if !is_utf8 => text.to_string(),
+        _ => as_utf8.trim_start_matches('\u{feff}').to_owned(),
+    }
 }
 
 /// Adds each authority's note, or the end of its log, to the history beside `seen_file`, unless that is its last line.
@@ -90,5 +94,11 @@ fn lines(text: &str) -> impl Iterator<Item = Result<Shown, usize>> {
     (1..)
         .zip(text.lines())
         .filter(|(_, line)| !line.trim().is_empty())
-        .map(|(number, line)| serde_json::from_str(line).map_err(|_| number))
+        .map(|(number, line)| {
+            let is_text = !line.contains(char::REPLACEMENT_CHARACTER);
+            serde_json::from_str(line)
+                .ok()
+                .filter(|_| is_text)
+                .ok_or(number)
+        })
 }

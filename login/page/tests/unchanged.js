@@ -44,8 +44,14 @@ function flagsFor(number) {
   return flags;
 }
 
-const ada = await member('ada', 'root');
+let ada = await member('ada', 'root');
 stopClock(0);
+/** A session at the console ends after 15 minutes, which the long run can exceed. So another administrator takes over. */
+async function relieve(name) {
+  await ada.context().close();
+  stopClock(0);
+  ada = await member(name, 'root');
+}
 const events = () => dta('user', 'events', '--json', '--last', '10000').match(/"(user|app)-changed"/g)?.length;
 /** The names of the form's fields that have a value. */
 const filled = () =>
@@ -69,6 +75,7 @@ async function saveUnchanged(address, number, read) {
 }
 
 for (let number = 0; number < CASES; number++) {
+  if (number > 0 && number % 8 === 0) await relieve(`ada${number}`);
   const id = `app${number}`;
   const flags = flagsFor(number);
   // The command refuses an application that nobody could use.

@@ -3,11 +3,14 @@
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use client::mpin_id::MpinId;
+use client::{Client, Config, Source, Which};
 use serde_json::json;
 
 use super::*;
 use crate::common::customer::Draft;
 use crate::common::evil_proxy::{EvilProxy, Mischief};
+use crate::common::small_disk::SmallDisk;
 use crate::common::typed::on_a_full_disk;
 
 fn verify_against(dta: &Dta, seen: &str) -> Ran {
@@ -83,19 +86,26 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
 fn a_damaged_line_in_a_holders_history_stops_no_unlock_and_the_auditor_is_told_its_number() {
     let (dta, _) = site();
     let record = format!("{}.seen", dta.key_name(1));
-    let lines = dta.sh(&format!("wc -l <{record}.all")).ok();
-    let number = lines.trim().parse::<usize>().unwrap() + 1;
-    dta.sh(&format!("head -c 300 /dev/zero >>{record}.all; dta lock"))
-        .ok();
-    dta.sh(&format!("dta unlock --share $SHARE1 $KEY1 --seen {record}"))
-        .ok();
-    let refused = verify_against(&dta, &format!("{record}.all")).failed(1);
-    says(
-        refused,
-        &format!("line {number} of {record}.all is damaged"),
-    );
-    dta.sh(&format!("sed {number}d {record}.all >copy")).ok();
-    verify_against(&dta, "copy").ok();
+    // Each damages the line that it names. The third spoils an intact line's origin.
+    for (damage, line) in [
+        (r"head -c 300 /dev/zero >>$ALL", "$(wc -l <$ALL.good) + 1"),
+        (r"printf '\xff\x80' >>$ALL", "$(wc -l <$ALL.good) + 1"),
+        (r#"LC_ALL=C sed -i '1s|"dta/|"dt\xff/|' $ALL"#, "1"),
+        (r"head -c 4 /dev/zero | dd of=$ALL conv=notrunc", "1"),
+    ] {
+        let sh = |script: &str| dta.sh(&format!("ALL={record}.all; {script}")).ok();
+        let number = sh(&format!("cp $ALL $ALL.good; {damage}; echo -n $(({line}))"));
+        sh(&format!(
+            "dta lock; dta unlock --share $SHARE1 $KEY1 --seen {record}"
+        ));
+        let refused = verify_against(&dta, &format!("{record}.all")).failed(1);
+        says(
+            refused,
+            &format!("line {number} of {record}.all is damaged"),
+        );
+        sh(&format!("sed -i {number}d $ALL"));
+        verify_against(&dta, &format!("{record}.all")).ok();
+    }
 
     dta.sh(&format!("echo '{{' >{record}.dealt")).ok();
     let refused = verify_against(&dta, &record).failed(1);
@@ -220,20 +230,61 @@ fn a_full_disk_hides_no_longer_fork() {
         ("seen", format!("{all} --seen-dir other/seen")),
         ("other/seen", format!("cd other; {all}")),
     ];
+    dta.sh("dta lock").ok();
+    dta.unlock(&[1]);
+    dta.sign_all();
     for (directory, command) in &runs {
-        acme.sh(&on_a_full_disk(directory, command)).ok();
+        let unsaved = acme.sh(&on_a_full_disk(directory, command)).failed(1);
+        says(unsaved, "cannot save the audit checkpoint");
     }
 
     dta.fork();
     for (directory, command) in &runs {
         for command in [command, &command.replace(all, "dta request log")] {
+            let refused = acme.sh(&on_a_full_disk(directory, command)).failed(4);
             says(
-                acme.sh(&on_a_full_disk(directory, command)).failed(4),
+                &refused,
                 "does not contain entries that it had signed before",
             );
+            says(refused, "the proof is not saved yet");
         }
     }
     acme.request(&["log"]).ok();
+}
+
+#[test]
+fn a_running_client_keeps_in_memory_what_a_full_disk_cannot_take() {
+    let (mut dta, acme) = site();
+    let disk = SmallDisk::at(&acme.path("seen"));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let client = Client::new(Config::load(&acme.path("customer.toml")).unwrap()).unwrap();
+    let identity = MpinId::new("alice").unwrap().identity();
+    let fetch = || {
+        let share = client.client_share(&identity, Which::Only, Source::All);
+        runtime.block_on(share).map(drop)
+    };
+    fetch().unwrap();
+    dta.snapshot();
+    dta.unlock(&[1]);
+    disk.fill();
+    for _ in 0..3 {
+        dta.sign_all();
+        fetch().unwrap();
+    }
+
+    dta.fork();
+    assert!(fetch().unwrap_err().is_a_contradiction());
+    let (entries, fork) = (dta.audit_entries().len(), acme.evidence(&dta).join("fork"));
+    assert!(fetch().unwrap_err().is_a_contradiction());
+    assert_eq!((dta.audit_entries().len(), fork.exists()), (entries, false));
+
+    disk.make_room();
+    assert!(fetch().unwrap_err().is_a_contradiction());
+    assert!(fork.exists());
+    acme.request(&["accept-log", "--dta", "east", "--yes", "--without-reason"])
+        .ok();
+    fetch().unwrap();
+    assert_eq!(runtime.block_on(client.prove_log("east")).unwrap(), None);
 }
 
 #[test]

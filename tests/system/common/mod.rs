@@ -21,6 +21,7 @@ pub mod pty;
 pub mod rollback;
 pub mod search;
 pub(crate) mod shims;
+pub mod small_disk;
 pub mod typed;
 pub mod visitor;
 pub mod watched;

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use audit::{Checkpoint, CheckpointFault, Origin, TreeHead, VerifierKey};
@@ -24,6 +24,7 @@ use wire::keys::VerifyingKey;
 
 use super::evidence::{Evidence, Occasion, checkpoints_in};
 use super::file::{self, Locked};
+use super::unsaved::Unsaved;
 use crate::config::DtaPins;
 
 const OLD_LOGS: &str = "old-logs";
@@ -97,6 +98,11 @@ impl LogError {
             LogError::Checkpoint(_) => {
                 "ask the operators for all their node keys, and pin them under `more_node_keys` in customer.toml".into()
             }
+            LogError::Forked { path } if !path.exists() => format!(
+                "stop, and tell the operators and their auditors; the proof is not saved yet, so make room for {} and \
+                 run this again",
+                path.display()
+            ),
             LogError::Shorter { path, .. } | LogError::Differs { path, .. } | LogError::Forked { path } => format!(
                 "stop, tell the operators and their auditors, and keep the files beside {}; only if the operators \
                  confirm that they have restored it, run `dta request accept-log`",
@@ -107,6 +113,9 @@ impl LogError {
                  away and keep it",
                 path.display()
             ),
+            LogError::Keep { source, .. } if file::is_disk_full(source) => {
+                "free some space on the disk of `seen_dir`".into()
+            }
             LogError::Keep { .. } => {
                 "set `seen_dir` in customer.toml to a directory that you can write to".into()
             }
@@ -127,8 +136,7 @@ pub(crate) struct SeenLog {
     /// The latest checkpoint, or `None` until the file has been read.
     known: Mutex<Option<Before>>,
     evidence: Evidence,
-    /// Adopted checkpoints for which the disk had no room, each with how many old logs there were by then.
-    unsaved: Mutex<Vec<(usize, Checkpoint)>>,
+    unsaved: Mutex<Unsaved>,
     /// Set if the saved checkpoint is to be set aside before the next one replaces it.
     occasion: Mutex<Option<Occasion>>,
     /// When the last round of proofs was due.
@@ -218,6 +226,7 @@ impl SeenLog {
         } else {
             Occasion::Routine
         };
+        lock(&self.unsaved).set_latest_aside(occasion);
         let mut pending = lock(&self.occasion);
         *pending = (*pending).max(Some(occasion));
     }
@@ -260,17 +269,27 @@ impl SeenLog {
         earlier: &[TreeHead],
         proved: &Checkpoint,
     ) -> Result<(), LogError> {
-        lock(&self.unsaved).retain(|(_, one)| !earlier.contains(&one.head()));
         self.with_evidence(|locked| {
-            file::had_room(self.evidence.give_way(locked, earlier, proved)).map(drop)
+            file::had_room(self.evidence.give_way(locked, earlier, proved))?;
+            let mut unsaved = self.unsaved();
+            if unsaved.forget(earlier) && !self.evidence.file_of(proved.head()).exists() {
+                unsaved.set_aside(proved, Occasion::NewKey);
+            }
+            Ok(())
         })
     }
 
-    /// Returns since when a proof `is_missing`.
+    /// Returns since when a proof `is_missing`. Fails if there is still no room for a checkpoint, so that somebody hears
+    /// of the full disk.
     pub(super) fn end_round(&self, is_missing: bool) -> Result<Option<u64>, LogError> {
-        self.with_evidence(|locked| match is_missing {
-            true => self.evidence.miss_a_proof(locked).map(Some),
-            false => self.evidence.miss_no_proof().map(|()| None),
+        self.with_evidence(|locked| {
+            if self.unsaved().checkpoints().next().is_some() {
+                self.set_aside(locked, Occasion::NewKey)?;
+            }
+            match is_missing {
+                true => self.evidence.miss_a_proof(locked).map(Some),
+                false => self.evidence.miss_no_proof().map(|()| None),
+            }
         })
     }
 
@@ -292,11 +311,9 @@ impl SeenLog {
             let Some(kept) = note else {
                 return Ok(false);
             };
-            if !path.exists() {
-                let all =
-                    serde_json::json!({ "kept": kept, "shown": shown.note(), "proof": proof });
-                self.evidence.write(locked, &path, &format!("{all}\n"))?;
-            }
+            let all = serde_json::json!({ "kept": kept, "shown": shown.note(), "proof": proof });
+            self.unsaved().fork.get_or_insert(format!("{all}\n"));
+            self.save_fork(locked)?;
             Ok(true)
         });
         // Report the fork even if saving fails.
@@ -304,6 +321,15 @@ impl SeenLog {
             true => Err(LogError::Forked { path }),
             false => Ok(()),
         }
+    }
+
+    fn save_fork(&self, locked: &Locked) -> io::Result<()> {
+        let (path, mut unsaved) = (self.evidence.fork(), self.unsaved());
+        if let Some(text) = unsaved.fork.as_ref().filter(|_| !path.exists()) {
+            self.evidence.write(locked, &path, text)?;
+        }
+        unsaved.fork = None;
+        Ok(())
     }
 
     /// Takes over the checkpoints of another `seen_dir`. Returns `false` instead if it has accepted fewer new logs than
@@ -324,7 +350,7 @@ impl SeenLog {
                     self.evidence
                         .set_aside(locked, one.note(), Occasion::NewKey),
                 )? {
-                    lock(&self.unsaved).push((self.old_logs(), one.clone()));
+                    self.unsaved().set_aside(one, Occasion::NewKey);
                 }
             }
             Ok(adopted)
@@ -337,8 +363,11 @@ impl SeenLog {
     }
 
     fn set_aside(&self, locked: &Locked, occasion: Occasion) -> io::Result<()> {
-        let mut notes = self.loose()?.into_iter();
-        notes.try_for_each(|note| self.evidence.set_aside(locked, &note, occasion))
+        for note in self.loose()? {
+            self.evidence.set_aside(locked, &note, occasion)?;
+            lock(&self.unsaved).forget(Checkpoint::head_in(&note).as_slice());
+        }
+        Ok(())
     }
 
     /// The checkpoints of the current log that may not be set aside yet.
@@ -346,10 +375,21 @@ impl SeenLog {
         let newest = file::read(&self.path)?.filter(|note| self.open(note).is_ok());
         // The two differ if a client of an earlier release has replaced the first.
         let mut notes = Vec::from_iter(newest.into_iter().chain(self.evidence.latest()?));
-        let mut unsaved = lock(&self.unsaved);
-        unsaved.retain(|(old_logs, _)| *old_logs == self.old_logs());
-        notes.extend(unsaved.iter().map(|(_, one)| one.note().to_owned()));
+        notes.extend(
+            self.unsaved()
+                .checkpoints()
+                .map(|one| one.note().to_owned()),
+        );
         Ok(notes)
+    }
+
+    /// What is unsaved of the current log.
+    fn unsaved(&self) -> MutexGuard<'_, Unsaved> {
+        let (old_logs, mut unsaved) = (self.old_logs(), lock(&self.unsaved));
+        if unsaved.old_logs != old_logs {
+            *unsaved = Unsaved::after(old_logs);
+        }
+        unsaved
     }
 
     fn with_evidence<T>(&self, work: impl FnOnce(&Locked) -> io::Result<T>) -> Result<T, LogError> {
@@ -373,7 +413,12 @@ impl SeenLog {
         let before = known.map_or_else(|| self.recall(), Ok)?;
         *known = Some(before);
         let path = self.evidence.fork();
-        match !self.is_a_probe() && path.exists() {
+        let has_unsaved_fork = || lock(&self.unsaved).fork.is_some();
+        if has_unsaved_fork() {
+            // If there is still no room, the next request tries again.
+            let _ = self.with_evidence(|locked| self.save_fork(locked));
+        }
+        match !self.is_a_probe() && (has_unsaved_fork() || path.exists()) {
             true => Err(LogError::Forked { path }),
             false => Ok(before),
         }
@@ -405,7 +450,10 @@ impl SeenLog {
             return Ok(());
         }
         latest.head = Some(match self.keep(&checkpoint) {
-            Err(LogError::Keep { source, .. }) if file::is_disk_full(&source) => checkpoint.head(),
+            Err(LogError::Keep { source, .. }) if file::is_disk_full(&source) => {
+                self.unsaved().replace_latest(&checkpoint);
+                checkpoint.head()
+            }
             kept => kept?,
         });
         *known = Some(latest);

@@ -5,6 +5,7 @@ mod file;
 mod log;
 mod proving;
 mod response_key;
+mod unsaved;
 
 pub use evidence::checkpoints_in;
 pub use log::LogError;

@@ -1,0 +1,55 @@
+//! The evidence for which the disk has no room. A running client keeps it in memory until it can save it.
+
+use audit::{Checkpoint, TreeHead};
+
+use super::evidence::Occasion;
+
+/// What belongs into one log's [`Evidence`](super::evidence::Evidence), and is not there yet.
+#[derive(Debug, Default)]
+pub(super) struct Unsaved {
+    /// How many old logs there were when this was shown. It is void once a person has accepted another log.
+    pub(super) old_logs: usize,
+    latest: Option<Checkpoint>,
+    set_aside: Vec<Checkpoint>,
+    /// The text of the file that proves a fork.
+    pub(super) fork: Option<String>,
+}
+
+impl Unsaved {
+    pub(super) fn after(old_logs: usize) -> Self {
+        Self {
+            old_logs,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn checkpoints(&self) -> impl Iterator<Item = &Checkpoint> {
+        self.latest.iter().chain(&self.set_aside)
+    }
+
+    pub(super) fn replace_latest(&mut self, checkpoint: &Checkpoint) {
+        self.latest = Some(checkpoint.clone());
+    }
+
+    pub(super) fn set_latest_aside(&mut self, occasion: Occasion) {
+        if let Some(latest) = self.latest.clone() {
+            self.set_aside(&latest, occasion);
+        }
+    }
+
+    pub(super) fn set_aside(&mut self, checkpoint: &Checkpoint, occasion: Occasion) {
+        let is_new = |kept: &Checkpoint| kept.head() != checkpoint.head();
+        if self.set_aside.len() < occasion as usize && self.set_aside.iter().all(is_new) {
+            self.set_aside.push(checkpoint.clone());
+        }
+    }
+
+    /// Drops checkpoints that are saved or proved. Returns whether it had any of them.
+    pub(super) fn forget(&mut self, heads: &[TreeHead]) -> bool {
+        let is_one = |kept: &Checkpoint| heads.contains(&kept.head());
+        let had_any = self.checkpoints().any(is_one);
+        self.latest.take_if(|latest| is_one(latest));
+        self.set_aside.retain(|kept| !is_one(kept));
+        had_any
+    }
+}
