@@ -8,9 +8,10 @@ use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 
 use crate::common::faulty_hsm::{kill_at_work, watch_calls};
+use crate::common::kills::Kills;
 use crate::common::process::{self, Ran};
 use crate::common::seal_keys;
-use crate::reshare_faults::{Dice, Solo, faults, long};
+use crate::reshare_faults::{KILLS_OF_ONE, Solo, faults, long};
 use crate::reshare_two_hsms::started_hsm;
 
 /// A D-TA with one holder, and an HSM that is repeatedly added and removed.
@@ -92,31 +93,32 @@ impl Pair {
 
 #[test]
 fn killed_at_random_moments_a_change_of_hsms_is_not_done_or_done() {
-    let mut pair = Pair::new("comings", Vec::new());
-    let mut dice = Dice::new();
-    let started = Instant::now();
-    Ran::from(pair.change().output().unwrap()).ok();
-    let usual = u64::try_from(started.elapsed().as_micros()).unwrap();
-    let (mut old, mut new) = (0, 0);
-    for number in 0..if long() { 1_000 } else { 50 } {
+    let found = || Pair::new("comings", Vec::new());
+    let (mut pair, mut kills) = (found(), Kills::within(Duration::from_millis(500)));
+    let mut number = 0;
+    while let Some(delay) = kills.next() {
+        if number > 0 && number % KILLS_OF_ONE == 0 {
+            assert_logged_in_full(&pair);
+            pair = found();
+        }
         let before = pair.is_there();
         let mut child = pair.change().spawn().unwrap();
-        std::thread::sleep(Duration::from_micros(dice.below(usual * 5 / 4)));
+        std::thread::sleep(delay);
         pair.solo.restart();
         child.wait().unwrap();
         pair.solo.unlock();
-        match pair.is_there() == before {
-            true => old += 1,
-            false => new += 1,
-        }
-        if number % 10 == 9 {
+        kills.fell(pair.is_there() != before);
+        number += 1;
+        if number % 10 == 0 {
             pair.check(&format!("kill {number}"));
         }
     }
-    println!("{old} not done, {new} done");
-    assert!(old > 0 && new > 0, "{old} not done, {new} done");
+    assert_logged_in_full(&pair);
+}
+
+/// The next process logged in full whatever the killed one could not.
+fn assert_logged_in_full(pair: &Pair) {
     let entries = pair.solo.dta.audit_entries();
-    // The next process logged in full whatever the killed one could not.
     assert!(
         entries
             .iter()

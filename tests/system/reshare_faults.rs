@@ -13,6 +13,7 @@ use quorum::ManifestChain;
 
 use crate::common::customer::{Customer, new_identity};
 use crate::common::faulty_hsm::{kill_at_work, watch_calls};
+use crate::common::kills::Kills;
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys, write_holder};
 use crate::reshare_two_hsms::{reaches, started_hsm};
@@ -332,40 +333,39 @@ pub(crate) fn moments(many: usize) -> Vec<usize> {
 
 #[test]
 fn killed_at_random_moments_a_reshare_is_not_done_or_done_and_its_set_opens() {
-    kill_at_random_moments(Solo::with_domain("random", Vec::new()), 50);
+    kill_at_random_moments(|| Solo::with_domain("random", Vec::new()));
 }
 
 #[test]
 fn killed_at_random_moments_a_reshare_with_two_hsms_is_not_done_or_done_on_both() {
-    kill_at_random_moments(Solo::with_two_hsms("random2", Vec::new()), 30);
+    kill_at_random_moments(|| Solo::with_two_hsms("random2", Vec::new()));
 }
 
-fn kill_at_random_moments(mut solo: Solo, few: u32) {
-    let mut dice = Dice::new();
-    // Time one undisturbed reshare on this machine.
-    let started = Instant::now();
-    let whole = Ran::from(solo.reshare().output().unwrap());
-    whole.ok();
-    let usual = u64::try_from(started.elapsed().as_micros()).unwrap();
-    let (mut old, mut new) = (0, 0);
-    for number in 0..if long() { 1_000 } else { few } {
+/// After so many kills a new D-TA takes over. One with hundreds of manifests is like no real one, and slow.
+pub(crate) const KILLS_OF_ONE: usize = 100;
+
+fn kill_at_random_moments(found: impl Fn() -> Solo) {
+    let (mut solo, mut kills) = (found(), Kills::within(Duration::from_millis(500)));
+    let mut number = 0;
+    while let Some(delay) = kills.next() {
+        if number > 0 && number % KILLS_OF_ONE == 0 {
+            solo.dta.audit_verify().ok();
+            solo = found();
+        }
         let before = solo.epoch();
         let mut child = solo.reshare().spawn().unwrap();
-        std::thread::sleep(Duration::from_micros(dice.below(usual * 5 / 4)));
+        std::thread::sleep(delay);
         solo.restart();
         child.wait().unwrap();
         solo.unlock();
-        match solo.epoch() - before {
-            0 => old += 1,
-            1 => new += 1,
-            more => panic!("{more} epochs at once"),
-        }
-        if number % 10 == 9 {
+        let epochs = solo.epoch() - before;
+        assert!(epochs <= 1, "{epochs} epochs at once");
+        kills.fell(epochs == 1);
+        number += 1;
+        if number % 10 == 0 {
             solo.check(&format!("kill {number}"));
         }
     }
-    println!("{old} not done, {new} done");
-    assert!(old > 0 && new > 0, "{old} not done, {new} done");
     solo.dta.audit_verify().ok();
 }
 
