@@ -153,6 +153,9 @@ fn explained(url: &str, error: DtaError) -> Error {
         source: Box::new(error),
     };
     match (error.is_a_contradiction(), is_about_the_log) {
+        _ if error.is_disk_full() => {
+            failed(error.why_unread()).remedy_is("free some space for --dir, and run this again")
+        }
         (true, _) => failure::client(error).remedy_is(
             "keep --dir as evidence, and warn everyone who relies on the log. Only if the operators confirm a restore, \
              run this once with --accept-new-log",

@@ -152,6 +152,14 @@ impl ClientError {
         (self.problem()).is_some_and(|problem| matches!(problem.kind(), RateLimited | Overloaded))
     }
 
+    /// Whether the disk of `seen_dir` has no room for a D-TA's checkpoint.
+    pub fn is_disk_full(&self) -> bool {
+        let ClientError::Dta { source, .. } = self else {
+            return false;
+        };
+        matches!(&**source, DtaError::Log(error) if error.is_disk_full())
+    }
+
     /// Why a D-TA's log could not be read, without the D-TA's name.
     pub fn why_unread(&self) -> String {
         match self {

@@ -244,6 +244,10 @@ fn unread(error: client::ClientError) -> Error {
     {
         return failure::client(error);
     }
+    if error.is_disk_full() {
+        return failed(error.why_unread())
+            .remedy_is("free some space on that disk, and run this again");
+    }
     let why = failed(format!(
         "cannot tell, because its log cannot be read: {}",
         error.why_unread()

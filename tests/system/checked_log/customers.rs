@@ -235,7 +235,8 @@ fn a_full_disk_hides_no_longer_fork() {
     dta.sign_all();
     for (directory, command) in &runs {
         let unsaved = acme.sh(&on_a_full_disk(directory, command)).failed(1);
-        says(unsaved, "cannot save the audit checkpoint");
+        says(&unsaved, "cannot save the audit checkpoint");
+        says(unsaved, "free some space");
     }
 
     dta.fork();
@@ -285,6 +286,24 @@ fn a_running_client_keeps_in_memory_what_a_full_disk_cannot_take() {
         .ok();
     fetch().unwrap();
     assert_eq!(runtime.block_on(client.prove_log("east")).unwrap(), None);
+
+    // That acceptance excuses no later loss, not even of entries that the client has seen only in memory.
+    dta.sh("rm -r old-*").ok();
+    dta.snapshot();
+    dta.unlock(&[1]);
+    disk.fill();
+    for _ in 0..10 {
+        dta.sign_all();
+        fetch().unwrap();
+    }
+    let unsaved = runtime.block_on(client.prove_log("east")).unwrap_err();
+    assert!(unsaved.is_disk_full(), "{unsaved:?}");
+    dta.put_the_snapshot_back();
+    dta.unlock_anew();
+    assert!(fetch().unwrap_err().is_a_contradiction());
+    disk.make_room();
+    runtime.block_on(client.prove_log("east")).unwrap();
+    says(acme.fetch().failed(4), "the log was truncated");
 }
 
 #[test]

@@ -92,6 +92,11 @@ impl LogError {
         )
     }
 
+    /// Whether a checkpoint cannot be saved, because the disk has no room.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Keep { source, .. } if file::is_disk_full(source))
+    }
+
     /// What the user can do about this error.
     pub fn remedy(&self) -> String {
         match self {
@@ -113,8 +118,8 @@ impl LogError {
                  away and keep it",
                 path.display()
             ),
-            LogError::Keep { source, .. } if file::is_disk_full(source) => {
-                "free some space on the disk of `seen_dir`".into()
+            LogError::Keep { .. } if self.is_disk_full() => {
+                "free some space on that disk, and run this again".into()
             }
             LogError::Keep { .. } => {
                 "set `seen_dir` in customer.toml to a directory that you can write to".into()
@@ -246,6 +251,7 @@ impl SeenLog {
     pub(super) fn due_for_proof(&self) -> Result<Vec<TreeHead>, LogError> {
         let known = self.before()?.head.map_or(0, |head| head.size);
         *lock(&self.last_round) = Instant::now();
+        self.catch_up()?;
         let mut heads = self.with_evidence(|locked| {
             let had_room = file::had_room(self.set_aside(locked, Occasion::Routine))?;
             let mut heads = self.evidence.heads()?;
@@ -262,6 +268,13 @@ impl SeenLog {
             heads.clear();
         }
         Ok(heads)
+    }
+
+    /// Saves the latest checkpoint, if the disk had no room for it and has now.
+    fn catch_up(&self) -> Result<(), LogError> {
+        let _no_later_one = lock(&self.known);
+        let latest = self.unsaved().latest.clone();
+        latest.map_or(Ok(()), |latest| self.keep_or_hold(&latest).map(drop))
     }
 
     pub(super) fn give_way(
@@ -365,7 +378,8 @@ impl SeenLog {
     fn set_aside(&self, locked: &Locked, occasion: Occasion) -> io::Result<()> {
         for note in self.loose()? {
             self.evidence.set_aside(locked, &note, occasion)?;
-            lock(&self.unsaved).forget(Checkpoint::head_in(&note).as_slice());
+            let is_saved = |head: &TreeHead| self.evidence.file_of(*head).exists();
+            lock(&self.unsaved).forget(Checkpoint::head_in(&note).filter(is_saved).as_slice());
         }
         Ok(())
     }
@@ -410,7 +424,9 @@ impl SeenLog {
     /// The latest known checkpoint. Call this before sending a request.
     pub(crate) fn before(&self) -> Result<Before, LogError> {
         let mut known = lock(&self.known);
-        let before = known.map_or_else(|| self.recall(), Ok)?;
+        // Somebody may have accepted a new log since this process read the file.
+        let current = known.filter(|known| known.old_logs == self.old_logs());
+        let before = current.map_or_else(|| self.recall(), Ok)?;
         *known = Some(before);
         let path = self.evidence.fork();
         let has_unsaved_fork = || lock(&self.unsaved).fork.is_some();
@@ -433,7 +449,7 @@ impl SeenLog {
         }
         let mut known = lock(&self.known);
         let mut latest = known.unwrap_or_default();
-        // Somebody may have accepted a new log since this process read the file.
+        // Somebody may have accepted a new log since the request was sent.
         if self
             .conflict(&checkpoint, before.head, latest.head)
             .is_some()
@@ -449,13 +465,7 @@ impl SeenLog {
         {
             return Ok(());
         }
-        latest.head = Some(match self.keep(&checkpoint) {
-            Err(LogError::Keep { source, .. }) if file::is_disk_full(&source) => {
-                self.unsaved().replace_latest(&checkpoint);
-                checkpoint.head()
-            }
-            kept => kept?,
-        });
+        latest.head = Some(self.keep_or_hold(&checkpoint)?);
         *known = Some(latest);
         Ok(())
     }
@@ -600,6 +610,16 @@ impl SeenLog {
         let refused = self.path.with_extension("refused-checkpoint");
         let _ = files::create(&refused, checkpoint.note().as_bytes(), Privacy::Secret);
         Err(error)
+    }
+
+    /// As [`Self::keep`], but in memory if the disk is full.
+    fn keep_or_hold(&self, checkpoint: &Checkpoint) -> Result<TreeHead, LogError> {
+        let (head, unsaved) = match self.keep(checkpoint) {
+            Err(error) if error.is_disk_full() => (checkpoint.head(), Some(checkpoint.clone())),
+            kept => (kept?, None),
+        };
+        self.unsaved().latest = unsaved;
+        Ok(head)
     }
 
     /// Saves a checkpoint, unless another process has saved a later one. Returns the later of the two.

@@ -9,7 +9,7 @@ use super::evidence::Occasion;
 pub(super) struct Unsaved {
     /// How many old logs there were when this was shown. It is void once a person has accepted another log.
     pub(super) old_logs: usize,
-    latest: Option<Checkpoint>,
+    pub(super) latest: Option<Checkpoint>,
     set_aside: Vec<Checkpoint>,
     /// The text of the file that proves a fork.
     pub(super) fork: Option<String>,
@@ -27,10 +27,6 @@ impl Unsaved {
         self.latest.iter().chain(&self.set_aside)
     }
 
-    pub(super) fn replace_latest(&mut self, checkpoint: &Checkpoint) {
-        self.latest = Some(checkpoint.clone());
-    }
-
     pub(super) fn set_latest_aside(&mut self, occasion: Occasion) {
         if let Some(latest) = self.latest.clone() {
             self.set_aside(&latest, occasion);
@@ -44,12 +40,10 @@ impl Unsaved {
         }
     }
 
-    /// Drops checkpoints that are saved or proved. Returns whether it had any of them.
+    /// Drops checkpoints that were set aside here, and are now saved or proved. Returns whether there were any.
     pub(super) fn forget(&mut self, heads: &[TreeHead]) -> bool {
-        let is_one = |kept: &Checkpoint| heads.contains(&kept.head());
-        let had_any = self.checkpoints().any(is_one);
-        self.latest.take_if(|latest| is_one(latest));
-        self.set_aside.retain(|kept| !is_one(kept));
-        had_any
+        let before = self.set_aside.len();
+        self.set_aside.retain(|kept| !heads.contains(&kept.head()));
+        self.set_aside.len() < before
     }
 }

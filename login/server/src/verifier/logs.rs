@@ -145,6 +145,21 @@ impl<'a> Reader<'a> {
         let proved = self.client.prove_log(self.dta).await;
         let is_crowded_out = matches!(&read, Err(Stop::Dta(error)) if error.is_crowded_out());
         let (why, is_refused) = match (read, proved) {
+            (Err(Stop::Dta(error)), _) if error.is_a_contradiction() => (error.why_unread(), true),
+            // Reading goes on, so the cursor does not tell how long proving has failed.
+            (Ok(()), Err(error)) if !error.is_a_contradiction() => {
+                let (dta, why) = (self.dta, error.why_unread());
+                let earlier = lock(&self.context.verifier.unchecked).get(dta).cloned();
+                if earlier.is_none() {
+                    tracing::warn!(dta, why, "cannot keep the evidence of a D-TA's audit log");
+                }
+                return Some(Unchecked {
+                    since: earlier.map_or_else(now, |earlier| earlier.since),
+                    why,
+                    is_refused: false,
+                    is_crowded_out,
+                });
+            }
             (_, Err(error)) | (Err(Stop::Dta(error)), _) => {
                 (error.why_unread(), error.is_a_contradiction())
             }
