@@ -80,6 +80,12 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     behind.ok();
     acme.fetch().ok();
     assert_eq!(acme.sh("cat seen/old-logs/*/evidence-1/fork").ok(), fork);
+
+    // After a recovery no pinned key has signed the saved checkpoint. That must not stop a second acceptance.
+    acme.sh("sed -i '2s/$/0/' seen/*.checkpoint").ok();
+    says(acme.fetch().stderr, "does not contain a checkpoint");
+    acme.request(&["accept-log", "--dta", "east", "--yes", "--without-reason"])
+        .ok();
 }
 
 #[test]

@@ -192,7 +192,7 @@ impl SeenLog {
         Arc::new(SeenLog {
             key: self.key.clone(),
             path: self.path.clone(),
-            known: Mutex::new(Some(Before::default())),
+            known: Mutex::default(),
             evidence: self.evidence.clone(),
             unsaved: Mutex::default(),
             occasion: Mutex::default(),
@@ -423,6 +423,9 @@ impl SeenLog {
 
     /// The latest known checkpoint. Call this before sending a request.
     pub(crate) fn before(&self) -> Result<Before, LogError> {
+        if self.is_a_probe() {
+            return Ok(Before::default());
+        }
         let mut known = lock(&self.known);
         // Somebody may have accepted a new log since this process read the file.
         let current = known.filter(|known| known.old_logs == self.old_logs());
@@ -434,7 +437,7 @@ impl SeenLog {
             // If there is still no room, the next request tries again.
             let _ = self.with_evidence(|locked| self.save_fork(locked));
         }
-        match !self.is_a_probe() && (has_unsaved_fork() || path.exists()) {
+        match has_unsaved_fork() || path.exists() {
             true => Err(LogError::Forked { path }),
             false => Ok(before),
         }
