@@ -92,7 +92,7 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
 fn a_damaged_line_in_a_holders_history_stops_no_unlock_and_the_auditor_is_told_its_number() {
     let (dta, _) = site();
     let record = format!("{}.seen", dta.key_name(1));
-    // Each damages the line that it names. The third spoils an intact line's origin.
+    // Each command, and the number of the line that it damages. After the third, that line is still valid JSON.
     for (damage, line) in [
         (r"head -c 300 /dev/zero >>$ALL", "$(wc -l <$ALL.good) + 1"),
         (r"printf '\xff\x80' >>$ALL", "$(wc -l <$ALL.good) + 1"),
@@ -270,15 +270,18 @@ fn a_running_client_keeps_in_memory_what_a_full_disk_cannot_take() {
         let share = client.client_share(&identity, Which::Only, Source::All);
         runtime.block_on(share).map(drop)
     };
+    // Takes a snapshot, and then has the client see new entries while its disk is full.
+    let fetch_on_a_full_disk = |dta: &mut Dta| {
+        dta.snapshot();
+        dta.unlock(&[1]);
+        disk.fill();
+        for _ in 0..10 {
+            dta.sign_all();
+            fetch().unwrap();
+        }
+    };
     fetch().unwrap();
-    dta.snapshot();
-    dta.unlock(&[1]);
-    disk.fill();
-    for _ in 0..3 {
-        dta.sign_all();
-        fetch().unwrap();
-    }
-
+    fetch_on_a_full_disk(&mut dta);
     dta.fork();
     assert!(fetch().unwrap_err().is_a_contradiction());
     let (entries, fork) = (dta.audit_entries().len(), acme.evidence(&dta).join("fork"));
@@ -295,13 +298,7 @@ fn a_running_client_keeps_in_memory_what_a_full_disk_cannot_take() {
 
     // That acceptance excuses no later loss, not even of entries that the client has seen only in memory.
     dta.sh("rm -r old-*").ok();
-    dta.snapshot();
-    dta.unlock(&[1]);
-    disk.fill();
-    for _ in 0..10 {
-        dta.sign_all();
-        fetch().unwrap();
-    }
+    fetch_on_a_full_disk(&mut dta);
     let unsaved = runtime.block_on(client.prove_log("east")).unwrap_err();
     assert!(unsaved.is_disk_full(), "{unsaved:?}");
     dta.put_the_snapshot_back();

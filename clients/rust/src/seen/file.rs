@@ -31,7 +31,7 @@ pub(super) fn is_disk_full(error: &io::Error) -> bool {
     )
 }
 
-/// Whether something was saved. Only a full disk is no error.
+/// Turns a write that found the disk full into `false`. Any other error stays an error.
 pub(super) fn had_room(saved: io::Result<()>) -> io::Result<bool> {
     match saved {
         Err(error) if is_disk_full(&error) => Ok(false),

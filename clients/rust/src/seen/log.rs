@@ -270,7 +270,7 @@ impl SeenLog {
         Ok(heads)
     }
 
-    /// Saves the latest checkpoint, if the disk had no room for it and has now.
+    /// Tries again to save the latest checkpoint, if the disk had no room for it.
     fn catch_up(&self) -> Result<(), LogError> {
         let _no_later_one = lock(&self.known);
         let latest = self.unsaved().latest.clone();
@@ -359,10 +359,8 @@ impl SeenLog {
                 adopted.extend(file::read(&path)?.and_then(|note| self.open(&note).ok()));
             }
             for one in &adopted {
-                if !file::had_room(
-                    self.evidence
-                        .set_aside(locked, one.note(), Occasion::NewKey),
-                )? {
+                let saved = (self.evidence).set_aside(locked, one.note(), Occasion::NewKey);
+                if !file::had_room(saved)? {
                     self.unsaved().set_aside(one, Occasion::NewKey);
                 }
             }
@@ -384,7 +382,7 @@ impl SeenLog {
         Ok(())
     }
 
-    /// The checkpoints of the current log that may not be set aside yet.
+    /// The notes of the current log that might be missing from the evidence: the newest ones, and those in memory.
     fn loose(&self) -> io::Result<Vec<String>> {
         let newest = file::read(&self.path)?.filter(|note| self.open(note).is_ok());
         // The two differ if a client of an earlier release has replaced the first.
@@ -397,7 +395,7 @@ impl SeenLog {
         Ok(notes)
     }
 
-    /// What is unsaved of the current log.
+    /// The evidence in memory. It is dropped first if a person has accepted a new log since.
     fn unsaved(&self) -> MutexGuard<'_, Unsaved> {
         let (old_logs, mut unsaved) = (self.old_logs(), lock(&self.unsaved));
         if unsaved.old_logs != old_logs {

@@ -7,7 +7,7 @@ use super::evidence::Occasion;
 /// What belongs into one log's [`Evidence`](super::evidence::Evidence), and is not there yet.
 #[derive(Debug, Default)]
 pub(super) struct Unsaved {
-    /// How many old logs there were when this was shown. It is void once a person has accepted another log.
+    /// How many old logs there were when the D-TA showed all this. Another number means that it is about an earlier log.
     pub(super) old_logs: usize,
     pub(super) latest: Option<Checkpoint>,
     set_aside: Vec<Checkpoint>,
