@@ -7,29 +7,11 @@ use clap::error::ErrorKind;
 
 use super::*;
 
-/// Commands without a JSON form: servers, and commands that print a file (a plan, a script), JSON or bare hex anyway.
-const WITHOUT_JSON: [&str; 12] = [
-    "dta demo",
-    "dta manual",
-    "dta hsm",
-    "dta hsm plan",
-    "dta authority",
-    "dta proxy",
-    "dta verifier",
-    "dta portal",
-    "dta console",
-    "dta tunnel",
-    "dta ceremony plan",
-    "dta ceremony script",
-];
-/// Command families without JSON: customer and test device commands print what was requested.
-const FAMILIES_WITHOUT_JSON: [&str; 2] = ["dta request ", "dta device "];
-
 /// Every runnable command, with its full name.
 fn commands() -> Vec<(String, Command)> {
     fn collect(name: &str, command: &Command, all: &mut Vec<(String, Command)>) {
         let mut inner = command.get_subcommands().peekable();
-        if inner.peek().is_none() {
+        if inner.peek().is_none() || !command.is_subcommand_required_set() {
             all.push((name.to_owned(), command.clone()));
         }
         for command in inner {
@@ -39,7 +21,13 @@ fn commands() -> Vec<(String, Command)> {
     let root = help::laid_out(Cli::command().term_width(80));
     let mut all = Vec::new();
     collect("dta", &root, &mut all);
-    all.retain(|(name, _)| !name.contains(" help"));
+    // The hidden twins of `dta login ...` have the help of those commands.
+    let login = root.find_subcommand("login").unwrap();
+    let is_twin = |name: &str| {
+        name.strip_prefix("dta user ")
+            .is_some_and(|verb| login.find_subcommand(verb).is_some())
+    };
+    all.retain(|(name, _)| !name.contains(" help") && !is_twin(name));
     all
 }
 
@@ -141,14 +129,10 @@ fn every_command_that_reports_something_can_do_so_in_json_and_none_must_ask() {
     for (name, command) in commands() {
         let has = |flag: &str| {
             let mut arguments = command.get_arguments();
-            arguments.any(|argument| argument.get_long() == Some(flag))
+            arguments.any(|argument| argument.get_long() == Some(flag) && !argument.is_hide_set())
         };
-        let exempt = WITHOUT_JSON.contains(&name.as_str())
-            || FAMILIES_WITHOUT_JSON
-                .iter()
-                .any(|family| name.starts_with(family));
-        if !has("json") && !exempt {
-            faults.push(format!("{name} has no --json"));
+        if has("json") != help::has_json(&name) {
+            faults.push(format!("the help of {name} is wrong about --json"));
         }
         if !has("non-interactive") {
             faults.push(format!("{name} has no --non-interactive"));
@@ -191,4 +175,119 @@ fn a_flag_that_is_mistyped_is_not_taken_for_a_key_id() {
         said.contains("a key id has 22 base64url characters"),
         "{said}"
     );
+}
+
+#[test]
+fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
+    let help = help::laid_out(Cli::command().term_width(80))
+        .render_long_help()
+        .to_string();
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+
+    let (groups, _) = help.split_once("Options:").unwrap();
+    let mut listed = Vec::from_iter(
+        groups
+            .lines()
+            .filter_map(|line| line.strip_prefix("  ")?.split(' ').next()),
+    );
+    assert!(
+        listed.ends_with(&[
+            "authority",
+            "proxy",
+            "verifier",
+            "portal",
+            "console",
+            "tunnel"
+        ]),
+        "{help}"
+    );
+
+    let program = Cli::command();
+    let visible = program.get_subcommands().filter(|one| !one.is_hide_set());
+    let mut visible = Vec::from_iter(visible.map(Command::get_name));
+    visible.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(listed, visible);
+}
+
+#[test]
+fn every_command_that_takes_a_path_of_a_site_takes_its_name_instead() {
+    // The first two make a site, and a witness reads another party's log.
+    let exempt = ["dta found", "dta setup", "dta audit witness cosign"];
+    let paths = [
+        "socket",
+        "state-dir",
+        "hsm-config",
+        "config-dir",
+        "log",
+        "root",
+    ];
+
+    let mut count = 0;
+    for (name, command) in commands() {
+        let flag = |long: &str| {
+            command
+                .get_arguments()
+                .find(|it| it.get_long() == Some(long))
+        };
+        let own = Vec::from_iter(paths.into_iter().filter_map(flag));
+        if own.is_empty() || command.is_hide_set() || exempt.contains(&name.as_str()) {
+            continue;
+        }
+        assert!(flag("site").is_some(), "{name} has no --site");
+        assert!(
+            !own.iter().any(|it| it.is_required_set()),
+            "{name} demands a path"
+        );
+        count += 1;
+    }
+    assert!(count > 70, "{count} commands");
+}
+
+/// The full names of the commands that the help does not show.
+fn hidden(name: &str, command: &Command) -> Vec<String> {
+    let inner = |one: &Command| hidden(&format!("{name} {}", one.get_name()), one);
+    let own = command.is_hide_set().then(|| name.to_owned());
+    command
+        .get_subcommands()
+        .flat_map(inner)
+        .chain(own)
+        .collect()
+}
+
+#[test]
+fn no_help_hint_or_page_names_a_hidden_command() {
+    let hidden = hidden("dta", &Cli::command());
+    assert!(
+        hidden.contains(&"dta user acknowledge".to_owned()),
+        "{hidden:?}"
+    );
+    // These define the hidden commands, or lead through them for a site that is laid out by hand.
+    let may_name = [
+        "src/any_site.rs",
+        "src/command_line_tests.rs",
+        "src/login_cli/user.rs",
+        "src/manual.rs",
+        "packaging/build.sh",
+        "ceremony/src/recover/command.rs",
+        "ceremony/src/restore/command.rs",
+        "install/src/restore/",
+        "docs/by-hand/",
+    ];
+
+    let found = std::process::Command::new("grep")
+        .args(["-rnIF", "--exclude-dir=node_modules", &hidden.join("\n")])
+        .args(
+            "README.md ceremony clients crates docs hsm install login packaging src systemd"
+                .split(' '),
+        )
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .unwrap();
+    assert!(found.status.success(), "{found:?}");
+    let found = String::from_utf8_lossy(&found.stdout);
+    let faults = found
+        .lines()
+        .filter(|line| !may_name.iter().any(|path| line.starts_with(path)));
+    assert_eq!(Vec::from_iter(faults), [""; 0]);
 }

@@ -1,16 +1,184 @@
-//! Wraps the usage line and examples in `--help` to 80 columns, so that examples still paste into a shell.
+//! Lays out `--help`: the commands by who uses them, and 80 columns from which examples still paste into a shell.
 //!
 //! Write each example on one line, after `Example: ` or indented under a heading. This module adds the line breaks.
 
-use ceremony::terminal::console;
+use site::console;
 
 /// The maximum width of a help line.
 const COLUMNS: usize = 80;
 
-/// Lays out the help of a command and all its subcommands.
-pub(crate) fn laid_out(mut command: clap::Command) -> clap::Command {
-    command.build();
-    lay_out(command)
+/// What `dta --help` lists: a heading for each kind of reader, and one line for each command.
+const GROUPS: &[(&str, &[(&str, &str)])] = &[
+    (
+        "If you are new here",
+        &[(
+            "demo",
+            "Run three D-TAs and a login on this machine, for a first look",
+        )],
+    ),
+    (
+        "If you run a site, which is a D-TA or a login",
+        &[
+            ("status", "Show whether a site serves"),
+            (
+                "doctor",
+                "Check the sites of this machine, and say what to mend",
+            ),
+            (
+                "backup",
+                "Back a site up now, and start the copy off this machine",
+            ),
+            (
+                "restore",
+                "Bring a site back from a backup, or move it; also to a new HSM",
+            ),
+            ("certificate", "Install a new TLS certificate"),
+            (
+                "setup",
+                "Only write a site's files, as for a login's further machine",
+            ),
+            ("ping", "Check that one process is alive, for a supervisor"),
+        ],
+    ),
+    (
+        "If you run a D-TA",
+        &[
+            ("found", "Make a new D-TA"),
+            (
+                "customer",
+                "Accept, list and suspend customers, and change their keys",
+            ),
+            ("lock", "Seal a D-TA at once"),
+            ("session", "Have holders who are elsewhere unlock a D-TA"),
+            (
+                "ceremony",
+                "Change the holders, hold a drill, or reset the HSM's PIN",
+            ),
+            ("hsm", "Check, list, add and remove HSMs"),
+            (
+                "clock",
+                "Confirm that the clock is right after it has jumped",
+            ),
+        ],
+    ),
+    (
+        "If you hold a share",
+        &[
+            (
+                "holder",
+                "Make your key, change its passphrase, check or copy your share",
+            ),
+            ("unlock", "Give your share, at the D-TA's machine"),
+            ("answer", "Answer a request that an operator has sent you"),
+        ],
+    ),
+    (
+        "If you run a login",
+        &[
+            (
+                "login",
+                "Set it up, change its D-TAs, act on an alarm or a break-in",
+            ),
+            (
+                "user",
+                "Add, invite, import and disable users; revoke their devices",
+            ),
+            ("app", "Connect applications by OpenID Connect"),
+        ],
+    ),
+    (
+        "If you build on D-TAs, as their customer",
+        &[
+            (
+                "request",
+                "Get shares and permits, revoke, and check what the logs say",
+            ),
+            (
+                "device",
+                "Log in by hand, with a test device and a test server",
+            ),
+            ("machine", "Give machines their passes for tunnels"),
+        ],
+    ),
+    (
+        "If you audit a D-TA",
+        &[(
+            "audit",
+            "Verify, read and follow its log, and write a report",
+        )],
+    ),
+    (
+        "Servers, which systemd starts (`dta hsm` without a subcommand is one too)",
+        &[
+            ("authority", "A D-TA's private process"),
+            ("proxy", "A D-TA's public process"),
+            ("verifier", "A login's private process"),
+            ("portal", "A login's public process"),
+            (
+                "console",
+                "A login's pages for administrators and the help desk",
+            ),
+            ("tunnel", "One end of a TLS tunnel between machines"),
+        ],
+    ),
+];
+
+/// The commands that refuse `--json`: servers, dialogues, and those that print a plan or a script.
+const WITHOUT_JSON: [&str; 15] = [
+    "dta demo",
+    "dta manual",
+    "dta hsm",
+    "dta hsm plan",
+    "dta authority",
+    "dta proxy",
+    "dta verifier",
+    "dta portal",
+    "dta console",
+    "dta tunnel",
+    "dta ceremony plan",
+    "dta ceremony script",
+    "dta device enroll",
+    "dta device server",
+    "dta device login",
+];
+
+/// Whether the command with this full name takes `--json`.
+pub(crate) fn has_json(name: &str) -> bool {
+    !WITHOUT_JSON.contains(&name)
+}
+
+/// The program's commands, each with those of the global flags that it takes.
+pub(crate) fn built(mut program: clap::Command) -> clap::Command {
+    program.build();
+    program.mut_subcommands(hide_refused_json)
+}
+
+fn hide_refused_json(command: clap::Command) -> clap::Command {
+    let is_refused = !has_json(command.get_bin_name().unwrap_or_default());
+    command
+        .mut_args(|flag| {
+            if flag.get_id() == "json" {
+                flag.hide(is_refused)
+            } else {
+                flag
+            }
+        })
+        .mut_subcommands(hide_refused_json)
+}
+
+/// Lays out the help of the program and all its commands.
+pub(crate) fn laid_out(program: clap::Command) -> clap::Command {
+    let bold = *program.get_styles().get_header();
+    let mut page = String::from("{about}\n\n{usage-heading} {usage}\n");
+    for (heading, commands) in GROUPS {
+        page += &format!("\n{bold}{heading}:{bold:#}\n");
+        for (name, task) in *commands {
+            page += &format!("  {name:<13}{task}\n");
+        }
+    }
+    page += &format!("\n{bold}Options:{bold:#}\n{{options}}{{after-help}}");
+
+    lay_out(built(program.help_template(page)))
 }
 
 fn lay_out(command: clap::Command) -> clap::Command {

@@ -5,6 +5,7 @@
 //! so that the fuzz targets can call its parsers.
 #![forbid(unsafe_code)]
 
+mod any_site;
 mod audit_cli;
 mod csv;
 mod customer_keys;
@@ -33,8 +34,11 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 ref
 #[command(name = "dta", version = version::VERSION, after_help = EXIT_CODES, max_term_width = 80)]
 struct Cli {
     /// Never prompt. A missing answer is a usage error that names the flag to pass.
-    #[arg(long, global = true)]
+    #[arg(long, global = true, display_order = 901)]
     non_interactive: bool,
+    /// Print the result as JSON, and all else on standard error.
+    #[arg(long, global = true, display_order = 900)]
+    json: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -43,9 +47,12 @@ struct Cli {
 enum Command {
     Demo(demo::DemoArgs),
     Found(install::FoundArgs),
-    /// Set up a login: ask D-TAs to serve it, start it with their answers, and change its D-TAs.
-    #[command(subcommand)]
-    Login(install::LoginCommand),
+    /// Set up a login, change its D-TAs, and look after it.
+    #[command(
+        subcommand,
+        after_help = "`dta status`, `doctor`, `backup` and `restore` work for a login too."
+    )]
+    Login(login_cli::LoginCommand),
     Setup(install::SetupArgs),
     Doctor(install::DoctorArgs),
     Restore(install::RestoreArgs),
@@ -109,16 +116,13 @@ enum Command {
     /// Create and inspect holder keys.
     #[command(subcommand)]
     Holder(ceremony::command::HolderCommand),
-    /// Submit one holder's share to a sealed authority.
     Unlock(ceremony::unlock::UnlockArgs),
     Answer(ceremony::command::AnswerArgs),
     /// Open and close unlock sessions, and relay them to remote holders.
     #[command(subcommand)]
     Session(ceremony::unlock::SessionCommand),
-    /// Wipe the secrets from memory and seal the authority.
     Lock(operator_cli::LockArgs),
-    /// Show whether the authority is sealed, and the health of its parts.
-    Status(operator_cli::StatusArgs),
+    Status(any_site::StatusArgs),
     /// Confirm that the clock is correct after it jumped.
     #[command(subcommand)]
     Clock(operator_cli::ClockCommand),
@@ -126,8 +130,7 @@ enum Command {
     /// Add, list and suspend customers and their keys.
     #[command(subcommand)]
     Customer(operator_cli::CustomerCommand),
-    /// Back up a D-TA to one file, complete a site's backup folder, or inspect a backup.
-    Backup(operator_cli::BackupArgs),
+    Backup(any_site::BackupArgs),
     /// Request shares and permits from D-TAs, as a customer.
     #[command(subcommand)]
     Request(request::RequestCommand),
@@ -174,8 +177,12 @@ pub fn main() -> ExitCode {
     service::monitor::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
     ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();
     if cli.non_interactive {
-        ceremony::terminal::console::never_ask();
+        site::console::never_ask();
     }
+    if cli.json {
+        site::output::choose_json();
+    }
+
     if cli.command.serves() {
         let has_vendor_code = matches!(cli.command, Command::Hsm(_));
         let error = run(cli.command).err();
@@ -211,11 +218,14 @@ fn read_command_line() -> Cli {
     let matches = Cli::command()
         .try_get_matches()
         .unwrap_or_else(|_| command_for_a_reader().get_matches());
-    if wants_json(&matches) {
-        ceremony::terminal::console::stand_aside();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+
+    let name = full_name(&matches);
+    if cli.json && !help::has_json(&name) {
+        let what = format!("`{name}` has no --json\n");
+        clap::Error::raw(clap::error::ErrorKind::UnknownArgument, what).exit();
     }
-    let read = Cli::from_arg_matches(&matches);
-    read.unwrap_or_else(|error| error.exit())
+    cli
 }
 
 /// Its help and usage errors use colour only where allowed, and never exceed 80 columns, even in a file.
@@ -230,12 +240,10 @@ fn command_for_a_reader() -> clap::Command {
     command
 }
 
-/// Whether `--json` was passed. False for a subcommand that has no such flag.
-fn wants_json(matches: &clap::ArgMatches) -> bool {
-    match matches.subcommand() {
-        Some((_, matches)) => wants_json(matches),
-        None => matches!(matches.try_get_one::<bool>("json"), Ok(Some(true))),
-    }
+/// The command that was called, such as `dta customer add`.
+fn full_name(matches: &clap::ArgMatches) -> String {
+    let path = std::iter::successors(Some(("dta", matches)), |(_, inner)| inner.subcommand());
+    Vec::from_iter(path.map(|(name, _)| name)).join(" ")
 }
 
 fn run(command: Command) -> Result {
@@ -248,13 +256,13 @@ fn run(command: Command) -> Result {
         },
         Command::Demo(args) => demo::demo(&args),
         Command::Found(args) => install::found(args),
-        Command::Login(command) => install::run_login(command),
+        Command::Login(command) => login_cli::run_login(command),
         Command::Setup(args) => install::setup(args),
         Command::Doctor(args) => install::doctor(&args),
         Command::Restore(args) => install::restore(&args),
         Command::Certificate(command) => install::run_certificate(command),
         Command::Ping(args) => install::ping(&args),
-        Command::Manual(args) => manual::manual(&args, Cli::command()),
+        Command::Manual(args) => manual::manual(&args, help::built(Cli::command())),
         Command::Clock(command) => operator_cli::run_clock(command),
         Command::Authority { config } => authority::run(config),
         Command::Proxy { config } => proxy::run(config),
@@ -269,9 +277,9 @@ fn run(command: Command) -> Result {
         Command::Answer(args) => ceremony::command::run_answer(&args),
         Command::Session(command) => ceremony::unlock::run_session(command),
         Command::Lock(args) => operator_cli::run_lock(args),
-        Command::Status(args) => operator_cli::run_status(args),
+        Command::Status(args) => any_site::status(&args),
         Command::Customer(command) => operator_cli::run_customer(command),
-        Command::Backup(args) => operator_cli::run_backup(args),
+        Command::Backup(args) => any_site::backup(&args),
         Command::Request(command) => request::run(command),
         Command::Device(command) => device::run(command),
         Command::Machine(command) => request::machine::run(&command),

@@ -6,8 +6,8 @@ use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
 
 use base::{Error, Exit, Result};
-use ceremony::terminal::console;
 use rustix::io::Errno;
+use site::console;
 
 /// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
 pub(crate) fn print(error: &Error) {
@@ -33,11 +33,6 @@ fn print_error(text: &str) {
 pub(crate) fn is_coloured() -> bool {
     let forbidden = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     !forbidden && !console::is_plain()
-}
-
-/// Whether a person would see a question and can answer it. A script that was started at a terminal often has only its input.
-pub(crate) fn is_watched() -> bool {
-    console::can_ask() && std::io::stderr().is_terminal()
 }
 
 /// Prints the error, if any, and returns the exit code.

@@ -21,9 +21,8 @@
 //! |---|---|
 //! | [`keys`] | key files, share files, pages and PINs |
 //! | [`terminal`] | screens, prompts, and the one routine in which a holder agrees and signs |
-//! | [`cli`] | flags, and the client of the operator socket |
+//! | [`cli`] | flags, and the files that they name |
 //! | [`script`], [`verify`] | the parts of every script, and the checks of every verifier |
-//! | [`words`] | hashes as words, to be read out |
 //! | [`failure`] | what a stopped ceremony leaves behind |
 //!
 //! The documents that the authority reads too are in the crate `control`. This crate refuses to overwrite anything, to
@@ -49,7 +48,6 @@ pub mod terminal;
 mod testing;
 pub mod unlock;
 pub mod verify;
-pub mod words;
 
 /// How transcripts name this program. Those that the authority writes have its own version.
 const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));

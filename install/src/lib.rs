@@ -1,6 +1,6 @@
 //! The life of a D-TA or a login on its machine: set-up, doctor, certificates, the backup folder, and the restore.
 //!
-//! `site` knows where everything lies, and `steps` runs other commands of the program for the guided ones.
+//! The crate `site` knows where everything lies, and `steps` runs other commands of the program for the guided ones.
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)]
 
@@ -13,12 +13,11 @@ mod ping;
 mod questions;
 pub mod registration;
 mod restore;
-mod settings;
 mod setup;
-mod site;
 mod steps;
 mod units;
 mod unlock;
+mod which_login;
 
 pub use certificate::{CertificateCommand, run_certificate};
 pub use doctor::{DoctorArgs, doctor};

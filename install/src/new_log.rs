@@ -4,19 +4,19 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::{causes, refused};
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{console, print_json};
 use client::{Client, Config, LogReview, failure};
 use login::mail::moment;
 use login_server::verifier::operator::Order;
 use login_server::verifier::{self, Status, database};
 use service::owner::GiveBack;
 use service::process::wait;
+use site::VERIFIER;
+use site::consent::confirm;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
 use wire::api::LogCause;
 
-use crate::questions::{PlaceArgs, name};
-use crate::site::{Kind, VERIFIER};
-use crate::steps;
+use crate::which_login::WhichLogin;
 
 /// Accept that a D-TA has begun a new audit log, after its restore or recovery.
 ///
@@ -32,9 +32,6 @@ pub struct CustomerLogArgs {
     seen_dir: Option<PathBuf>,
     #[command(flatten)]
     decision: Decision,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Accept that a D-TA has begun a new audit log, after its restore or recovery.
@@ -46,11 +43,8 @@ pub struct CustomerLogArgs {
 pub struct LoginLogArgs {
     #[command(flatten)]
     decision: Decision,
-    /// The login's name on this machine.
-    #[arg(long, default_value = "login", value_parser = name)]
-    name: String,
     #[command(flatten)]
-    place: PlaceArgs,
+    which: WhichLogin,
 }
 
 #[derive(Debug, clap::Args)]
@@ -89,11 +83,12 @@ pub fn accept_log(args: &CustomerLogArgs) -> Result {
             accepted.push(review);
         }
     }
-    report(&accepted, args.json)
+    report(&accepted)
 }
 
 pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
-    let site = args.place.existing(Some(&args.name), Some(Kind::Login))?.0;
+    let site = args.which.set_up()?;
+    site::files::use_usual_umask();
     let config = verifier::Config::read(&site.etc("verifier.toml"))?;
     let client_with = |seen_dir: Option<PathBuf>| {
         let mut customer = Config::load(&config.customer).map_err(failure::config)?;
@@ -118,11 +113,11 @@ pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
         let (dta, detail) = (review.dta, detail.unwrap_or_default());
         verifier::ask::<Status>(&config, &Order::AcceptLog { dta, log, detail })?;
     }
-    report(&accepted, site.is_quiet)
+    report(&accepted)
 }
 
-fn report(accepted: &[LogReview], json: bool) -> Result {
-    if json {
+fn report(accepted: &[LogReview]) -> Result {
+    if is_json() {
         return print_json(&serde_json::json!({ "accepted": accepted }));
     }
     for review in accepted {
@@ -204,7 +199,7 @@ impl Decision {
              have them confirm this.",
         );
         let otherwise = "the D-TA stays refused; tell its operators and auditors";
-        steps::confirm(self.yes, "Have they confirmed it?", otherwise)?;
+        confirm(self.yes, "Have they confirmed it?", otherwise)?;
         Ok(Some(shown))
     }
 }

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::Result;
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::print_json;
 use login_server::{portal, verifier};
 use service::config::load;
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 
 use base::error::failed;
 use service::process::wait;
@@ -29,12 +29,9 @@ pub struct PingArgs {
     /// Its configuration file; by default the one that the process itself reads.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
-pub fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
+pub fn ping(PingArgs { role, config }: &PingArgs) -> Result {
     let path = config.clone().unwrap_or_else(|| match role.as_str() {
         "verifier" | "portal" | "console" => format!("/etc/dta/login/{role}.toml").into(),
         _ => format!("/etc/dta/{role}.toml").into(),
@@ -43,12 +40,9 @@ pub fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
         "hsm" => drop(
             hsm::Config::read(&path).and_then(|config| hsm::HsmClient::connect(&config.socket))?,
         ),
-        "authority" => drop(
-            SocketArgs {
-                socket: load::<authority::Config>(&path)?.operator_socket,
-            }
-            .status()?,
-        ),
+        "authority" => {
+            drop(SocketArgs::at(load::<authority::Config>(&path)?.operator_socket).status()?)
+        }
         "verifier" => {
             let socket = verifier::Config::read(&path)?.operator_socket;
             knock(role, socket.display(), wait(connect_unix(&socket))?)?;
@@ -57,7 +51,7 @@ pub fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
         "console" => knock_at(role, login_console::Config::read(&path)?.listen)?,
         _ => knock_at(role, load::<proxy::Config>(&path)?.listen)?,
     }
-    if *json {
+    if is_json() {
         return print_json(&serde_json::json!({ "alive": true }));
     }
     println!("dta {role} answers");

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use base::error::{conflict, failed, usage};
 use base::{Result, files};
 use ceremony::cli::SERVICE_USER;
-use ceremony::terminal::{Needed, console};
 use login::settings::Origin;
 use service::config::PublicAuthority;
+use site::console::{self, Needed};
+use site::settings::expect_copy;
+use site::{RootArgs, Site, name, plain_path};
 use zeroize::Zeroizing;
 
 use crate::certificate::{Handed, Listener, Renewal, Source, brought, is_trusted};
-use crate::settings::expect_copy;
-use crate::site::{Kind, Site, entries};
 
 /// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
@@ -49,7 +49,7 @@ pub struct SetupArgs {
     #[command(flatten)]
     pub(crate) listener: ListenArgs,
     #[command(flatten)]
-    pub(crate) place: PlaceArgs,
+    pub(crate) place: RootArgs,
 }
 
 /// What only a D-TA needs.
@@ -125,16 +125,6 @@ pub(crate) struct CertificateArgs {
     pub(crate) ca_file: Option<PathBuf>,
 }
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct PlaceArgs {
-    /// Put everything under this directory, owned by you. Does not need root.
-    #[arg(long, value_name = "DIR", default_value = "/", value_parser = plain_path)]
-    pub(crate) root: PathBuf,
-    /// Print one JSON object.
-    #[arg(long)]
-    pub(crate) json: bool,
-}
-
 pub(crate) struct Answers {
     pub(crate) public_authority: PublicAuthority,
     pub(crate) listen: SocketAddr,
@@ -162,45 +152,6 @@ const CERTIFICATE: Needed = Needed {
     what: "a certificate",
     instead: "pass --self-signed, or --tls-cert and --tls-key",
 };
-
-impl PlaceArgs {
-    /// The site with this name, or else the only one. If it is to be of one `kind`, no other counts.
-    pub(crate) fn existing(&self, name: Option<&str>, kind: Option<Kind>) -> Result<(Site, Kind)> {
-        let named = |directory: &PathBuf| {
-            let site = Site::at(directory.file_name()?.to_str()?, &self.root, self.json);
-            let own = site
-                .kind()
-                .filter(|own| kind.is_none_or(|kind| kind == *own))?;
-            Some((site, own))
-        };
-        let mut all = Vec::from_iter(entries(&self.root.join("etc/dta")).iter().filter_map(named));
-        let names = Vec::from_iter(all.iter().map(|(site, _)| site.name.as_str())).join(", ");
-        all.retain(|(site, _)| name.is_none_or(|name| name == site.name));
-        let what = if kind == Some(Kind::Login) {
-            "login"
-        } else {
-            "D-TA or login"
-        };
-        match (all.pop(), name) {
-            (Some(only), _) if all.is_empty() => {
-                // The services must be able to reach their files, regardless of root's umask.
-                rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-                Ok(only)
-            }
-            _ if names.is_empty() => Err(usage(format!("no {what} is set up on this machine"))),
-            (_, Some(name)) => Err(usage(format!("no {what} here is called {name}"))
-                .remedy_is(format!("name one of: {names}"))),
-            _ => {
-                Err(usage("this machine has several sites")
-                    .remedy_is(format!("name one of: {names}")))
-            }
-        }
-    }
-
-    pub(crate) fn site(&self, name: &str, users: &[&str]) -> Result<Site> {
-        Site::new(name, &self.root, self.json, users)
-    }
-}
 
 impl DtaArgs {
     /// For a machine that is set up: applies each flag that can still take effect, and refuses any other that differs.
@@ -296,7 +247,7 @@ pub(crate) fn read_pin(file: Option<&Path>) -> Result<Zeroizing<Vec<u8>>> {
     if let Some(file) = file {
         return Ok(files::read_secret(file, 1_024)?);
     }
-    let pin = ceremony::terminal::screens::ask_token_pin("user PIN of the token: ", PIN)?;
+    let pin = site::console::ask_token_pin("user PIN of the token: ", PIN)?;
     Ok(Zeroizing::new(pin.as_bytes().to_vec()))
 }
 
@@ -439,7 +390,7 @@ impl ListenArgs {
     /// `is_in_use` keeps its CA.
     pub(crate) fn apply(&self, site: &Site, role: &str, is_in_use: bool) -> Result {
         site.expect_setting("--listen", self.listen, (role, "listen"))?;
-        match Listener::of(&site.place("etc/dta"), role) {
+        match Listener::of(&site.directory(), role) {
             Some(listener) => self.certificate.renew(site, &listener, !is_in_use),
             None => self.certificate.expect_none(role),
         }
@@ -454,7 +405,7 @@ impl ListenArgs {
     ) -> Result {
         let Some([chain, key]) = given else {
             if !site.etc("tls.pem").exists() {
-                site.certify(host, &format!("dta-{role}"), &site.place("etc/dta"))?;
+                crate::certificate::certify(site, host, &format!("dta-{role}"), &site.directory())?;
             }
             return Ok(());
         };
@@ -464,9 +415,9 @@ impl ListenArgs {
             .certificate
             .ca_file
             .as_ref()
-            .filter(|_| site.recorded_ca().is_none())
+            .filter(|_| crate::certificate::recorded_ca(site).is_none())
         {
-            site.record_ca(file)?;
+            crate::certificate::record_ca(site, file)?;
         }
         // An earlier run may have copied other files.
         let renewal = Renewal {
@@ -475,7 +426,7 @@ impl ListenArgs {
             force: false,
         };
         let is_copied = [chain, key].iter().any(|file| file.source != file.place);
-        match Listener::of(&site.place("etc/dta"), role) {
+        match Listener::of(&site.directory(), role) {
             Some(listener) if is_copied || renewal.ca_file.is_some() => {
                 renewal.apply(site, &listener)
             }
@@ -546,16 +497,6 @@ pub(crate) fn usual_address(public: &str) -> Result<SocketAddr> {
     Ok((address, port).into())
 }
 
-/// Restricts the name, because it is used in paths, unit names and a token's label.
-pub(crate) fn name(text: &str) -> Result<String, String> {
-    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let is_good =
-        (1..=28).contains(&text.len()) && text.bytes().all(is_plain) && !text.starts_with('-');
-    is_good
-        .then(|| text.to_owned())
-        .ok_or_else(|| "expected 1 to 28 characters from a-z 0-9 -, such as east".to_owned())
-}
-
 fn label(text: &str) -> Result<String, String> {
     (1..=32)
         .contains(&text.len())
@@ -572,17 +513,4 @@ pub(crate) fn existing(text: &str) -> Result<PathBuf, String> {
         .ok()
         .filter(|_| Path::new(text).is_file())
         .ok_or_else(|| format!("there is no file {text:?}"))
-}
-
-/// Restricts the path, because it appears between quotes in unit files.
-pub(crate) fn plain_path(text: &str) -> Result<PathBuf, String> {
-    let path = std::path::absolute(text).map_err(|error| error.to_string())?;
-    match path
-        .to_string_lossy()
-        .chars()
-        .find(|c| c.is_control() || "\"\\%".contains(*c))
-    {
-        Some(bad) => Err(format!("systemd would misread {bad:?} in this path")),
-        None => Ok(path),
-    }
 }

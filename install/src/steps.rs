@@ -1,4 +1,4 @@
-//! What the guided commands share: running a step, asking for consent, and starting services.
+//! What the guided commands share: running a step, showing what the doctor finds, and starting services.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -6,17 +6,16 @@ use std::time::{Duration, Instant};
 
 use base::error::{conflict, failed, refused};
 use base::{Error, Exit, Result, files};
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{Needed, console};
 use control::armour::LONGEST_ARMOUR;
-use serde_json::Value;
+use login_server::verifier;
+use login_server::verifier::operator::Order;
+use site::console::{self, print_wrapped};
+use site::files::entries;
+use site::output::is_json;
+use site::{Kind, Site};
 
-use crate::site::{Kind, Site, entries};
+use crate::doctor::{self, Finding, Level};
 
-const CONSENT: Needed = Needed {
-    what: "your consent",
-    instead: "pass --yes, or run this command in a terminal",
-};
 /// Where systemd does not run the services, this variable may say how they are started.
 pub(crate) const START_WITH: &str = "DTA_START_WITH";
 /// How long a service that systemd has started may take to answer.
@@ -56,8 +55,8 @@ impl Dta {
     }
 
     /// Gives it the terminal.
-    pub(crate) fn run(mut self, site: &Site) -> Result {
-        if site.is_quiet || console::is_output_unseen() {
+    pub(crate) fn run(mut self) -> Result {
+        if is_json() || console::is_output_unseen() {
             self.0.stdout(std::io::stderr());
         } else {
             self.0.stdout(Stdio::inherit());
@@ -116,73 +115,49 @@ pub(crate) fn read<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
     parse(&text).map_err(|error| error.context(format!("cannot use {}", file.display())))
 }
 
-/// `otherwise` is what a person who says no can do next.
-pub(crate) fn confirm(is_given: bool, question: &str, otherwise: &str) -> Result {
-    if !is_given {
-        CONSENT.check()?;
-        if !console::ask_yes(question)? {
-            return Err(refused("you said no").remedy_is(otherwise));
-        }
-    }
-    Ok(())
-}
-
-/// Whether no check of the doctor fails, and its findings of these levels: level, topic, what, and remedy.
-fn findings(site: &Site, levels: &[&str]) -> Result<(bool, Vec<[String; 4]>)> {
-    let doctor = Dta::new("doctor --json")?.arg(&site.name);
-    let (is_well, report) = doctor.with("--root", [&site.root]).quietly()?;
-    let report: Value = serde_json::from_slice(&report).unwrap_or_default();
-    let all = report["findings"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|finding| {
-            ["level", "topic", "what", "remedy"]
-                .map(|key| finding[key].as_str().unwrap_or_default().to_owned())
-        });
-    Ok((
-        is_well,
-        all.filter(|[level, ..]| levels.contains(&level.as_str()))
-            .collect(),
-    ))
-}
-
 /// Shows the doctor's findings of these levels, and fails if a check has failed.
-pub(crate) fn check(site: &Site, levels: &[&str]) -> Result {
-    let (is_well, findings) = findings(site, levels)?;
-    for [level, topic, what, remedy] in findings {
-        let label = if level == "fail" {
+pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
+    let findings = doctor::examine(site);
+    for finding in findings.iter().filter(|it| levels.contains(&it.level)) {
+        let label = if finding.level == Level::Fail {
             "error: "
         } else {
             "warning: "
         };
-        print_wrapped(label, &format!("{topic}: {what}"));
-        print_wrapped("  try: ", &remedy);
+        show(finding, label, "  try: ");
     }
-    is_well.then_some(()).ok_or_else(|| stopped(Exit::Failed))
+
+    if findings.iter().any(|it| it.level == Level::Fail) {
+        return Err(stopped(Exit::Failed));
+    }
+    Ok(())
 }
 
-pub(crate) fn say_what_is_open(site: &Site) -> Result {
-    let (_, open) = findings(site, &["next"])?;
+pub(crate) fn say_what_is_open(site: &Site) {
+    let mut open = doctor::examine(site);
+    open.retain(|finding| finding.level == Level::Next);
     if !open.is_empty() {
         console::say("\nStill open, as `dta doctor` will remind you:");
     }
-    for [_, topic, what, remedy] in open {
-        print_wrapped("  - ", &format!("{topic}: {what}"));
-        print_wrapped("    try: ", &remedy);
+    for finding in &open {
+        show(finding, "  - ", "    try: ");
     }
-    Ok(())
+}
+
+fn show(finding: &Finding, label: &str, remedy_label: &str) {
+    print_wrapped(label, &format!("{}: {}", finding.topic, finding.what));
+    print_wrapped(remedy_label, finding.remedy.as_deref().unwrap_or_default());
 }
 
 /// Has the doctor log in to the HSM as the service's user, and then through the service itself, in its sandbox. A
 /// ceremony needs the HSM alone, so the service is stopped again.
 pub(crate) fn try_hsm(site: &Site) -> Result {
-    check(site, &["fail"])?;
+    check(site, &[Level::Fail])?;
     if !site.has_systemd() {
         return Ok(());
     }
     let unit = site.unit("hsm");
-    let tried = systemctl(&["start", &unit]).and_then(|()| check(site, &["fail"]));
+    let tried = systemctl(&["start", &unit]).and_then(|()| check(site, &[Level::Fail]));
     stop(site, &[&unit]).and(tried)
 }
 
@@ -209,10 +184,11 @@ pub(crate) fn put_aside(site: &Site, left: Vec<PathBuf>) -> Result<Option<PathBu
 }
 
 pub(crate) fn lets_people_in(site: &Site) -> bool {
-    let status = Dta::new("user status").map(|it| it.with("--config", [site.etc("verifier.toml")]));
-    status
-        .and_then(Dta::quietly)
-        .is_ok_and(|(is_ready, _)| is_ready)
+    let Ok(config) = verifier::Config::read(&site.config("verifier")) else {
+        return false;
+    };
+    verifier::ask::<verifier::Status>(&config, &Order::Status)
+        .is_ok_and(|status| status.health.reason.is_none())
 }
 
 /// Whether it does, within the time that a service may take.
@@ -262,10 +238,7 @@ pub(crate) fn start(
         succeed(Command::new("systemctl").arg("start").args(services))?;
     } else if let Ok(how) = std::env::var(START_WITH) {
         // They may have been started a moment ago.
-        let sockets = entries(&site.place(&format!(
-            "run/{}",
-            site.kind().map_or("dta", Kind::directory)
-        )));
+        let sockets = entries(&site.sockets(site.kind().unwrap_or(Kind::Dta)));
         if sockets.is_empty() {
             return Err(conflict("the services are not running yet")
                 .remedy_is(format!("run `{how}`, and then the same command again")));

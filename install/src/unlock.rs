@@ -4,16 +4,15 @@ use std::path::{Path, PathBuf};
 
 use base::error::usage;
 use base::{Error, Exit, Result};
-use ceremony::cli::socket::SocketArgs;
 use ceremony::keys::sharefile::ShareFileName;
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{Needed, console};
 use control::operator::{AuthorityState, StatusReport};
 use quorum::AuthorityId;
+use site::consent::confirm;
+use site::console::{self, Needed, print_wrapped};
+use site::socket::SocketArgs;
 
 use crate::questions::{ask, existing};
-use crate::site::Site;
-use crate::steps::{self, Dta};
+use crate::steps::Dta;
 
 /// A holder's key file, with the file of its passphrase.
 pub(crate) type Scripted = (PathBuf, PathBuf);
@@ -29,7 +28,6 @@ pub(crate) fn pair_up(keys: Vec<PathBuf>, files: &[PathBuf], order: &str) -> Res
 }
 
 pub(crate) struct Unlock<'a> {
-    pub(crate) site: &'a Site,
     pub(crate) socket: &'a SocketArgs,
     /// Empty if the holders come to the keyboard.
     pub(crate) keys: &'a [Scripted],
@@ -47,7 +45,7 @@ impl Unlock<'_> {
             if status.state == AuthorityState::Unlocked {
                 return Ok(());
             }
-            let unlock = Dta::new("unlock --no-wait")?.with("--socket", [&self.socket.socket]);
+            let unlock = Dta::new("unlock --no-wait")?.with("--socket", [self.socket.path()?]);
             let at_hand =
                 |one: &Scripted| Some((one.clone(), self.awaited_share(&status, &one.0)?));
             match self.keys.iter().find_map(at_hand) {
@@ -61,7 +59,7 @@ impl Unlock<'_> {
                 None if console::can_ask() => unlock.with("--holder-key", self.call_for_new_log()?),
                 None => return Err(self.sealed(&status)),
             }
-            .run(self.site)?;
+            .run()?;
         }
     }
 
@@ -83,7 +81,7 @@ impl Unlock<'_> {
              the new. Agree only if you know that the machine was lost.",
         );
         let otherwise = "run the same command again, with another holder";
-        steps::confirm(false, "Forget the old log?", otherwise)?;
+        confirm(false, "Forget the old log?", otherwise)?;
         self.forget_log(&key).map(|()| Some(key))
     }
 

@@ -157,10 +157,11 @@ certificates() {
     -out "$DEMO/tls.pem" 2>/dev/null
 }
 
-# A SoftHSM2 token and the three configuration files of the D-TA in $DEMO/$1.
+# A SoftHSM2 token and the three configuration files of the D-TA in $DEMO/$1. With --root $DEMO, commands know it by name.
 prepare() {
   local dir=$DEMO/$1 port=$2 pin so_pin
-  mkdir -p "$dir/tokens" "$dir/anchor"
+  mkdir -p "$dir/tokens" "$dir/anchor" "$DEMO/etc/dta"
+  ln -s "../../$1" "$DEMO/etc/dta/$1"
   pin=$(openssl rand -hex 16) so_pin=$(openssl rand -hex 16)
   printf '%s' "$pin" >"$dir/pin"
   printf 'directories.tokendir = %s\nobjectstore.backend = file\nlog.level = ERROR\n' "$(realpath "$dir/tokens")" >"$dir/softhsm2.conf"
@@ -194,15 +195,15 @@ ceremony() {
     flags+=(--holder-pub "$dir/$name-$holder.holder.pub")
   done
   why "The reviewed plan holds everything except secrets. Any $m of the ${#holders[@]} holders can unlock."
-  show dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --hsm-config "$dir/hsm.toml" \> "$dir/plan.toml"
-  dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --hsm-config "$dir/hsm.toml" >"$dir/plan.toml"
+  show dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --site "$name" --root "$DEMO" \> "$dir/plan.toml"
+  dta ceremony plan --authority "$name" --m "$m" "${flags[@]}" --site "$name" --root "$DEMO" >"$dir/plan.toml"
   run dta ceremony check "$dir/plan.toml"
   flags=()
   for holder in "${holders[@]}"; do
     flags+=(--holder-key "$dir/$name-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
   done
   why "The ceremony makes the keys and both locks, and checks all shares. All holders sign the manifest."
-  run dta ceremony run "$dir/plan.toml" --state-dir "$dir/state" --hsm-config "$dir/hsm.toml" --out "$dir/out" "${flags[@]}"
+  run dta ceremony run "$dir/plan.toml" --site "$name" --root "$DEMO" --out "$dir/out" "${flags[@]}"
   unset SOFTHSM2_CONF
 }
 
@@ -210,8 +211,8 @@ share() { echo "$DEMO/$1"/out/*-"$2"-1.share; }
 
 # unlock_arguments D-TA HOLDER SHARE KEY-OF: the flags of one holder's `dta unlock`
 enter() { # D-TA, holder's D-TA, holder, share file
-  ENTER=(dta unlock --share "$4" --holder-key "$DEMO/$2/$2-$3.holder" --passphrase-file "$DEMO/$2/$3.passphrase"
-    --socket "$DEMO/$1/operator.sock")
+  ENTER=(dta unlock "$1" --root "$DEMO" --share "$4" --holder-key "$DEMO/$2/$2-$3.holder"
+    --passphrase-file "$DEMO/$2/$3.passphrase")
 }
 
 # unlock D-TA NUMBER:HOLDER...
@@ -222,7 +223,7 @@ unlock() {
 
 # register D-TA FILE: registers the customer, and appends the section that the operator sends it to FILE
 register() {
-  local add=(dta customer add shop --key "$DEMO/shop/shop.pub" --socket "$DEMO/$1/operator.sock")
+  local add=(dta customer add shop --key "$DEMO/shop/shop.pub" --site "$1" --root "$DEMO")
   show "${add[@]}" ">>" "$2"
   { echo; "${add[@]}" | sed 's|^\[\[dta\]\]$|[[dta]]\nca_file = "../ca.pem"|'; } >>"$2"
 }
@@ -233,7 +234,7 @@ join() {
   for holder in "${@:2}"; do
     flags+=(--holder-key "$dir/$1-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
   done
-  flags+=(--socket "$dir/operator.sock")
+  flags+=(--site "$1" --root "$DEMO")
   show dta customer join shop --words "'$WORDS'" "${flags[@]}"
   dta customer join shop --words "$WORDS" "${flags[@]}" || die "D-TA $1 did not join"
 }
@@ -251,7 +252,7 @@ log_in() {
     sed -n '/<title>/d; s/<[^>]*>//g; /[a-z]/p'
 }
 
-verifier_knows() { grep -qw "$1" <<<"$(dta user status)"; }
+verifier_knows() { grep -qw "$1" <<<"$(dta status login --root "$DEMO/login")"; }
 verifier_hears() { kill -HUP "$(<"$DEMO/verifier.pid")"; sleep 0.5; verifier_knows "$1"; }
 
 servers() {
@@ -289,7 +290,7 @@ done
 chapter "3. Start, sealed"
 servers one "$PORT_ONE"; servers two "$PORT_TWO"; servers three "$PORT_THREE"
 why "The D-TA starts sealed, because the HSM's lock alone opens nothing. Exit code 3 means sealed."
-refused 3 sealed dta status --socket "$DEMO/one/operator.sock"
+refused 3 sealed dta status one --root "$DEMO"
 
 chapter "4. Unlock, share by share"
 why "The first holder. The share is sealed to this session; only the authority can read it."
@@ -300,7 +301,7 @@ why "A holder of another D-TA is refused. The accepted share still counts."
 enter one two bob "$(share two 2)"; refused 4 other-set "${ENTER[@]}"
 why "Two more holders, and D-TA one is open."
 unlock one 3:carol 5:erin
-run dta status --socket "$DEMO/one/operator.sock"
+run dta status one --root "$DEMO"
 why "Three other holders unlock D-TA two."
 unlock two 2:bob 3:carol 4:dave
 why "D-TA three has chosen another quorum: 2 of its 3 holders."
@@ -364,7 +365,7 @@ sed -i '/^monitor_listen/d; /_socket = /s|= .*/\([a-z]*.sock\).|= "\1"|' "$ETC"/
 sed -i "s|^customer = .*|customer = \"$(realpath "$DEMO/shop/customer.toml")\"|" "$ETC/verifier.toml"
 why "Two processes: the private verifier, and the public portal with the PIN page."
 start verifier dta verifier --config "$ETC/verifier.toml"
-await verifier ready dta user status >/dev/null
+await verifier ready dta status login --root "$DEMO/login" >/dev/null
 start portal dta portal --config "$ETC/portal.toml"
 await portal listening listens portal "$LOGIN_PORT"
 why "The application uses only OpenID Connect."
@@ -397,8 +398,8 @@ why "So far the customer needs both its D-TAs. Now it registers at D-TA three to
 register three "$DEMO/shop/three.toml"
 why "The operators give each other their D-TAs' public keys. These never pass through the customer."
 for name in one two three; do
-  show dta audit vkey --socket "$DEMO/$name/operator.sock" \> "$DEMO/$name.vkey"
-  dta audit vkey --socket "$DEMO/$name/operator.sock" >"$DEMO/$name.vkey"
+  show dta audit vkey --site "$name" --root "$DEMO" \> "$DEMO/$name.vkey"
+  dta audit vkey --site "$name" --root "$DEMO" >"$DEMO/$name.vkey"
 done
 why "The customer orders a split, and reads its words to each operator. Exit code 6 means that it waits for them."
 ORDER=("${SPLIT[@]}" --threshold 2 --add "$DEMO/shop/three.toml" --server-share "$DEMO/shop/server.share" --json)
@@ -417,7 +418,7 @@ run kill -HUP "$(<"$DEMO/verifier.pid")"
 await verifier "aware of D-TA three" verifier_knows three
 why "Once every member has a backup with its part, the old secrets are wiped."
 for name in one two three; do
-  run dta backup --out "$DEMO/$name/split.backup" --socket "$DEMO/$name/operator.sock"
+  run dta backup "$name" --root "$DEMO"
 done
 run "${SPLIT[@]}" --finish </dev/null
 run dta request key --config "$DEMO/shop/customer.toml"
@@ -443,7 +444,7 @@ run cp "$DEMO/shop/shop.key" "$DEMO/shop/customer.toml" "$DEMO/thief"
 run dta request server-share --config "$DEMO/thief/customer.toml" --out "$DEMO/thief/server.share"
 why "Each minute, the login compares the D-TAs' logs with its own notes. A reload saves us the wait."
 await verifier "aware of the thief" verifier_hears ALARM
-run dta user status
+run dta status login --root "$DEMO/login"
 
 chapter "Every step passed ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
@@ -458,11 +459,11 @@ Everything stays up until Ctrl-C. In another terminal, from this directory:
   # log in by hand, the PIN is 4711
   dta device login --device $DEMO/shop/alice.device --server $SERVER --config $DEMO/shop/customer.toml
   # lock one D-TA: the other two still issue shares and permits. Lock a second, and nobody can log in tomorrow
-  dta lock --socket $DEMO/one/operator.sock
+  dta lock one --root $DEMO
   dta request client-share --config $DEMO/shop/customer.toml --identity $IDENTITY
   # how many more D-TAs may be away; the second command ends the alarm about the thief
-  dta user status
-  dta user acknowledge
+  dta status login --root $DEMO/login
+  dta login acknowledge
   # a new invitation for the browser
   dta user invite alice
   # read what was logged

@@ -7,47 +7,40 @@ use auditor::{ArchiveError, Archived};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::GiveBack;
+use site::output::is_json;
 
-use super::input;
 use super::out::{as_text, print_json, say};
 use super::reading::Bar;
+use super::which_log::WhichLog;
 
 /// Arguments of `dta audit archive`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ArchiveArgs {
-    /// The directory that holds `journal`, `checkpoint` and `shards`.
-    #[arg(long, value_name = "DIR")]
-    log: PathBuf,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
+    #[command(flatten)]
+    log: WhichLog,
     /// An existing directory for the archive. Each shard gets its own subdirectory.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     /// After copying, verify the whole log and remove the shards that were closed at least 34 days ago.
     #[arg(long)]
     remove: bool,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Copies and verifies the closed shards. With `--remove`, also removes the old ones from the log.
 pub(super) fn archive(args: ArchiveArgs) -> Result {
-    let key = input::verifier_key(&args.vkey)?;
-    input::log(&args.log)?;
+    let (log, key) = args.log.open(&[])?;
     let now = SystemClock.now().wall.unix_millis();
     let before = Timestamp::from_unix_millis(now.saturating_sub(SHARD_STAYS_DAYS * 86_400_000));
     let before = args.remove.then_some(before);
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
-    let outcome = auditor::archive(&args.log, &key, &args.out, before, Some(&mut progress));
+    let outcome = auditor::archive(&log, &key, &args.out, before, Some(&mut progress));
     bar.clear();
     let mut shards = outcome.map_err(refusal)?;
     for shard in &shards {
         drop(GiveBack::part(&shard.path, &args.out));
     }
-    if args.json {
+    if is_json() {
         for shard in &mut shards {
             shard.path = as_text(&shard.path);
         }

@@ -8,11 +8,13 @@ use auditor::Outcome;
 use base::Result;
 use base::files::{self, Draft, Privacy};
 use serde_json::{Map, Value, json};
+use site::output::is_json;
 
 use super::filter::FilterArgs;
 use super::out::{as_text, print_json, say};
 use super::reading::{Bar, Read, next, refusal_with, signed_entries};
-use super::{input, words};
+use super::which_log::WhichLog;
+use super::words;
 use crate::csv;
 
 /// Arguments of `dta audit export`.
@@ -20,9 +22,8 @@ use crate::csv;
 pub(crate) struct ExportArgs {
     #[command(flatten)]
     what: FilterArgs,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
+    #[command(flatten)]
+    log: WhichLog,
     /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
     /// read up to that point (repeatable).
     #[arg(long, value_name = "FILE")]
@@ -33,9 +34,6 @@ pub(crate) struct ExportArgs {
     /// The file to create; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -53,13 +51,12 @@ const COLUMNS: [&str; 12] = [
 /// Writes the selected entries. The file appears only after everything has been verified.
 pub(super) fn export(args: ExportArgs) -> Result {
     files::refuse_existing(&args.out)?;
-    let key = input::verifier_key(&args.vkey)?;
-    input::log_and_shards(&args.what.log, &args.what.shard)?;
+    let (log, key) = args.log.open(&args.what.shard)?;
     let filter = args.what.filter()?;
     let draft = Draft::of(&args.out, Privacy::Secret)?;
     let failed = |error| draft.not_written(error);
     let mut out = BufWriter::new(draft.file());
-    let mut entries = signed_entries(&args.what.log, &key, &args.what.shard, &args.seen)?;
+    let mut entries = signed_entries(&log, &key, &args.what.shard, &args.seen)?;
     if args.format == Format::Csv {
         let head = csv::line(COLUMNS);
         out.write_all(head.as_bytes()).map_err(failed)?;
@@ -82,7 +79,7 @@ pub(super) fn export(args: ExportArgs) -> Result {
     out.into_inner()
         .map_err(|error| failed(error.into_error()))?;
     draft.create()?;
-    if args.json {
+    if is_json() {
         return print_json(&read.to_json(json!({
             "out": as_text(&args.out), "exported": exported,
         })));

@@ -6,11 +6,12 @@ use audit::{LogKey, Origin};
 use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::{Needed, console};
 use control::operator::{ManifestChainReply, Op};
 use quorum::ManifestChain;
 use serde_json::json;
+use site::console::{self, Needed};
+use site::output::is_json;
+use site::socket::SocketArgs;
 use wire::api::AuthorityIdHex;
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
@@ -33,9 +34,6 @@ pub(crate) struct ExportKeyArgs {
     yes: Option<String>,
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Asks for confirmation, fetches the key and writes it. The authority logs the export.
@@ -52,7 +50,7 @@ pub(super) fn export_key(args: ExportKeyArgs) -> Result {
         key: ask(&args.socket, *chain.authority_id().as_bytes())?,
     };
     files::create(&args.out, file.to_text().as_bytes(), Privacy::Secret)?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "out": as_text(&args.out), "log": file.origin.to_string() }));
     }
     say!("written: {}", args.out.display());

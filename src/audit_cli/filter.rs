@@ -9,9 +9,6 @@ use base::{Error, Exit, Result};
 /// The log's location and the entry filters.
 #[derive(Debug, clap::Args)]
 pub(super) struct FilterArgs {
-    /// The directory that holds `journal`.
-    #[arg(long, value_name = "DIR")]
-    pub(super) log: PathBuf,
     /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     pub(super) shard: Vec<PathBuf>,

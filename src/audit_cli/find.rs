@@ -7,15 +7,17 @@ use std::path::{Path, PathBuf};
 use audit::{Entry, Event, IdentityTag, LogKey};
 use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
 use base::{Error, Exit, Hex, Result};
-use ceremony::terminal::{Needed, console};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
+use site::console::{self, Needed};
+use site::output::is_json;
 use zeroize::Zeroizing;
 
 use super::input::{self, MAX_IDENTITY_FILE};
 use super::out::{print_json, say};
 use super::reading::{Bar, Read as WasRead, next, refusal_with, signed_entries};
 use super::show::line;
+use super::which_log::WhichLog;
 use super::words::counted;
 
 const IDENTITY: Needed = Needed {
@@ -26,15 +28,11 @@ const IDENTITY: Needed = Needed {
 /// Arguments of `dta audit find`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FindArgs {
-    /// The directory that holds `journal`.
-    #[arg(long, value_name = "DIR")]
-    log: PathBuf,
     /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
+    #[command(flatten)]
+    log: WhichLog,
     /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
     /// read up to that point (repeatable).
     #[arg(long, value_name = "FILE")]
@@ -48,15 +46,11 @@ pub(crate) struct FindArgs {
     /// A file that contains the identity, or - for standard input. By default the tool prompts for it on a terminal.
     #[arg(long, value_name = "FILE")]
     identity_file: Option<PathBuf>,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Searches all signed entries for an identity.
 pub(super) fn find(args: FindArgs) -> Result {
-    let vkey = input::verifier_key(&args.vkey)?;
-    input::log_and_shards(&args.log, &args.shard)?;
+    let (log, vkey) = args.log.open(&args.shard)?;
     let file = read_log_key(&args.key)?;
     if file.origin != *vkey.origin() {
         let what = format!(
@@ -73,7 +67,7 @@ pub(super) fn find(args: FindArgs) -> Result {
         let point: IdentityPoint = IdentityPoint::hash(suite, &identity);
         file.key.tag(&point.to_compressed())
     });
-    let mut entries = signed_entries(&args.log, &vkey, &args.shard, &args.seen)?;
+    let mut entries = signed_entries(&log, &vkey, &args.shard, &args.seen)?;
     let (mut found, mut commitment) = (Found::default(), Commitment::default());
     let mut bar = Bar::default();
     while let Some(entry) = next(&mut entries, &mut bar).map_err(refusal_with(&args.shard))? {
@@ -83,7 +77,7 @@ pub(super) fn find(args: FindArgs) -> Result {
     bar.clear();
     commitment.check(&args.key)?;
     let read = WasRead::of(&entries)?;
-    if args.json {
+    if is_json() {
         return print_json(&read.to_json(json!({
             "found": found.counts, "entries": found.entries, "revoked": found.revoked,
             "key_checked": commitment.first.is_some(),

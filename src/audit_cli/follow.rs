@@ -15,6 +15,7 @@ use serde_json::json;
 use service::certificates::{pem_of, read_certificates};
 use service::process::wait;
 use service::tls::Pem;
+use site::output::is_json;
 use url::Url;
 
 use super::input;
@@ -48,9 +49,6 @@ pub(crate) struct FollowArgs {
     /// After the operators have confirmed a restore or a recovery: keep the old evidence, and begin again.
     #[arg(long)]
     accept_new_log: bool,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 struct Witness {
@@ -87,7 +85,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
         let explained = |error| explained(&args.url, error);
         if args.accept_new_log {
             let kept = follower.begin_anew().await.map_err(explained)?;
-            ceremony::terminal::console::print_complaint(
+            site::console::print_complaint(
                 "note: ",
                 &format!("the old evidence is in {}", kept.display()),
             );
@@ -115,7 +113,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
             told.push((witness.key.name(), last, why));
         }
         let size = latest.head().size;
-        if args.json {
+        if is_json() {
             let each = told.iter().map(|(name, last, why)| {
                 json!({ "name": name.as_str(), "size": last.map(|it| it.0), "time": last.map(|it| it.1), "error": why })
             });

@@ -20,6 +20,7 @@ mod show;
 mod unblock;
 mod verify;
 mod vkey;
+mod which_log;
 mod witness;
 mod words;
 
@@ -30,11 +31,11 @@ use base::Result;
 pub(crate) enum AuditCommand {
     /// Check every entry, the tree and the signature, and report the first bad entry.
     ///
-    /// Example: dta audit verify --log /var/lib/dta/audit --vkey authority.vkey
+    /// Example: dta audit verify --log east-audit --vkey authority.vkey
     Verify(verify::VerifyArgs),
     /// Write a proof that an entry is in the log, or that the log has only grown.
     ///
-    /// Example: dta audit prove --log /var/lib/dta/audit --vkey authority.vkey --entry 1234 --out 1234.tlog-proof
+    /// Example: dta audit prove --log east-audit --vkey authority.vkey --entry 1234 --out 1234.tlog-proof
     Prove(prove::ProveArgs),
     /// Check a proof. This needs the verifier key, but not the log.
     ///
@@ -42,23 +43,26 @@ pub(crate) enum AuditCommand {
     CheckProof(prove::CheckProofArgs),
     /// Copy closed shards to an archive and verify each one. With --remove, delete old shards from the log.
     ///
-    /// Example: dta audit archive --log /var/lib/dta/audit --vkey authority.vkey --out /srv/audit-archive --remove
+    /// Example: dta audit archive --site east --out /srv/audit-archive --remove
     Archive(archive::ArchiveArgs),
     /// Rebuild a lost `tile` directory from all the log's shards, including archived ones. Stop the authority first.
     ///
-    /// Example: dta audit restore-tiles --log /var/lib/dta/audit --vkey authority.vkey --shard /srv/audit-archive/000000000000
+    /// Example: dta audit restore-tiles --site east --shard /srv/audit-archive/000000000000
     RestoreTiles(restore_tiles::RestoreTilesArgs),
     /// Unblock the log after a failed write. Fix the disk and verify the log first.
     ///
-    /// Example: dta audit unblock --log /var/lib/dta/audit --vkey authority.vkey --anchor /var/lib/dta-anchor
+    /// Example: dta audit unblock --site east
     Unblock(unblock::UnblockArgs),
     /// Print entries. With --follow, keep printing new ones.
     ///
-    /// Example: dta audit show --log /var/lib/dta/audit --vkey authority.vkey --event refused --since 2026-11-01 --until 2026-11-07
+    /// With a verifier key, only signed entries are shown, after all of them are verified. Without one, nothing is verified.
+    /// --json prints each entry on a line, exactly as it is stored.
+    ///
+    /// Example: dta audit show --site east --event refused --since 2026-11-01 --until 2026-11-07
     Show(show::ShowArgs),
     /// Verify all signed entries, and write some or all of them to a new file.
     ///
-    /// Example: dta audit export --log /var/lib/dta/audit --vkey authority.vkey --format csv --since 2026-11-01 --until 2026-11-30 --out november.csv
+    /// Example: dta audit export --log east-audit --vkey authority.vkey --format csv --since 2026-11-01 --until 2026-11-30 --out november.csv
     Export(export::ExportArgs),
     /// Export the log key from an unlocked authority. `find` needs it to recognise identities.
     ///
@@ -66,11 +70,11 @@ pub(crate) enum AuditCommand {
     ExportKey(export_key::ExportKeyArgs),
     /// Search the whole log for shares issued for an identity. Needs the log key.
     ///
-    /// Example: dta audit find --log /var/lib/dta/audit --vkey authority.vkey --key east.logkey --identity-file identity
+    /// Example: dta audit find --log east-audit --vkey authority.vkey --key east.logkey --identity-file identity
     Find(find::FindArgs),
     /// Write an HTML report on a period, with the verification result at the top.
     ///
-    /// Example: dta audit report --log /var/lib/dta/audit --vkey authority.vkey --from 2026-11-01 --to 2026-11-30 --out november.html
+    /// Example: dta audit report --log east-audit --vkey authority.vkey --from 2026-11-01 --to 2026-11-30 --out november.html
     Report(report::ReportArgs),
     /// Print the verifier key of a running authority. Auditors should take it from the ceremony's papers instead.
     ///

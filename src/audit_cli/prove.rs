@@ -7,8 +7,10 @@ use auditor::{ConsistencyProof, InclusionProof, ProofError, ProveError};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;
+use site::output::is_json;
 
 use super::out::{print_json, say};
+use super::which_log::WhichLog;
 use super::{input, seen, words};
 
 /// The statement to prove.
@@ -26,12 +28,8 @@ pub(crate) struct What {
 /// Arguments of `dta audit prove`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProveArgs {
-    /// The directory that holds `checkpoint` and `tile`.
-    #[arg(long, value_name = "DIR")]
-    log: PathBuf,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
+    #[command(flatten)]
+    log: WhichLog,
     #[command(flatten)]
     what: What,
     /// Prove against this checkpoint instead of the log's latest.
@@ -43,9 +41,6 @@ pub(crate) struct ProveArgs {
     /// The file to write; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Arguments of `dta audit check-proof`.
@@ -63,33 +58,27 @@ pub(crate) struct CheckProofArgs {
     /// A checkpoint from another source, which the proof must match.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn prove(args: ProveArgs) -> Result {
-    let key = input::verifier_key(&args.vkey)?;
-    input::log_and_shards(&args.log, args.shard.as_slice())?;
+    let (log, key) = args.log.open(args.shard.as_slice())?;
     let checkpoint = match args.checkpoint {
         Some(kept) => input::kept_checkpoint(&kept, &key)?,
-        None => input::judged_checkpoint(&args.log.join("checkpoint"), &key)?,
+        None => input::judged_checkpoint(&log.join("checkpoint"), &key)?,
     };
     let size = checkpoint.head().size;
     let (text, said) = match (args.what.entry, args.what.since) {
         (Some(index), _) => {
             let proof = match &args.shard {
-                Some(shard) => {
-                    InclusionProof::make_from_shard(&args.log, &checkpoint, index, shard)
-                }
-                None => InclusionProof::make(&args.log, &checkpoint, index),
+                Some(shard) => InclusionProof::make_from_shard(&log, &checkpoint, index, shard),
+                None => InclusionProof::make(&log, &checkpoint, index),
             };
             let proof = proof.map_err(cannot)?;
             (proof.to_string(), format!("entry {index} is one of {size}"))
         }
         (None, Some(old)) => {
             let old = seen::read_one(&old, &key)?;
-            let proof = ConsistencyProof::make(&args.log, &old, &checkpoint).map_err(cannot)?;
+            let proof = ConsistencyProof::make(&log, &old, &checkpoint).map_err(cannot)?;
             let said = format!(
                 "the first {} of {size} entries are unchanged",
                 old.head().size
@@ -100,7 +89,7 @@ pub(super) fn prove(args: ProveArgs) -> Result {
     };
     files::create(&args.out, text.as_bytes(), Privacy::Public)?;
     let out = args.out.display();
-    match args.json {
+    match is_json() {
         true => print_json(&json!({ "proof": out.to_string(), "size": size })),
         false => {
             say!("proved: {said}");
@@ -158,7 +147,7 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
             &expected,
         )?;
     }
-    if args.json {
+    if is_json() {
         let mut fields = fields;
         fields["proved"] = true.into();
         fields["size"] = checkpoint.head().size.into();

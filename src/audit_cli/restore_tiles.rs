@@ -7,39 +7,32 @@ use auditor::RestoreTilesError;
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::refuse_root_in;
+use site::output::is_json;
 
-use super::input;
 use super::out::{print_json, say};
 use super::reading::Bar;
+use super::which_log::WhichLog;
 
 /// Arguments of `dta audit restore-tiles`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreTilesArgs {
-    /// The directory that holds `journal` and `checkpoint`; no authority may have it open.
-    #[arg(long, value_name = "DIR")]
-    log: PathBuf,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
+    #[command(flatten)]
+    log: WhichLog,
     /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Verifies the entries and writes the tiles that are missing or wrong.
 pub(super) fn restore_tiles(args: RestoreTilesArgs) -> Result {
-    let key = input::verifier_key(&args.vkey)?;
-    input::log_and_shards(&args.log, &args.shard)?;
-    refuse_root_in(&args.log)?;
+    let (log, key) = args.log.open(&args.shard)?;
+    refuse_root_in(&log)?;
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
-    let outcome = auditor::restore_tiles(&args.log, &key, &args.shard, Some(&mut progress));
+    let outcome = auditor::restore_tiles(&log, &key, &args.shard, Some(&mut progress));
     bar.clear();
     let entries = outcome.map_err(refusal)?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "entries": entries }));
     }
     say!("restored: the tiles match {entries} signed entries");

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use audit::{Checkpoint, CheckpointFault, NoteError, TreeHead, VerifierKey};
 use base::files::raw::read_regular;
 use base::{Error, Exit, Hash, Result};
-use ceremony::terminal::console;
 use ceremony::unlock::{Seen, SeenError, history};
 use quorum::AuthorityId;
+use site::console;
 
 use super::input;
 

@@ -10,12 +10,14 @@ use std::time::Duration;
 use audit::{Entry, Timestamp};
 use auditor::{Entries, Filter, Outdated, VerifiedEntries, VerifyError};
 use base::{Error, Exit, Result};
-use ceremony::terminal::console;
 use serde_json::{Map, Value};
+use site::console;
+use site::output::is_json;
 
 use super::filter::FilterArgs;
 use super::reading::{Bar, OUTDATED, refusal, refusal_with, said_of, said_of_tail, signed_entries};
-use super::{input, out, words};
+use super::which_log::{WhichLog, missing_key};
+use super::{out, words};
 
 /// The polling interval for `--follow`.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -25,28 +27,27 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub(crate) struct ShowArgs {
     #[command(flatten)]
     what: FilterArgs,
-    /// The authority's verifier key, `authority.vkey`. With it, only signed entries are shown, after all of them are
-    /// verified. Without it, nothing is verified.
-    #[arg(long, value_name = "FILE")]
-    vkey: Option<PathBuf>,
+    #[command(flatten)]
+    log: WhichLog,
     /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
     /// shown up to that point (repeatable).
-    #[arg(long, value_name = "FILE", requires = "vkey")]
+    #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// Keep printing new entries, across shards, until interrupted.
     #[arg(long)]
     follow: bool,
-    /// Print the entries exactly as stored, one JSON object per line.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Prints the selected entries.
 pub(super) fn show(args: ShowArgs) -> Result {
-    let key = args.vkey.as_deref().map(input::verifier_key).transpose()?;
-    input::log_and_shards(&args.what.log, &args.what.shard)?;
+    let key = args.log.key()?;
+    if key.is_none() && !args.seen.is_empty() {
+        return Err(missing_key());
+    }
+    let shards = &args.what.shard;
+    let log = &args.log.directory(shards)?;
     let filter = args.what.filter()?;
-    let (log, shards) = (&args.what.log, &args.what.shard);
+
     let source = match &key {
         Some(key) => {
             let signed = signed_entries(log, key, shards, &args.seen)?;
@@ -183,7 +184,7 @@ fn print(
             read += 1;
             if filter.admits(&entry) {
                 shown += 1;
-                match args.json {
+                match is_json() {
                     true => out.write_all(&[entry.bytes, b"\n"].concat())?,
                     false => writeln!(out, "{}", line(&entry))?,
                 }

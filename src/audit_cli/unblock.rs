@@ -6,38 +6,37 @@ use audit::{Log, OpenError, Options};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::refuse_root_in;
+use site::output::is_json;
 
-use super::input;
 use super::out::{print_json, say};
+use super::which_log::WhichLog;
 
 /// Arguments of `dta audit unblock`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("log", |flag| flag.requires("anchor")))]
 pub(crate) struct UnblockArgs {
-    /// The directory that holds `journal` and `checkpoint`.
+    #[command(flatten)]
+    log: WhichLog,
+    /// With --log: the authority's `anchor_dir`.
     #[arg(long, value_name = "DIR")]
-    log: PathBuf,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
-    /// The authority's `anchor_dir`.
-    #[arg(long, value_name = "DIR")]
-    anchor: PathBuf,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
+    anchor: Option<PathBuf>,
 }
 
 /// Logs who cleared which failure, and removes the latch.
 pub(super) fn unblock(args: UnblockArgs) -> Result {
-    let key = input::verifier_key(&args.vkey)?;
-    input::log(&args.log)?;
-    refuse_root_in(&args.log)?;
+    let (log, key) = args.log.open(&[])?;
+    refuse_root_in(&log)?;
+    let anchor = match args.anchor {
+        Some(named) => named,
+        None => args.log.dta()?.path("authority", "anchor_dir")?,
+    };
+
     let options = Options {
-        anchor_dir: Some(args.anchor),
+        anchor_dir: Some(anchor),
         ..Options::default()
     };
     let operator = rustix::process::getuid().as_raw();
-    let cleared = Log::unblock(&args.log, &key, options, operator).map_err(|error| {
+    let cleared = Log::unblock(&log, &key, options, operator).map_err(|error| {
         let exit = match error {
             OpenError::InUse { .. } => Exit::Conflict,
             OpenError::Io { .. } => Exit::Failed,
@@ -47,7 +46,7 @@ pub(super) fn unblock(args: UnblockArgs) -> Result {
         let remedy = error.remedy();
         Error::new(exit, error).with_remedy(remedy)
     })?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "cleared": cleared }));
     }
     match cleared {

@@ -6,23 +6,21 @@ use audit::{Checkpoint, Progress, Timestamp};
 use auditor::{CosignatureError, Impossible, VerifyError, VerifyOptions, WitnessKey};
 use base::{Error, Exit, Result};
 use serde_json::{Value, json};
+use site::output::is_json;
 
 use super::out::{as_text, print_json, say};
 use super::reading::{
     Bar, OUTDATED, is_of_the_log, missing, refusal_with, refuse_impossible, said_of,
 };
+use super::which_log::WhichLog;
 use super::words::{counted, entries, which_are_signed};
-use super::{input, seen, witness};
+use super::{seen, witness};
 
 /// Arguments of `dta audit verify`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct VerifyArgs {
-    /// The directory that holds `journal` and `checkpoint`.
-    #[arg(long, value_name = "DIR")]
-    log: PathBuf,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
+    #[command(flatten)]
+    log: WhichLog,
     /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers.
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
@@ -36,9 +34,6 @@ pub(crate) struct VerifyArgs {
     /// The directory of an archived shard.
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// What to do about a missing tile that can be derived.
@@ -46,8 +41,7 @@ const UNDERIVED: &str = "free disk space: the authority derives it then or at it
  restore-tiles`";
 
 pub(super) fn verify(args: VerifyArgs) -> Result {
-    let key = input::verifier_key(&args.vkey)?;
-    input::log_and_shards(&args.log, &args.shard)?;
+    let (log, key) = args.log.open(&args.shard)?;
     let known = seen::read(&args.seen, &key)?;
     let from = match args.from {
         Some(path) => {
@@ -67,12 +61,12 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         shards: args.shard.clone(),
         progress: Some(&mut progress),
     };
-    let outcome = auditor::verify(&args.log, &key, options);
+    let outcome = auditor::verify(&log, &key, options);
     bar.clear();
     let mut report = match outcome {
         Ok(report) => report,
         Err(error) => {
-            if args.json && is_of_the_log(&error, &args.shard) {
+            if is_json() && is_of_the_log(&error, &args.shard) {
                 print_json(&failure(&error))?;
             }
             return Err(refusal_with(&args.shard)(error));
@@ -80,7 +74,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     };
     let witnessed = witnesses.iter().map(|witness| witnessed(witness, &known));
     let witnessed: Vec<Witnessed> = witnessed.collect::<Result<_>>()?;
-    if args.json {
+    if is_json() {
         report.underived_tile = report.underived_tile.as_deref().map(as_text);
         if let Some(outdated) = &mut report.outdated {
             outdated.newer = as_text(&outdated.newer);

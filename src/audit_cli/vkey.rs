@@ -1,9 +1,10 @@
 //! `dta audit vkey`: the verifier key of a running authority, from the manifests that its holders signed.
 
 use base::Result;
-use ceremony::cli::socket::{SocketArgs, manifest_chain};
 use control::logbook::verifier_of_all;
 use serde_json::json;
+use site::output::is_json;
+use site::socket::{SocketArgs, manifest_chain};
 
 use super::out::{print_json, say};
 
@@ -11,9 +12,6 @@ use super::out::{print_json, say};
 pub(crate) struct VkeyArgs {
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn vkey(args: &VkeyArgs) -> Result {
@@ -24,7 +22,7 @@ pub(super) fn vkey(args: &VkeyArgs) -> Result {
         .first()
         .expect("a verified manifest has a node");
     let text = verifier_of_all(&chain, node).to_file();
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "verifier_key": text }));
     }
     say!("{}", text.trim_end());

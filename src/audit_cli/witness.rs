@@ -14,6 +14,7 @@ use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::GiveBack;
+use site::output::is_json;
 
 use super::input;
 use super::out::{as_text, print_json, say};
@@ -50,9 +51,6 @@ pub(crate) struct NewKeyArgs {
     /// The witness's directory. An existing key is left unchanged.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Arguments of `dta audit witness cosign`.
@@ -75,9 +73,6 @@ pub(crate) struct CosignArgs {
     /// The file to create for the cosigned checkpoint; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -110,7 +105,7 @@ fn new_key(args: NewKeyArgs) -> Result {
     for name in [SECRET, PUBLIC] {
         drop(GiveBack::part(&args.out.join(name), &args.out));
     }
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "witness": as_text(&args.out), "vkey": public }));
     }
     say!("written: {}", args.out.join(SECRET).display());
@@ -145,7 +140,7 @@ fn cosign(args: CosignArgs) -> Result {
     drop(GiveBack::part(&kept, &args.witness));
     files::create(&args.out, note, Privacy::Public)?;
     let head = cosigned.head();
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "out": as_text(&args.out), "witness": secret.public().name().to_string(),
             "size": head.size, "root": head.root.to_string(),

@@ -1,11 +1,16 @@
 //! Asking for a PIN: on the terminal without echo, or from a file for scripts.
 
-use std::io::IsTerminal;
 use std::path::Path;
 
 use base::{Error, Exit, Result};
 use mpin::Pin;
+use site::console::{self, Needed};
 use zeroize::Zeroizing;
+
+const PIN: Needed = Needed {
+    what: "the PIN",
+    instead: "pass --pin-file FILE, or run this command in a terminal",
+};
 
 /// Asks once, or reads the first line of the file.
 pub(super) fn read(file: Option<&Path>) -> Result<Pin> {
@@ -48,15 +53,7 @@ fn from_file(path: &Path) -> Result<Zeroizing<String>> {
 }
 
 fn prompt(label: &str) -> Result<Zeroizing<String>> {
-    if !std::io::stdin().is_terminal() {
-        return Err(
-            Error::new(Exit::Usage, "cannot ask for the PIN without a terminal")
-                .remedy_is("--pin-file FILE"),
-        );
-    }
-    rpassword::prompt_password(label)
-        .map(Zeroizing::new)
-        .map_err(|error| Error::new(Exit::Failed, error))
+    Ok(Zeroizing::new(console::ask_secret(label, PIN)?))
 }
 
 fn parse(digits: &str) -> Result<Pin> {

@@ -10,6 +10,7 @@ use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::{App, ClaimRule, ScopeRule};
 use login_server::verifier::standing::behind;
 use serde_json::json;
+use site::output;
 
 use super::app_apply;
 use super::app_change::{Changed, change, in_force};
@@ -254,7 +255,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
             let changed = change(&common, &id, |old| {
                 Ok(Some(terms.applied_to(known(old, &id)?)))
             })?;
-            common.print(&changed.new, |new| new.iter().for_each(print))?;
+            output::print(&changed.new, |new| new.iter().for_each(print))?;
             changed.outcome
         }
         Command::List => {
@@ -262,7 +263,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
             if !site.differing.is_empty() {
                 eprintln!("note: {}", behind(&site.differing));
             }
-            common.print(&site.apps, |apps| apps.iter().for_each(print))
+            output::print(&site.apps, |apps| apps.iter().for_each(print))
         }
         Command::NewSecret { id } => {
             let secret = Secret::long();
@@ -275,7 +276,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
                     ..old
                 })),
             })?;
-            announce(&common, changed, &id, Some(&secret))
+            announce(changed, &id, Some(&secret))
         }
         Command::Remove { id } => {
             // A table that is left here of an application that is gone can be removed too.
@@ -285,7 +286,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
                 false => known(old, &id).map(|_| None),
             };
             change(&common, &id, remove)?.outcome?;
-            common.print(&json!({ "removed": id }), |_| println!("removed {id}"))
+            output::print(&json!({ "removed": id }), |_| println!("removed {id}"))
         }
         Command::Apply { dry_run } => app_apply::run(&common, dry_run),
         Command::NewKey { out, es256 } => {
@@ -294,7 +295,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
                 IdTokenKey::generate(algorithm(es256)).as_bytes(),
                 Privacy::Secret,
             )?;
-            common.print(&json!({ "file": out }), |_| {
+            output::print(&json!({ "file": out }), |_| {
                 println!("wrote {}", out.display())
             })
         }
@@ -326,7 +327,7 @@ fn add(common: &Common, args: AddArgs) -> Result {
         ))),
         None => Ok(Some(app.clone())),
     })?;
-    announce(common, changed, &app.id, secret.as_ref())
+    announce(changed, &app.id, secret.as_ref())
 }
 
 fn print(app: &App) {
@@ -372,9 +373,9 @@ fn flags(app: &App) -> impl Iterator<Item = &str> {
     .filter_map(|(key, is_set)| is_set.then_some(key))
 }
 
-fn announce(common: &Common, changed: Changed, id: &str, secret: Option<&Secret>) -> Result {
+fn announce(changed: Changed, id: &str, secret: Option<&Secret>) -> Result {
     let issuer = changed.issuer;
-    common.print(
+    output::print(
         &json!({ "issuer": issuer, "client_id": id, "client_secret": secret }),
         |_| {
             println!("issuer         {issuer}\nclient id      {id}");

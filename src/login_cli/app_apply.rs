@@ -5,6 +5,7 @@
 use base::Result;
 use login::registry::Comparison;
 use serde_json::json;
+use site::output;
 
 use super::app_change::{agree_to, apply_tables, compare_tables};
 use super::link::Common;
@@ -18,7 +19,7 @@ pub(super) fn run(common: &Common, dry_run: bool) -> Result {
     }
     let ids = Vec::from_iter(differences.iter().map(|one| &*one.id));
     let result = json!({ "changed": ids, "differences": differences, "dry_run": dry_run });
-    common.print(&result, |_| match (&ids[..], dry_run) {
+    output::print(&result, |_| match (&ids[..], dry_run) {
         ([], _) => println!("these tables were in force already"),
         (_, false) => println!("changed {}", ids.join(", ")),
         (_, true) => {

@@ -9,17 +9,17 @@ use std::path::Path;
 use base::error::{causes, failed, refused};
 use base::files::{Draft, Privacy};
 use base::{Hash, Result};
-use ceremony::terminal::console;
 use login::registry::{AppChange, AppCommand, Comparison, Difference};
 use login::settings::{App, Origin};
 use login_server::verifier::operator::{Apps, Order, UNKNOWN_ORDER};
 use login_server::verifier::{Config, Loaded, database};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde::de::DeserializeOwned;
+use site::consent::is_watched;
+use site::console;
 use toml_edit::{DocumentMut, Table, value};
 
 use super::link::{Common, ask};
-use crate::term::is_watched;
 
 const KEEP_IT: &str = "to keep what is in force, correct the [[app]] tables of verifier.toml; `dta app list --json` prints the values";
 

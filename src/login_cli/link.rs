@@ -1,24 +1,25 @@
 //! Finds the verifier and sends it a command.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use base::{Error, Exit, Result};
-use ceremony::cli::installed::logins;
-use ceremony::terminal::print_json;
+use base::Result;
+use base::error::usage;
 use login_server::verifier::Config;
 pub(super) use login_server::verifier::ask;
 use login_server::verifier::operator::Order;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use site::output::{self};
+use site::{Kind, SiteArgs};
 
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("site", |flag| flag.global(true)), mut_arg("root", |flag| flag.global(true)))]
 pub(crate) struct Common {
-    /// verifier.toml [default: $DTA_LOGIN_CONFIG, or the only one in /etc/dta].
-    #[arg(long, value_name = "FILE", global = true)]
+    #[command(flatten)]
+    site: SiteArgs,
+    /// The login's verifier.toml [default: $DTA_LOGIN_CONFIG].
+    #[arg(long, value_name = "FILE", global = true, help_heading = site::BY_PATH)]
     config: Option<PathBuf>,
-    /// Print JSON.
-    #[arg(long, global = true)]
-    json: bool,
 }
 
 /// The verifier's warnings about a change.
@@ -40,22 +41,26 @@ impl Doubts {
 }
 
 impl Common {
-    pub(super) fn path(&self) -> Result<PathBuf> {
-        let only_one = || match &logins(Path::new("/"))[..] {
-            [(_, directory)] => Some(directory.join("verifier.toml")),
-            _ => None,
-        };
-        self.config
-            .clone()
-            .or_else(|| std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
-            .or_else(only_one)
-            .ok_or_else(|| {
-                Error::new(
-                    Exit::Usage,
-                    "/etc/dta has no login service, or more than one",
-                )
-                .remedy_is("pass the service's verifier.toml with --config")
-            })
+    pub(crate) fn new(site: SiteArgs, config: Option<PathBuf>) -> Self {
+        Self { site, config }
+    }
+
+    /// The `verifier.toml` that takes the place of a site: that of the flag, or that of the variable.
+    pub(crate) fn by_path(&self) -> Option<PathBuf> {
+        let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !self.site.is_given());
+        self.config.clone().or(variable.map(PathBuf::from))
+    }
+
+    /// The `verifier.toml` of the login that the command line means.
+    pub(crate) fn path(&self) -> Result<PathBuf> {
+        match self.by_path() {
+            None => Ok(self.site.find(Kind::Login)?.config("verifier")),
+            // The parser misses this conflict if a subcommand stands between the flags.
+            Some(_) if self.site.is_given() => {
+                Err(usage("--config cannot be used with --site or --root"))
+            }
+            Some(path) => Ok(path),
+        }
     }
 
     pub(super) fn config(&self) -> Result<Config> {
@@ -93,15 +98,7 @@ impl Common {
         print: impl FnOnce(&T),
     ) -> Result<T> {
         let result = ask(&self.config()?, order)?;
-        self.print(&result, print)?;
+        output::print(&result, print)?;
         Ok(result)
-    }
-
-    pub(super) fn print<T: Serialize>(&self, result: &T, for_people: impl FnOnce(&T)) -> Result {
-        if self.json {
-            return print_json(result);
-        }
-        for_people(result);
-        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! `dta user` and `dta app`: the operator's commands for the login service.
+//! `dta login`, `dta user` and `dta app`: the operator's commands for the login service.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod app;
@@ -7,7 +7,10 @@ mod app_change;
 mod example;
 mod link;
 mod report;
+mod upkeep;
 mod user;
 
 pub(crate) use app::{AppCommand, run_app};
+pub(crate) use link::Common;
+pub(crate) use upkeep::{LoginCommand, back_up, run_login, status};
 pub(crate) use user::{UserCommand, run_user};

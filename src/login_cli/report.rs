@@ -342,7 +342,7 @@ pub(super) fn status(
     }
     if !counts.waiting_for.is_empty() {
         println!(
-            "waiting   for all revocations of {}; `dta user resume` overrules",
+            "waiting   for all revocations of {}; `dta login resume` overrules",
             counts.waiting_for.join(", ")
         );
     }

@@ -1,41 +1,42 @@
 //! `dta user`.
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use base::error::{failed, refused};
 use base::files;
 use base::{Error, Exit, Result};
-use ceremony::terminal::{Needed, console};
-use login::ids::Epoch;
+use clap::Subcommand as _;
 use login::mail::PhoneNumber;
 use login::roster::Roster;
-use login::settings::Origin;
 use login::users::Person;
 use login::{HOUR, Seconds, Trust, roster};
-use login_server::portal::files::{FILES, POLICY, epoch_of, page};
 use login_server::verifier::operator::{Delivery, Order, Outcome, Owner, UNKNOWN_ORDER};
-use login_server::verifier::{Loaded, back_up, database};
-use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use login_server::verifier::{Loaded, database};
+use site::consent::is_watched;
+use site::console::{self};
+use site::output;
 
 use super::link::{Common, ask};
 use super::report;
-use crate::request::wait;
-use crate::term::is_watched;
-use login_server::web::Agent;
+use super::upkeep::{self, Upkeep};
 
 /// A directory's export has many columns that are not read.
 const LONGEST_LIST: u64 = 128 << 20;
 
 /// Invite users to the login service, and revoke their devices.
 #[derive(Debug, clap::Args)]
+#[command(mut_subcommands = hide_upkeep)]
 pub(crate) struct UserCommand {
     #[command(flatten)]
     common: Common,
     #[command(subcommand)]
     command: Command,
+}
+
+/// Scripts still call the login's upkeep here. The help shows it under `dta login`.
+fn hide_upkeep(command: clap::Command) -> clap::Command {
+    let is_hidden = command.is_hide_set() || Upkeep::has_subcommand(command.get_name());
+    command.hide(is_hidden)
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -147,24 +148,6 @@ enum Command {
         #[arg(long)]
         replaced: bool,
     },
-    /// After a break-in at a portal, revoke every device that was invited, enrolled or used during it.
-    ///
-    /// Also ends the sessions and invitations created before the break-in ended, and moves the PIN page to a path
-    /// that no browser has cached.
-    #[command(
-        after_help = "Example: dta user clean --from 2030-01-30T22:00:00Z --to 2030-01-31T06:00:00Z --dry-run"
-    )]
-    Clean {
-        /// When the break-in began.
-        #[arg(long, value_name = "TIME", value_parser = time)]
-        from: Seconds,
-        /// When the break-in ended.
-        #[arg(long, value_name = "TIME", value_parser = time)]
-        to: Seconds,
-        /// Show what would happen, without changing anything.
-        #[arg(long)]
-        dry_run: bool,
-    },
     /// Show the latest logins, wrong PINs and changes.
     #[command(after_help = "Example: dta user events alice")]
     Events {
@@ -175,10 +158,13 @@ enum Command {
         last: u32,
     },
     /// Show whether users can log in, and how long they still could without the D-TAs.
-    #[command(after_help = "Example: dta user status")]
+    #[command(hide = true, after_help = "Example: dta user status")]
     Status,
     /// Write a copy of the database, as an SQLite file, while the verifier runs.
-    #[command(after_help = "Example: dta user backup --out login-backup.db")]
+    #[command(
+        hide = true,
+        after_help = "Example: dta user backup --out login-backup.db"
+    )]
     Backup {
         /// The file to create.
         #[arg(long, value_name = "FILE")]
@@ -187,7 +173,7 @@ enum Command {
     /// Put a backup in the place of login.db, or into an empty PostgreSQL database, while the verifier is stopped.
     ///
     /// Ends all invitations and sessions. Logins go on once every D-TA has given its list of revocations, or enough parties of a group.
-    #[command(after_help = "Example: dta user restore login-backup.db")]
+    #[command(hide = true, after_help = "Example: dta user restore login-backup.db")]
     Restore {
         /// The backup.
         file: PathBuf,
@@ -195,28 +181,8 @@ enum Command {
         #[arg(long)]
         unverified: bool,
     },
-    /// After a restore, let people in although a D-TA has not given its list. A device that only it knows as revoked gets in.
-    #[command(after_help = "Example: dta user resume")]
-    Resume,
-    /// End the alarm about requests under the login's signing key that the login has not made. It shows them, and asks.
-    #[command(after_help = "Example: dta user acknowledge")]
-    Acknowledge {
-        /// Do not ask.
-        #[arg(long)]
-        yes: bool,
-    },
-    /// Begin again without users, because the database and its backups are lost.
-    #[command(after_help = "Example: dta user new-database")]
-    NewDatabase,
-    /// Check that a portal serves the PIN page of this release.
-    #[command(after_help = "Example: dta user check-page https://login.example")]
-    CheckPage {
-        /// The page's address.
-        url: Origin,
-        /// The certificate of a private CA.
-        #[arg(long, value_name = "FILE")]
-        ca_file: Option<PathBuf>,
-    },
+    #[command(flatten)]
+    Upkeep(Upkeep),
 }
 
 #[derive(Debug, clap::Args)]
@@ -402,14 +368,6 @@ fn carry_out(common: &Common, command: Command) -> Result {
             devices,
             lost: !replaced,
         }),
-        Command::Clean { from, to, .. } if from > to => {
-            Err(Error::new(Exit::Usage, "--from is after --to"))
-        }
-        Command::Clean { from, to, dry_run } => common
-            .order(&Order::Clean { from, to, dry_run }, |all: &Vec<_>| {
-                report::cleaned(all, dry_run)
-            })
-            .map(drop),
         Command::Events { name, last } => common
             .order(
                 &Order::Events {
@@ -420,42 +378,27 @@ fn carry_out(common: &Common, command: Command) -> Result {
                 |all: &Vec<_>| report::events(all),
             )
             .map(drop),
-        Command::Status => report::verdict(&common.order(&Order::Status, report::status)?),
-        Command::Backup { out } => {
-            back_up(&common.config()?, &out)?;
-            common.print(&json!({ "file": out }), |_| {
-                println!("wrote {}", out.display())
-            })
-        }
+        Command::Status => upkeep::status(common),
+        Command::Backup { out } => upkeep::back_up(common, &out),
         Command::Restore { file, unverified } => {
             let trust = if unverified {
                 Trust::Operator
             } else {
                 Trust::Macs
             };
-            common.print(
+            output::print(
                 &database::restore(&Loaded::read(&common.path()?)?, &file, trust)?,
                 report::restored,
             )
         }
-        Command::Resume => common.order(&Order::Resume, report::status).map(drop),
-        Command::Acknowledge { yes } => acknowledge(common, yes),
-        Command::NewDatabase => {
-            database::begin_anew(&Loaded::read(&common.path()?)?)?;
-            common.print(&json!({ "users": 0 }), |_| {
-                println!("made a database without users; start the verifier, and add them again")
-            })
-        }
-        Command::CheckPage { url, ca_file } => {
-            check_page(common, &url, Agent::new(ca_file.as_deref())?)
-        }
+        Command::Upkeep(command) => command.run(common),
     }
 }
 
 fn sessions(common: &Common, order: &Order) -> Result {
     let owner: Owner = ask(&common.config()?, order)?;
     let sessions = owner.sessions.ok_or_else(|| failed(UNKNOWN_ORDER))?;
-    common.print(&sessions, |all| report::sessions(all))
+    output::print(&sessions, |all| report::sessions(all))
 }
 
 fn set(
@@ -543,7 +486,7 @@ fn import(common: &Common, args: &ImportArgs) -> Result {
     let mut outcome: Outcome = ask(&common.config()?, &order)?;
     outcome.changes.skipped.splice(..0, list.skipped.drain(..));
     let imported = Imported { outcome, list };
-    common.print(&imported, |imported| report::import(&imported.outcome))?;
+    output::print(&imported, |imported| report::import(&imported.outcome))?;
     if args.dry_run {
         eprintln!("That was a dry run: nothing was changed.");
     }
@@ -575,80 +518,6 @@ fn read_list(args: &ImportArgs) -> Result<Roster> {
     })
 }
 
-fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> Result {
-    let mut get = |path: &str| wait(agent.get(&origin.url().join(path).map_err(failed)?))?;
-    let is_ours = |reply: &http::Response<bytes::Bytes>, content: &[u8]| {
-        reply.body() == content
-            && reply
-                .headers()
-                .get("content-security-policy")
-                .is_some_and(|policy| policy == POLICY)
-    };
-    // The files are checked where the served page loads them, and where the page of an earlier release did.
-    let first = get("/")?;
-    let epoch = epoch_of(&String::from_utf8_lossy(first.body())).unwrap_or(Epoch(login::random()));
-    let mut differing =
-        Vec::from_iter((!is_ours(&first, page(epoch, "").as_bytes())).then_some("/"));
-    for (path, file) in &*FILES {
-        let moved = format!("{}{}", epoch.path(), &path[1..]);
-        if !is_ours(&get(path)?, &file.content) || !is_ours(&get(&moved)?, &file.content) {
-            differing.push(path);
-        }
-    }
-    let all = FILES.len() + 1;
-    let same = all - differing.len();
-    common.print(&json!({ "same": same, "differing": differing }), |_| {
-        println!("{same} of {all} files and their policy match this release")
-    })?;
-    if differing.is_empty() {
-        return Ok(());
-    }
-    Err(Error::new(
-        Exit::Refused,
-        format!("these differ: {}", differing.join(" ")),
-    )
-    .remedy_is("if the portal runs this release, treat it as a break-in (docs/login/break-in.md)"))
-}
-
-fn time(text: &str) -> Result<Seconds, &'static str> {
-    match text {
-        "now" => Ok(login_server::verifier::now()),
-        _ => OffsetDateTime::parse(text, &Rfc3339)
-            .map(OffsetDateTime::unix_timestamp)
-            .map_err(|_| "expected now, or a time such as 2030-01-31T06:00:00Z"),
-    }
-}
-
 fn number(text: &str) -> Result<PhoneNumber, &'static str> {
     text.to_owned().try_into()
-}
-
-/// Only what it has shown is acknowledged, whatever the verifier finds meanwhile.
-fn acknowledge(common: &Common, yes: bool) -> Result {
-    let status: login_server::verifier::Status = ask(&common.config()?, &Order::Status)?;
-    let findings = status.logs.unwrap_or_default().findings;
-    common.print(&findings, |findings| {
-        print!("{}", report::unknown_requests(findings))
-    })?;
-    if findings.open() == 0 {
-        eprintln!("there is no unknown request to acknowledge");
-        return Ok(());
-    }
-    if !yes {
-        let consent = Needed {
-            what: "your consent",
-            instead: "pass --yes, or run this command in a terminal",
-        };
-        consent.check()?;
-        if !std::io::stdout().is_terminal() {
-            eprint!("{}", report::unknown_requests(&findings));
-        }
-        if !console::ask_yes("Is that key revoked, or do you know who has made these requests?")? {
-            return Err(base::error::refused("the alarm stays")
-                .remedy_is(login_server::verifier::summary::REVOKE_IT));
-        }
-    }
-    ask::<serde::de::IgnoredAny>(&common.config()?, &Order::Acknowledge(findings.found))?;
-    eprintln!("acknowledged");
-    Ok(())
 }

@@ -1,83 +1,35 @@
-//! `dta backup`: saves an authority's whole state in one file, or describes such a file.
+//! Saves an authority's whole state in one file, or describes such a file.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use base::{Error, Exit, Result};
+use base::Result;
 use ceremony::cli::backup::{make, read_backup, refused};
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::{print_json, screens};
-use ceremony::words;
 use serde_json::{Value, json};
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
+use site::words;
 use state::backup::Backup;
 use state::{CustomerStatus, KeyState, Registry};
 
-/// Back up the whole state of a running, unlocked authority to one file.
-///
-/// The file is safe to store anywhere: opening it takes the HSM and the quorum, or the domain quorum. It does not
-/// contain the audit log. The audit log records the backup and its SHA-256.
-#[derive(Debug, clap::Args)]
-#[command(
-    args_conflicts_with_subcommands = true,
-    subcommand_negates_reqs = true,
-    after_help = "Example: dta backup --out east-2026-11-20.backup"
-)]
-pub(crate) struct BackupArgs {
-    /// The file to create. It must not exist yet.
-    #[arg(long, value_name = "FILE", required = true)]
-    out: Option<PathBuf>,
-    #[command(flatten)]
-    socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
-    #[command(subcommand)]
-    command: Option<BackupCommand>,
+pub(crate) fn back_up(socket: &SocketArgs, out: &Path) -> Result {
+    describe(&make(socket, out)?, out)
 }
 
-/// `dta backup ...`
-#[derive(Debug, clap::Subcommand)]
-enum BackupCommand {
-    /// Show what a backup contains, and run every check that needs no secret. Works without an authority.
-    #[command(after_help = "Example: dta backup inspect east-2026-11-20.backup")]
-    Inspect(InspectArgs),
-    Folder(install::backup::FolderArgs),
-    Copied(install::backup::CopiedArgs),
+pub(crate) fn inspect(file: &Path) -> Result {
+    describe(&read_backup(file)?, file)
 }
 
-#[derive(Debug, clap::Args)]
-struct InspectArgs {
-    /// The backup file.
-    file: PathBuf,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
-}
-
-pub(crate) fn run_backup(args: BackupArgs) -> Result {
-    match (&args.command, &args.out) {
-        (Some(BackupCommand::Inspect(inspect)), _) => {
-            describe(&read_backup(&inspect.file)?, &inspect.file, inspect.json)
-        }
-        (Some(BackupCommand::Folder(args)), _) => install::backup::folder(args),
-        (Some(BackupCommand::Copied(args)), _) => install::backup::copied(args),
-        (None, Some(out)) => describe(&make(&args.socket, out)?, out, args.json),
-        (None, None) => Err(Error::new(
-            Exit::Usage,
-            "pass --out to name the new backup file",
-        )),
-    }
-}
-
-fn describe(backup: &Backup, path: &Path, json: bool) -> Result {
+fn describe(backup: &Backup, path: &Path) -> Result {
     let registry = backup.registry().map_err(|error| refused(path, error))?;
-    if json {
+    if is_json() {
         return print_json(&as_json(backup, &registry, path));
     }
     let manifest = backup.chain().current();
     let (id, set) = (backup.chain().authority_id(), &manifest.unlock);
     let head = format!("{}: backup of {}", path.display(), manifest.authority);
-    screens::print_wrapped("", &head);
-    screens::print_hash("authority id", id.as_bytes());
+    print_wrapped("", &head);
+    words::print_hash("authority id", id.as_bytes());
     println!("made         {} by {}", backup.created(), backup.tool());
     println!("signed by    {}", backup.node());
     println!(

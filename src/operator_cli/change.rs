@@ -1,24 +1,21 @@
 //! Code shared by the commands that change a customer.
 
 use base::Result;
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::print_json;
 use control::operator::{CustomerReport, MasterKeyReport, MasterKeyState, Op};
 use quorum::Timestamp;
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 use wire::api::Role;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Common {
     #[command(flatten)]
     pub(super) socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    pub(super) json: bool,
 }
 
 pub(super) fn change(common: &Common, op: Op) -> Result {
     let report: CustomerReport = common.socket.call(op)?;
-    if common.json {
+    if is_json() {
         return print_json(&report);
     }
     print!("{}", describe(&report));

@@ -1,9 +1,9 @@
 //! `dta clock confirm`.
 
 use base::Result;
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::print_json;
 use control::operator::{ClockReply, Op};
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClockCommand {
@@ -15,15 +15,12 @@ pub(crate) enum ClockCommand {
     Confirm {
         #[command(flatten)]
         socket: SocketArgs,
-        /// Print one JSON object.
-        #[arg(long)]
-        json: bool,
     },
 }
 
-pub(crate) fn run_clock(ClockCommand::Confirm { socket, json }: ClockCommand) -> Result {
+pub(crate) fn run_clock(ClockCommand::Confirm { socket }: ClockCommand) -> Result {
     let reply: ClockReply = socket.call(Op::ClockConfirm {})?;
-    if json {
+    if is_json() {
         return print_json(&reply);
     }
     match reply.expected {

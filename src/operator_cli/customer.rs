@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use ceremony::terminal::{Needed, console, print_json};
 use control::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
+use site::console::{self, Needed};
+use site::output::{is_json, print_json};
 use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
 
@@ -201,7 +202,7 @@ fn add(args: AddArgs) -> Result {
         line("ca_file", args.ca_file)
     );
     report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
-    hand_out(&args.common, &report)
+    hand_out(&report)
 }
 
 const NU_IS_FOR: &str =
@@ -237,7 +238,7 @@ fn rotate(args: RotateArgs) -> Result {
         suite: args.suite,
     };
     let report: CustomerReport = args.common.socket.call(op)?;
-    hand_out(&args.common, &report)
+    hand_out(&report)
 }
 
 fn retire(args: RetireArgs) -> Result {
@@ -274,8 +275,8 @@ fn confirm(args: &RetireArgs) -> Result {
     Ok(())
 }
 
-fn hand_out(common: &Common, report: &CustomerReport) -> Result {
-    if common.json {
+fn hand_out(report: &CustomerReport) -> Result {
+    if is_json() {
         return print_json(report);
     }
     // Standard output carries only what the customer needs, so that it can be redirected to a file.
@@ -287,7 +288,7 @@ fn hand_out(common: &Common, report: &CustomerReport) -> Result {
 
 fn list(common: &Common) -> Result {
     let reply: CustomerListReply = common.socket.call(Op::CustomerList {})?;
-    if common.json {
+    if is_json() {
         return print_json(&reply);
     }
     println!(
@@ -327,7 +328,7 @@ fn revocations(common: &Common, name: &str) -> Result {
             break page.unnamed;
         }
     };
-    if common.json {
+    if is_json() {
         return print_json(&serde_json::json!({ "revocations": all, "unnamed": unnamed }));
     }
     println!("{name}: {} revoked", all.len());

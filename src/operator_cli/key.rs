@@ -10,9 +10,9 @@ use base::{Error, Exit, Result};
 use ceremony::cli::approvals;
 use ceremony::cli::key_order::{read_order_text, with_dates};
 use ceremony::cli::plan_file::PlanFile;
-use ceremony::cli::socket::manifest_chain;
-use ceremony::terminal::print_json;
 use control::operator::{Op, OrderApproval};
+use site::output::{is_json, print_json};
+use site::socket::manifest_chain;
 use state::KeyId;
 use thiserror::Error;
 use wire::api::AuthorityIdHex;
@@ -148,7 +148,7 @@ fn order(args: &OrderArgs) -> Result {
     let text = order.to_text();
     read_order(&args.out, &text)?;
     files::create(&args.out, text.as_bytes(), Privacy::Public)?;
-    if args.common.json {
+    if is_json() {
         return print_json(&serde_json::json!({
             "keyid": key.keyid(),
             "order": args.out,

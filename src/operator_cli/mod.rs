@@ -10,7 +10,7 @@ mod key;
 mod policy;
 mod status;
 
-pub(crate) use backup::{BackupArgs, run_backup};
+pub(crate) use backup::{back_up, inspect};
 pub(crate) use clock::{ClockCommand, run_clock};
 pub(crate) use customer::{CustomerCommand, run_customer};
-pub(crate) use status::{LockArgs, StatusArgs, run_lock, run_status};
+pub(crate) use status::{LockArgs, run_lock, run_status};

@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use ceremony::terminal::print_json;
 use control::operator::{CustomerReport, Op};
 use service::config;
+use site::output::{is_json, print_json};
 use state::{Operation, Policy};
 
 use super::change::Common;
@@ -49,7 +49,7 @@ pub(super) fn run(command: PolicyCommand) -> Result {
     match command {
         PolicyCommand::Show(ShowArgs { name, common }) => {
             let report: CustomerReport = common.socket.call(Op::CustomerShow { name })?;
-            print(&common, &report)
+            print(&report)
         }
         PolicyCommand::Set(SetArgs { name, file, common }) => {
             let (policy, written) = read(&file, &name)?;
@@ -64,7 +64,7 @@ pub(super) fn run(command: PolicyCommand) -> Result {
                 };
                 eprintln!("loosened `{key}`: {how}{why}");
             }
-            print(&common, &report)
+            print(&report)
         }
     }
 }
@@ -172,8 +172,8 @@ fn listed(words: &str, items: impl Iterator<Item = impl Display>) -> Option<Stri
     (!items.is_empty()).then(|| format!("{words} {}", items.join(", ")))
 }
 
-fn print(common: &Common, report: &CustomerReport) -> Result {
-    if common.json {
+fn print(report: &CustomerReport) -> Result {
+    if is_json() {
         return print_json(&serde_json::json!(report.policy));
     }
     let text = toml::to_string(&report.policy).map_err(|error| Error::new(Exit::Failed, error))?;

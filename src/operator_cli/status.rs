@@ -1,38 +1,22 @@
-//! `dta status` and `dta lock`.
+//! `dta status` for a D-TA, and `dta lock`.
 
 use base::{Error, Exit, Result};
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::{console, print_json};
 use control::operator::{
     AuditState, AuthorityState, DrillStatus, Hindrance, HsmState, Op, OpenDrill, OwedKey,
     StatusReport,
 };
 use quorum::Timestamp;
 use service::link::{Health, clock_warning};
-
-/// Show whether the authority is sealed, and the health of its parts.
-///
-/// Exits with 0 if the authority is issuing, 3 if it is sealed, 5 if the HSM is unavailable, and 7 if the audit log is
-/// blocked.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta status --json")]
-pub(crate) struct StatusArgs {
-    #[command(flatten)]
-    socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
-}
+use site::console;
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 
 /// Wipe the secrets from memory and seal the authority.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta lock")]
+#[command(after_help = "Example: dta lock east", arg = site::name_argument(site::ONE_DTA))]
 pub(crate) struct LockArgs {
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// `dta status --json`.
@@ -44,9 +28,9 @@ struct Shown<'a> {
     health: Health,
 }
 
-pub(crate) fn run_status(args: StatusArgs) -> Result {
-    let report = args.socket.status()?;
-    if args.json {
+pub(crate) fn run_status(socket: &SocketArgs) -> Result {
+    let report = socket.status()?;
+    if is_json() {
         print_json(&Shown {
             report: &report,
             health: Health::unless(report.hindrance().map(Hindrance::word)),
@@ -54,12 +38,12 @@ pub(crate) fn run_status(args: StatusArgs) -> Result {
     } else {
         print!("{}", describe(&report));
     }
-    verdict(&report)
+    verdict(&report, &socket.site.again())
 }
 
 pub(crate) fn run_lock(args: LockArgs) -> Result {
     let report: StatusReport = args.socket.call(Op::Lock {})?;
-    if args.json {
+    if is_json() {
         return print_json(&report);
     }
     println!("sealed: secrets wiped from memory");
@@ -178,8 +162,8 @@ fn describe_owed(owed: &OwedKey) -> String {
     )
 }
 
-/// Fails with the most urgent problem that affects issuing, if any.
-fn verdict(report: &StatusReport) -> Result {
+/// Fails with the most urgent problem that affects issuing, if any. `site` names the D-TA in a suggested command.
+fn verdict(report: &StatusReport, site: &str) -> Result {
     let failed =
         |exit, what: &str, remedy: &str| Err(Error::new(exit, what.to_owned()).remedy_is(remedy));
     let hsm_remedy = report.hsm_remedy.as_deref();
@@ -208,7 +192,7 @@ fn verdict(report: &StatusReport) -> Result {
                 Exit::Sealed,
                 "the authority is sealed",
                 &format!(
-                    "have {missing} more of the {} holders run `dta unlock`",
+                    "have {missing} more of the {} holders run `dta unlock{site}`",
                     report.set.n
                 ),
             )
@@ -314,19 +298,19 @@ mod tests {
             ),
             "{text}"
         );
-        assert!(verdict(&status).is_ok());
+        assert!(verdict(&status, "").is_ok());
     }
 
     #[test]
     fn a_blocked_log_comes_before_an_absent_hsm_and_that_before_the_seal() {
         let mut status = report(AuthorityState::Sealed);
-        let said = |status: &StatusReport| format!("{:?}", verdict(status).unwrap_err());
+        let said = |status: &StatusReport| format!("{:?}", verdict(status, "").unwrap_err());
         assert!(said(&status).contains("Sealed"));
         status.hsm = HsmState::Unavailable;
         assert!(said(&status).contains("Hsm"));
         status.audit.state = AuditState::Blocked;
         assert!(said(&status).contains("AuditBlocked"));
-        assert!(verdict(&report(AuthorityState::Unlocked)).is_ok());
+        assert!(verdict(&report(AuthorityState::Unlocked), "").is_ok());
     }
 
     #[test]

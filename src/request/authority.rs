@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use base::error::causes;
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use ceremony::terminal::print_json;
 use client::config::KeyPin;
 use client::{Client, ClientError, Config, DtaError, Offer, Unproved, Wait};
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
+use site::output::{is_json, print_json};
 use wire::api::{
     AuthorityIdHex, CustomerStatus, KeyVersion, MasterKeyInfo, Operation, Role, Suite,
 };
@@ -22,9 +22,6 @@ use super::{Target, failure, wait};
 pub(crate) struct KeyArgs {
     #[command(flatten)]
     target: Target,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Reports on every D-TA, then fails with the first problem found, if any.
@@ -89,7 +86,7 @@ pub(super) fn run(args: &KeyArgs) -> Result {
             group.parties()
         );
     }
-    if args.json {
+    if is_json() {
         let failed: Vec<_> = findings
             .iter()
             .map(|(dta, error)| json!({ "dta": dta, "error": causes(&error) }))

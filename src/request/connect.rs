@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
 use base::Result;
-use ceremony::cli::installed::logins;
-use ceremony::terminal::console;
 use client::{Client, Config, Note, NoteFiles, Notebook, failure};
 use login_server::verifier::ThroughVerifier;
+use site::{Site, console};
 
 /// The client for the `customer.toml` at `path`.
 pub(crate) fn open(path: &Path) -> Result<Client> {
@@ -27,10 +26,10 @@ pub(crate) fn connect(config: Config, path: &Path) -> Result<Client> {
 
 /// The login on this machine whose signing key that `customer.toml` is taken to use.
 pub(super) fn login_of(customer: &Path) -> Option<ThroughVerifier> {
-    let installed = logins(Path::new("/")).into_iter();
+    let installed = Site::all(Path::new("/")).into_iter();
     let mut candidates = std::iter::once(customer.with_file_name("verifier.toml"))
         .chain(std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
-        .chain(installed.map(|(_, directory)| directory.join("verifier.toml")));
+        .chain(installed.map(|site| site.config("verifier")));
     candidates.find_map(|path| ThroughVerifier::of(&path, customer))
 }
 

@@ -2,8 +2,8 @@
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::terminal::print_json;
 use client::mpin_id::MpinId;
+use site::output::{is_json, print_json};
 use wire::api::IdentityHex;
 
 /// `dta request new-identity`
@@ -12,9 +12,6 @@ pub(crate) struct NewIdentityArgs {
     /// The user's name, as the customer knows it.
     #[arg(long, value_name = "NAME")]
     id: String,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
     /// Also write the mpin_id in hexadecimal to this new file (mode 0600).
     #[arg(long, value_name = "FILE")]
     out: Option<std::path::PathBuf>,
@@ -27,7 +24,7 @@ pub(super) fn run(args: &NewIdentityArgs) -> Result {
     if let Some(path) = &args.out {
         files::create(path, format!("{hex}\n").as_bytes(), Privacy::Secret)?;
     }
-    if args.json {
+    if is_json() {
         return print_json(&serde_json::json!({ "identity": identity, "mpin_id": hex }));
     }
     println!("mpin_id   {hex}");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::terminal::print_json;
+use site::output::{is_json, print_json};
 use wire::keys::{Algorithm, SigningKey};
 
 /// `dta request new-key`
@@ -16,9 +16,6 @@ pub(crate) struct NewKeyArgs {
     /// The algorithm: ed25519 or ecdsa-p256-sha256.
     #[arg(long, value_name = "NAME", default_value = "ed25519", value_parser = algorithm)]
     algorithm: Algorithm,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn run(args: &NewKeyArgs) -> Result {
@@ -42,7 +39,7 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
         let _ = std::fs::remove_file(&args.out);
     })?;
     let keyid = key.verifying_key().keyid();
-    if args.json {
+    if is_json() {
         return print_json(&serde_json::json!({
             "algorithm": args.algorithm.as_str(),
             "keyid": keyid,

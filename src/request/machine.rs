@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::{Hex, Result};
-use ceremony::terminal::{console, print_json};
 use client::{Client, DayRange, Issued, Permit, Source, Wait};
 use mpin::pass::{CUSTOMER_SUFFIX, SUITE};
 use mpin::{ClientShare, Commitment, Identity, ServerShare};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use site::console;
+use site::output::{is_json, print_json};
 use tunnel::pass::{Name, Pass, today};
 use wire::api::{IdentityHex, MAX_DAYS, PermitDate, Role};
 use wire::keys::Algorithm;
@@ -45,9 +46,6 @@ pub(crate) struct MachineCommand {
     /// The folder with one file for each machine.
     #[arg(long, value_name = "DIR", default_value = "machines", global = true)]
     dir: PathBuf,
-    /// Print one JSON object.
-    #[arg(long, global = true)]
-    json: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -510,7 +508,7 @@ impl MachineCommand {
     }
 
     fn tell(&self, json: &serde_json::Value, words: &str) -> Result {
-        if self.json {
+        if is_json() {
             return print_json(json);
         }
         println!("{words}");

@@ -22,11 +22,11 @@ use std::future::Future;
 use std::path::PathBuf;
 
 use base::Result;
-use ceremony::terminal::console;
 pub(crate) use client::failure;
 use client::{Client, Source, Unproved, Which};
 use mpin::Encoding;
 pub(crate) use service::process::wait;
+use site::console;
 use wire::api::KeyVersion;
 
 /// `dta request ...`
@@ -164,9 +164,6 @@ struct Form {
     /// Print only hexadecimal digits, one share per line.
     #[arg(long, conflicts_with = "json")]
     raw: bool,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
     /// Write to this new file (mode 0600) instead: hexadecimal digits, or JSON with --json.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,

@@ -2,6 +2,7 @@
 
 use base::Result;
 use base::files::{self, Privacy};
+use site::output::is_json;
 use zeroize::Zeroizing;
 
 use super::Form;
@@ -26,11 +27,11 @@ pub(super) fn check(form: &Form) -> Result {
 
 /// Shows a result in the requested format.
 pub(super) fn show(form: &Form, shown: &Shown) -> Result {
-    let bare = if form.json { &shown.json } else { &shown.raw };
+    let bare = if is_json() { &shown.json } else { &shown.raw };
     if let Some(path) = &form.out {
         files::create(path, bare.as_bytes(), Privacy::Secret)?;
         println!("written: {}", path.display());
-    } else if form.json || form.raw {
+    } else if is_json() || form.raw {
         print!("{}", bare.as_str());
     } else {
         print!("{}", shown.human.as_str());

@@ -2,9 +2,10 @@
 
 use base::Result;
 use base::error::{causes, conflict};
-use ceremony::terminal::{console, print_json};
 use client::{Answered, Client, ClientError, Group, MOST_SYNCED, Synced};
 use serde_json::json;
+use site::console;
+use site::output::{is_json, print_json};
 use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 
@@ -22,9 +23,6 @@ pub(crate) struct RevokeArgs {
     /// The first day (UTC) without permits; by default today.
     #[arg(long, value_name = "YYYY-MM-DD")]
     from: Option<PermitDate>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// `dta request lift`
@@ -35,9 +33,6 @@ pub(crate) struct LiftArgs {
     /// The device's identity: SHA-256 of the mpin_id, 64 hexadecimal digits.
     #[arg(long, value_name = "HEX")]
     identity: IdentityHex,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// `dta request revocations`
@@ -51,9 +46,6 @@ pub(crate) struct RevocationsArgs {
     /// Pass on every list, even if they have more than 25,000 identities together.
     #[arg(long, requires = "sync")]
     force: bool,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn revoke(args: &RevokeArgs) -> Result {
@@ -61,8 +53,8 @@ pub(super) fn revoke(args: &RevokeArgs) -> Result {
     let call = client.revoke(&args.identity, args.from, args.target.source());
     let answers = wait(call)?.map_err(failure::client)?;
     match client.group().filter(|_| args.target.dta.is_none()) {
-        Some(group) => report_in_group(group, answers, args.json),
-        None => report(answers, args.json, revoked),
+        Some(group) => report_in_group(group, answers),
+        None => report(answers, revoked),
     }
 }
 
@@ -84,11 +76,11 @@ fn revoked(info: &RevocationInfo) -> String {
 }
 
 /// Succeeds once no t parties would give a permit, and names the members that lack the revocation.
-fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>, json: bool) -> Result {
+fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>) -> Result {
     let in_force = group.in_force(&answers);
     let lacking = failures(&answers);
     let (done, error) = split(answers);
-    if json {
+    if is_json() {
         print_json(
             &json!({ "dtas": objects(&done), "in_force_from": in_force, "lacking": error_objects(&lacking) }),
         )?;
@@ -111,7 +103,7 @@ fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>, json: 
             );
             Err(failure::client(error).context(what))
         }
-        Some(_) if !json => {
+        Some(_) if !is_json() => {
             console::print_complaint(
                 "note: ",
                 "`dta request revocations --sync` gives it to the others once they answer",
@@ -169,11 +161,11 @@ pub(super) async fn sync(
     error.map_or(Ok(done), |error| Err(failure::client(error)))
 }
 
-fn tell_synced(answers: &[Answered<Synced>], json: bool) -> Result {
+fn tell_synced(answers: &[Answered<Synced>]) -> Result {
     let done = answers
         .iter()
         .filter_map(|(dta, answer)| Some((dta, answer.as_ref().ok()?)));
-    if json {
+    if is_json() {
         let done = done.map(|(dta, one)| json!({ "dta": dta, "added": one.added, "withheld": one.withheld, "left_out": one.is_left_out, "unnamed": one.unnamed }));
         let failed = error_objects(&failures(answers));
         return print_json(&json!({ "dtas": Vec::from_iter(done), "failed": failed }));
@@ -201,14 +193,14 @@ pub(super) fn lift(args: &LiftArgs) -> Result {
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
         answers.retain(|(dta, answer)| {
             let absent = answer.as_ref().is_err_and(is_not_revoked);
-            if absent && !args.json {
+            if absent && !is_json() {
                 println!("{dta}  was not revoked");
             }
             !absent
         });
     }
     let is_partly_lifted = answers.iter().any(|(_, answer)| answer.is_ok());
-    let lifted = report(answers, args.json, |info| {
+    let lifted = report(answers, |info| {
         format!("lifted; it was revoked from {} on", info.effective_from)
     });
     lifted.map_err(|error| match client.group() {
@@ -227,14 +219,11 @@ fn is_not_revoked(error: &ClientError) -> bool {
 pub(super) fn revocations(args: &RevocationsArgs) -> Result {
     let client = args.target.client()?;
     if args.sync {
-        return wait(sync(&client, args.force, |answers| {
-            tell_synced(answers, args.json)
-        }))?
-        .map(drop);
+        return wait(sync(&client, args.force, |answers| tell_synced(answers)))?.map(drop);
     }
     let answers = wait(client.revocations(args.target.source()))?.map_err(failure::client)?;
     let (lists, error) = split(answers);
-    if args.json {
+    if is_json() {
         let lists = lists.iter().map(|(dta, revocations)| {
             let mut list = json!({ "dta": dta, "revocations": revocations.named });
             if revocations.unnamed > 0 {
@@ -265,11 +254,10 @@ pub(super) fn revocations(args: &RevocationsArgs) -> Result {
 /// Prints each D-TA's result, then returns the first failure. The D-TAs that answered have still made the change.
 fn report(
     answers: Vec<Answered<RevocationInfo>>,
-    json: bool,
     describe: impl Fn(&RevocationInfo) -> String,
 ) -> Result {
     let (done, error) = split(answers);
-    if json {
+    if is_json() {
         print_json(&json!({ "dtas": objects(&done) }))?;
     } else {
         for (dta, info) in &done {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use ceremony::cli::key_order::date;
-use ceremony::terminal::print_json;
 use client::Config;
+use site::output::{is_json, print_json};
 use wire::key_order::SignedKeyOrder;
 
 use super::{Target, failure};
@@ -25,9 +25,6 @@ pub(crate) struct SignKeyArgs {
     /// Write one file for each D-TA into this directory.
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn run(args: &SignKeyArgs) -> Result {
@@ -75,7 +72,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
     for (_, path, signed) in &orders {
         files::create(path, signed.to_text().as_bytes(), Privacy::Public)?;
     }
-    if args.json {
+    if is_json() {
         let each = orders.iter().map(|(dta, path, signed)| {
             serde_json::json!({ "dta": dta, "file": path, "signed_by": signed.keyid })
         });

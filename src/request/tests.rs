@@ -10,6 +10,8 @@ use super::*;
 
 #[derive(clap::Parser)]
 struct Line {
+    #[arg(long, global = true)]
+    json: bool,
     #[command(subcommand)]
     command: RequestCommand,
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use base::files::{self, Privacy};
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use ceremony::terminal::print_json;
 use client::{TicketOrder, Tickets};
+use site::output::{is_json, print_json};
 use wire::api::{MAX_DAYS, PermitDate, RecipientHex};
 use wire::sealed::RecipientKey;
 use wire::ticket::{Grant, LIFE_SECONDS, TicketOperation};
@@ -21,9 +21,6 @@ pub(crate) struct NewDeviceKeyArgs {
     /// The new file (mode 0600) for the private key, as 64 hexadecimal digits.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> Result {
@@ -35,7 +32,7 @@ pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> Result {
     text.push('\n');
     files::create(&args.out, text.as_bytes(), Privacy::Secret)?;
     let recipient = key.public();
-    if args.json {
+    if is_json() {
         return print_json(&serde_json::json!({ "file": args.out, "recipient": recipient }));
     }
     println!("private key  {}", args.out.display());
@@ -66,9 +63,6 @@ pub(crate) struct TicketArgs {
     /// Write the tickets to this new file (mode 0600), one per line.
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
     out: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn ticket(args: &TicketArgs) -> Result {
@@ -85,7 +79,7 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
     let tickets = client
         .tickets(&order, args.target.source())
         .map_err(failure::client)?;
-    if args.json {
+    if is_json() {
         let each = tickets
             .iter()
             .map(|(dta, ticket)| serde_json::json!({ "dta": dta, "ticket": ticket }));

@@ -143,7 +143,7 @@ await podman exec wiki grep 'POST /logout' /tmp/logouts
 dta user enable alice >"$log" 2>&1
 ok "the neighbour hears of a logout in plain HTTP"
 
-dta backup folder >"$log" 2>&1
+dta backup >"$log" 2>&1
 dta doctor >"$log" 2>&1
 uid=10001
 for role in authority hsm proxy verifier portal console; do

@@ -42,7 +42,7 @@ for dta in east west; do
   done
   step "$dta" systemctl restart "dta-authority@$dta"
   typed "$dta" "dta found $dta" >"$work/unlock.log" 2>&1
-  step "$dta" dta backup folder "$dta"
+  step "$dta" dta backup "$dta"
   says "$dta" "runs the installed program" dta doctor
   works
 done
@@ -53,7 +53,7 @@ for role in verifier portal console; do
   step login systemctl restart "dta-$role@login"
   works
 done
-step login dta backup folder login --recovery-key login.recovery-key
+step login dta backup login --recovery-key login.recovery-key
 for name in east west login; do step "$name" dta doctor; done
 says login "application example" dta user sessions bob
 step login 'dta user status >status.txt && ! grep ALARM status.txt'

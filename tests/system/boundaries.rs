@@ -44,12 +44,12 @@ impl Workspace {
 fn no_process_reaches_what_it_must_not_even_through_another_crate() {
     let workspace = Workspace::read();
     for (name, forbidden) in [
-        // `clap` and `rpassword` talk to people; `argon2` and `bip39` open holders' shares.
-        ("control", "ceremony clap rpassword argon2 bip39"),
+        // `clap` and `site` talk to people; `argon2` and `bip39` open holders' shares.
+        ("control", "ceremony clap site argon2 bip39"),
         ("service", "state hsm hsm-client audit client login"),
         (
             "authority",
-            "ceremony client login page clap rpassword hsm cryptoki auditor listener",
+            "ceremony client login page clap site hsm cryptoki auditor listener",
         ),
         ("proxy", "state hsm hsm-client quorum control mpin"),
         ("login-server", "state hsm hsm-client ceremony control"),

@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::common::process::dta;
 
 /// Each fixture's commit, its kind, and how many checks its script has for it.
-const FIXTURES: [(&str, &str, usize); 9] = [
+const FIXTURES: [(&str, &str, usize); 13] = [
     ("89ee70b", "", 11),
     ("d93f273", "", 11),
     ("d93f273", "-login", 13),
@@ -19,6 +19,10 @@ const FIXTURES: [(&str, &str, usize); 9] = [
     ("429f07e", "", 11),
     ("429f07e", "-login", 26),
     ("429f07e", "-group", 34),
+    ("d784589", "", 11),
+    ("d784589", "-login", 26),
+    ("d784589", "-group", 34),
+    ("d784589", "-folders", 15),
 ];
 
 /// Runs a script of `tests/compat` on the program and on files beside it, and returns what it printed. With `moves`,
@@ -57,11 +61,13 @@ fn every_fixture_is_opened_by_a_test() {
     let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     let stored = BTreeSet::from_iter(names.filter(|name| name.ends_with(".tar.gz")));
-    let opened = ["", "-login", "-group"].into_iter().flat_map(fixtures);
+    let opened = ["", "-login", "-group", "-folders"]
+        .into_iter()
+        .flat_map(fixtures);
     assert_eq!(stored, opened.map(|(name, _)| name).collect());
 }
 
-// Each kind of fixture has ports of its own, so the three kinds can be opened side by side.
+// Each kind of fixture has ports of its own, so the kinds can be opened side by side.
 
 #[test]
 fn everything_that_a_release_stored_opens() {

@@ -42,6 +42,27 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     let people = ["--share", &share, "--holder-key", &key];
     let passphrases = "--passphrase-file";
 
+    // The test device asks for its PIN before it uses its token, which is the generator of G1 here.
+    let token = "97f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac586c55e83ff97a1aeffb3af00adb22c6bb";
+    write_private(
+        &dta.path("device"),
+        &format!(r#"{{"version":1,"mpin_id":"61","suite":"RO","token":"{token}"}}"#),
+    );
+    let server = dta.public_authority();
+    names_the_flag(
+        &dta,
+        &[
+            "device",
+            "login",
+            "--device",
+            "device",
+            "--no-permit",
+            "--server",
+            &server,
+        ],
+        "--pin-file",
+    );
+
     let reshare = ["ceremony", "reshare", "reshare.toml", "--out", "new"];
     let words = [&reshare[..], &people, &["--socket", &socket]].concat();
     names_the_flag(&dta, &words, passphrases);

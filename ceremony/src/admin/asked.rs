@@ -3,8 +3,9 @@
 use control::holder::HolderPublic;
 use control::plan::Plan;
 use quorum::{AdminRecord, AdminSignature, Name, NotAHolder, SetDescription, confirm_admin_share};
+use site::console::wrapped;
+use site::words;
 
-use crate::terminal::console::wrapped;
 use crate::terminal::{Agreed, Matter, screens};
 
 /// One use of the SO PIN, and the record of the set that holds the next SO PIN.
@@ -77,7 +78,7 @@ impl Renewal<'_> {
                 .map(|serial| format!("HSM {serial} keeps the old SO PIN.")),
         );
         if let Some(plan) = self.plan {
-            lines.extend(screens::hash_lines("plan     ", plan.hash.as_bytes()));
+            lines.extend(words::hash_lines("plan     ", plan.hash.as_bytes()));
         }
         lines.extend(screens::note_lines(&notes));
         lines

@@ -12,9 +12,11 @@ use hsm::{Pin, PinSource, PinState};
 use quorum::{AdminChain, Name};
 use serde_json::{Value, json};
 use service::owner::GiveBack;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
 use zeroize::Zeroizing;
 
-use super::machine::{Machine, open_hsms, open_log, open_state, sign_log};
+use super::machine::{Machine, MachineArgs, open_hsms, open_log, open_state, sign_log};
 use super::people::{People, prompter};
 use super::{
     AdminReport, AdminUse, Finish, Interrupted, Order, PlannedSet, Standing, finish, perform,
@@ -23,7 +25,7 @@ use super::{
 use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
 use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::{STATE_ENTRIES, last_try};
-use crate::terminal::{Prompter, console, print_json, screens};
+use crate::terminal::Prompter;
 
 /// `dta ceremony admin ...`
 #[derive(Debug, clap::Subcommand)]
@@ -91,26 +93,20 @@ impl Next {
 
 /// Show which admin set holds the SO PIN.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Example: dta ceremony admin status --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml"
-)]
+#[command(after_help = "Example: dta ceremony admin status")]
 pub struct StatusArgs {
     #[command(flatten)]
-    machine: Machine,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
+    machine: MachineArgs,
 }
 
 /// Reset the HSM's user PIN, then deal a new admin set.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example: dta ceremony admin reset-pin --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml \
-                        --user-pin-out new-pin --out admin-2/"
+    after_help = "Example: dta ceremony admin reset-pin --user-pin-out new-pin --out admin-2/"
 )]
 pub struct ResetPinArgs {
     #[command(flatten)]
-    machine: Machine,
+    machine: MachineArgs,
     /// Generate a random user PIN and write it to this new file, mode 0600.
     #[arg(long, value_name = "FILE", required_unless_present = "user_pin_file")]
     user_pin_out: Option<PathBuf>,
@@ -125,13 +121,10 @@ pub struct ResetPinArgs {
 
 /// Deal a new admin set.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Example: dta ceremony admin renew --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml \
-                        --out admin-2/"
-)]
+#[command(after_help = "Example: dta ceremony admin renew --out admin-2/")]
 pub struct RenewArgs {
     #[command(flatten)]
-    machine: Machine,
+    machine: MachineArgs,
     #[command(flatten)]
     next: Next,
     #[command(flatten)]
@@ -140,15 +133,13 @@ pub struct RenewArgs {
 
 /// Finish an interrupted change.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Example: dta ceremony admin finish --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml\n\
+#[command(after_help = "Example: dta ceremony admin finish\n\
      \n\
      M holders of the newest set bring their shares. If the HSM does not have that set's PIN yet, M holders of the \
-     previous set are needed too."
-)]
+     previous set are needed too.")]
 pub struct FinishArgs {
     #[command(flatten)]
-    machine: Machine,
+    machine: MachineArgs,
     /// A file of mode 0600 with the SO PIN that the HSM had before any admin set. Needed after an interrupted founding,
     /// or for an HSM that is new to this D-TA.
     #[arg(long, value_name = "FILE")]
@@ -159,23 +150,23 @@ pub struct FinishArgs {
 
 pub(crate) fn run(command: AdminCommand) -> Result {
     let machine = match &command {
-        AdminCommand::Status(args) => &args.machine,
-        AdminCommand::ResetPin(args) => &args.machine,
-        AdminCommand::Renew(args) => &args.machine,
-        AdminCommand::Finish(args) => &args.machine,
+        AdminCommand::Status(args) => args.machine.find()?,
+        AdminCommand::ResetPin(args) => args.machine.find()?,
+        AdminCommand::Renew(args) => args.machine.find()?,
+        AdminCommand::Finish(args) => args.machine.find()?,
     };
     let _owner = GiveBack::of(&machine.state_dir, &STATE_ENTRIES);
     match command {
-        AdminCommand::Status(args) => run_status(&args),
-        AdminCommand::ResetPin(args) => run_reset(&args),
-        AdminCommand::Renew(args) => run_renew(&args),
-        AdminCommand::Finish(args) => run_finish(&args),
+        AdminCommand::Status(_) => run_status(&machine),
+        AdminCommand::ResetPin(args) => run_reset(&machine, &args),
+        AdminCommand::Renew(args) => run_renew(&machine, &args),
+        AdminCommand::Finish(args) => run_finish(&machine, &args),
     }
 }
 
-fn run_status(args: &StatusArgs) -> Result {
-    let state = open_state(&args.machine)?;
-    let mut hsms = open_hsms(&args.machine, state.chain())?;
+fn run_status(machine: &Machine) -> Result {
+    let state = open_state(machine)?;
+    let mut hsms = open_hsms(machine, state.chain())?;
     let (chain, standings) = standing(&state, &mut hsms)?;
     let set = chain.current();
     let mut lines = Vec::new();
@@ -201,7 +192,7 @@ fn run_status(args: &StatusArgs) -> Result {
             "user_pin": info.user_pin,
         }));
     }
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "set_id": set.set_id(),
             "number": chain.number(),
@@ -220,13 +211,13 @@ fn run_status(args: &StatusArgs) -> Result {
         println!("  share {}  {}", holder.index, holder.name);
     }
     for line in lines {
-        screens::print_wrapped("", &line);
+        print_wrapped("", &line);
     }
     Ok(())
 }
 
-fn run_reset(args: &ResetPinArgs) -> Result {
-    let planned = Planned::read(&args.next, args.people.json)?;
+fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
+    let planned = Planned::read(&args.next)?;
     let mut prompter = prompter(&args.people, args.next.for_copies())?;
     let made = match &args.user_pin_out {
         Some(path) => Some((path, new_pin(path)?)),
@@ -239,7 +230,7 @@ fn run_reset(args: &ResetPinArgs) -> Result {
     };
     let action = AdminUse::ResetPin(pin);
     let used = use_pin(
-        (&args.machine, &args.next, &args.people),
+        (machine, &args.next, &args.people),
         action,
         planned.as_ref(),
         prompter.as_mut(),
@@ -263,26 +254,26 @@ fn run_reset(args: &ResetPinArgs) -> Result {
         }
     };
     let file = args.user_pin_out.as_ref().or(args.user_pin_file.as_ref());
-    announce(&report, &args.people, json!({ "user_pin_file": file }))?;
-    if let (Some(file), false) = (file, args.people.json) {
+    announce(&report, json!({ "user_pin_file": file }))?;
+    if let Some(file) = file.filter(|_| !is_json()) {
         let text = format!(
             "replace the pin_file of hsm.toml with {}, then start dta hsm and the authority.",
             file.display()
         );
-        screens::print_wrapped("Next: ", &text);
+        print_wrapped("Next: ", &text);
     }
     Ok(())
 }
 
-fn run_renew(args: &RenewArgs) -> Result {
-    let planned = Planned::read(&args.next, args.people.json)?;
+fn run_renew(machine: &Machine, args: &RenewArgs) -> Result {
+    let planned = Planned::read(&args.next)?;
     let mut prompter = prompter(&args.people, args.next.for_copies())?;
-    let order = (&args.machine, &args.next, &args.people);
+    let order = (machine, &args.next, &args.people);
     let report = use_pin(order, AdminUse::Renew, planned.as_ref(), prompter.as_mut())?;
-    announce(&report, &args.people, json!({}))
+    announce(&report, json!({}))
 }
 
-fn run_finish(args: &FinishArgs) -> Result {
+fn run_finish(machine: &Machine, args: &FinishArgs) -> Result {
     let first_pin = match &args.so_pin_file {
         Some(file) => Some(PinSource::File(file.clone()).read()?),
         None => None,
@@ -291,15 +282,15 @@ fn run_finish(args: &FinishArgs) -> Result {
         Ok(prompter) => prompter,
         // Prompting is impossible, but may not be needed.
         Err(error) => {
-            return match settled_chain(&args.machine) {
-                Ok(Some(chain)) => say_finished(args, &chain, &[]),
+            return match settled_chain(machine) {
+                Ok(Some(chain)) => say_finished(&chain, &[]),
                 _ => Err(error),
             };
         }
     };
-    let mut state = open_state(&args.machine)?;
-    let mut hsms = open_hsms(&args.machine, state.chain())?;
-    let opened = open_log(&args.machine, state.chain())?;
+    let mut state = open_state(machine)?;
+    let mut hsms = open_hsms(machine, state.chain())?;
+    let opened = open_log(machine, state.chain())?;
     let order = Finish {
         state: &mut state,
         log: &opened.log,
@@ -308,8 +299,8 @@ fn run_finish(args: &FinishArgs) -> Result {
         last_try: last_try(args.people.spend_last_try),
     };
     let (chain, finished) = finish(order, prompter.as_mut())?;
-    sign_log(&args.machine, (&opened, state.chain()), &mut hsms);
-    say_finished(args, &chain, &finished)
+    sign_log(machine, (&opened, state.chain()), &mut hsms);
+    say_finished(&chain, &finished)
 }
 
 /// The admin sets, if every HSM follows the newest.
@@ -321,8 +312,8 @@ fn settled_chain(machine: &Machine) -> Result<Option<AdminChain>> {
 }
 
 /// Reports the HSMs that are now confirmed to follow the newest set.
-fn say_finished(args: &FinishArgs, chain: &AdminChain, hsms: &[String]) -> Result {
-    if args.people.json {
+fn say_finished(chain: &AdminChain, hsms: &[String]) -> Result {
+    if is_json() {
         return print_json(&json!({ "settled": hsms }));
     }
     if hsms.is_empty() {
@@ -332,7 +323,7 @@ fn say_finished(args: &FinishArgs, chain: &AdminChain, hsms: &[String]) -> Resul
             chain.current().set_id(),
             chain.number()
         );
-        screens::print_wrapped("", &text);
+        print_wrapped("", &text);
     }
     Ok(())
 }
@@ -345,11 +336,11 @@ struct Planned {
 
 impl Planned {
     /// Reads the plan before any prompt, as every command does.
-    fn read(next: &Next, json: bool) -> Result<Option<Self>> {
+    fn read(next: &Next) -> Result<Option<Self>> {
         let Some(path) = &next.plan else {
             return Ok(None);
         };
-        let plan = PlanFile::approved(path, &next.approvals)?.plan(json)?;
+        let plan = PlanFile::approved(path, &next.approvals)?.plan(is_json())?;
         let approved = read_approvals(&next.approvals, &plan)?;
         Ok(Some(Self { plan, approved }))
     }
@@ -401,9 +392,9 @@ fn new_pin(path: &Path) -> Result<Zeroizing<String>> {
     Ok(pin)
 }
 
-fn announce(report: &AdminReport, people: &People, more: Value) -> Result {
+fn announce(report: &AdminReport, more: Value) -> Result {
     let waived: Vec<&str> = report.waived.iter().map(Name::as_str).collect();
-    if people.json {
+    if is_json() {
         let mut value = json!({
             "set_id": report.set_id,
             "number": report.number,
@@ -431,14 +422,14 @@ fn announce(report: &AdminReport, people: &People, more: Value) -> Result {
              `dta ceremony admin finish`, run with its hsm.toml, reports that it follows set {}.",
             report.number
         );
-        screens::print_wrapped("Next: ", &text);
+        print_wrapped("Next: ", &text);
     }
     if !waived.is_empty() {
         let text = format!(
             "deliver the new shares to {}, who could not confirm.",
             waived.join(", ")
         );
-        screens::print_wrapped("Next: ", &text);
+        print_wrapped("Next: ", &text);
     }
     Ok(())
 }

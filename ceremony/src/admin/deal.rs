@@ -20,6 +20,7 @@ use quorum::{
     SetDescription, SetId, SetKind, Share, ShareIndex, ShareValue, SignedAdminRecord, Version1,
     split,
 };
+use site::console::ConsoleError;
 use state::StateDir;
 
 use super::asked::{Authorising, Renewal};
@@ -338,7 +339,10 @@ fn split_anew(chain: &AdminChain, plan: &SetPlan) -> Result<(SetDescription, Vec
 /// The error for a command that is stopped while it waits for a holder who was said to be here. Other errors stay as
 /// they are.
 fn not_taken(seat: Seat<'_>, error: Error) -> Error {
-    if !matches!(error.downcast_ref(), Some(PrompterError::BrokenOff)) {
+    if !matches!(
+        crate::terminal::unanswered(&error),
+        Some(ConsoleError::BrokenOff)
+    ) {
         return error;
     }
     let name = &seat.holder.name;

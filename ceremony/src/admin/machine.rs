@@ -9,30 +9,51 @@ use base::{Exit, Result};
 use control::logbook::{AUDIT_DIR, verifier_of_all};
 use hsm::{Config, HsmError, PinState, TokenId};
 use quorum::{ManifestChain, NodeKey};
+use site::console;
 use state::{StateDir, StateError};
 
 use super::AdminHsm;
+use crate::cli::disk_args::DiskArgs;
 use crate::cli::spawn::{spawn_hsm, spawn_officer};
-use crate::terminal::console;
 
 /// The purpose that the log records when the SO PIN is used to reset the user PIN.
 const RESET_PIN: &str = "reset-pin";
 
-/// Arguments that all admin commands share.
+// All admin commands share these flags.
 #[derive(Debug, clap::Args)]
-pub(super) struct Machine {
-    /// The state directory. The authority must be stopped: only one process may use it.
-    #[arg(long, value_name = "DIR")]
-    pub(super) state_dir: PathBuf,
-    /// The hsm.toml of the HSM.
-    #[arg(long, value_name = "FILE")]
-    hsm_config: PathBuf,
+pub(super) struct MachineArgs {
+    #[command(flatten)]
+    disk: DiskArgs,
     /// The hsm.toml of another HSM of this D-TA; repeat for each.
     #[arg(long = "also-hsm-config", value_name = "FILE")]
     also: Vec<PathBuf>,
     /// Where the authority keeps the last checkpoint of its log, as in authority.toml.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = site::BY_PATH)]
     anchor_dir: Option<PathBuf>,
+}
+
+/// The files of a D-TA whose authority is stopped.
+pub(super) struct Machine {
+    pub(super) state_dir: PathBuf,
+    hsm_config: PathBuf,
+    also: Vec<PathBuf>,
+    anchor_dir: Option<PathBuf>,
+}
+
+impl MachineArgs {
+    pub(super) fn find(&self) -> Result<Machine> {
+        let disk = self.disk.find()?;
+        let configured = disk
+            .site
+            .map(|site| site.path("authority", "anchor_dir"))
+            .transpose()?;
+        Ok(Machine {
+            state_dir: disk.state_dir,
+            hsm_config: disk.hsm_config,
+            also: self.also.clone(),
+            anchor_dir: self.anchor_dir.clone().or(configured),
+        })
+    }
 }
 
 pub(super) fn open_state(machine: &Machine) -> Result<StateDir> {

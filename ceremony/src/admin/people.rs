@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use base::Result;
+use site::output::is_json;
 
 use crate::cli::copy_args::{self, Dealt, ForCopies};
 use crate::cli::share_args::{at_hand, share_pins};
@@ -27,9 +28,6 @@ pub(super) struct People {
     /// Try a PIN even if the HSM reports that only one try is left.
     #[arg(long)]
     pub(super) spend_last_try: bool,
-    /// Print one JSON object at the end, and nothing else.
-    #[arg(long)]
-    pub(super) json: bool,
 }
 
 /// The prompter for the holders on the command line, or the terminal if it names nobody.
@@ -44,7 +42,7 @@ pub(super) fn prompter(people: &People, copies: ForCopies<'_>) -> Result<Box<dyn
         shares: share_pins(&people.shares, &people.share_pins)?,
     };
     let passphrases = &people.passphrase_files;
-    let prompter = match people.json {
+    let prompter = match is_json() {
         true => at_hand(named, passphrases, |_, _| {})?.telling(|judgement, holder| {
             if !judgement.is_accepted() {
                 screens::print_judgement_of(judgement, holder);

@@ -132,7 +132,7 @@ fn before(what: OfficerUse, plan: &Plan) -> Section {
     entries.extend([
             to_do("the authority and every dta hsm on these tokens are stopped"),
             to_do(
-                "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it lists the current set \
+                "command: dta ceremony admin status --site NAME - it lists the current set \
                  and its holders, and shows for each HSM: follows it",
             ),
             Entry::Line("current set: number, M of N"),
@@ -155,13 +155,10 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
     };
     let (command, user_pin) = match what {
         OfficerUse::ResetPin => (
-            "reset-pin --state-dir DIR --hsm-config hsm.toml --user-pin-out FILE",
+            "reset-pin --site NAME --user-pin-out FILE",
             UserPin::SetAnew,
         ),
-        OfficerUse::Renew => (
-            "renew --state-dir DIR --hsm-config hsm.toml --plan plan.toml",
-            UserPin::AsBefore,
-        ),
+        OfficerUse::Renew => ("renew --site NAME --plan plan.toml", UserPin::AsBefore),
     };
     let mut entries = vec![to_do(format!(
         "command: dta ceremony admin {command} --out DIR{others}{approvals}"
@@ -186,7 +183,7 @@ fn after(what: OfficerUse, next: &SetPlan) -> Section {
     let mut entries = vec![
         Entry::Line("new set: number, 8 digits"),
         to_do(
-            "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it lists the new set, and \
+            "command: dta ceremony admin status --site NAME - it lists the new set, and \
              shows for each HSM: follows it",
         ),
     ];

@@ -6,8 +6,7 @@ use control::approval::approved;
 use control::plan::{ApprovalPlan, SetPlan};
 use control::steps::Step;
 use quorum::{AdminChain, Manifest, ShareIndex, Threshold};
-
-use crate::words::BLANK;
+use site::words::BLANK;
 
 /// The name of the step that the holders come to the keyboard for.
 pub(super) const SHARES: &str = "shares";

@@ -7,10 +7,10 @@ use base::{Error, Exit, Result};
 use control::change::{ChangePlan, ChangeRequest};
 use control::operator::ChangeDone;
 use quorum::ManifestChain;
+use site::socket::verify_chain;
 
 use super::driver::Change;
 use super::outputs::{self, make_directory};
-use crate::cli::socket::verify_chain;
 
 /// A change whose papers can be written.
 pub(super) struct Completion<'a, C: Change> {

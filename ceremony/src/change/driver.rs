@@ -13,13 +13,14 @@ use quorum::ManifestChain;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
 use wire::ProblemType;
 
 use super::outputs::{self, PaperKind, make_directory};
 use crate::cli::plan_file::print_notices;
 use crate::cli::signers;
-use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
-use crate::terminal::{print_json, screens};
 use crate::unlock::asking::{read_text, write_request_file};
 
 /// How many minutes a change stays open while its holders take turns at one terminal: the longest that an authority allows.
@@ -42,7 +43,6 @@ pub(super) trait Change {
     /// The command without its flags, for remedies.
     fn command(&self) -> String;
     fn socket(&self) -> &SocketArgs;
-    fn json(&self) -> bool;
     fn out(&self) -> Result<&Path>;
 
     /// Reads the plan and its approvals. Returns the operation that opens the change, and the plan's notices.
@@ -108,32 +108,32 @@ pub(crate) struct ModeArgs {
 }
 
 pub(super) fn run<C: Change>(change: &C, mode: &ModeArgs) -> Result {
-    let (socket, json) = (change.socket(), change.json());
+    let socket = change.socket();
     if let Some(file) = &mode.remote {
         change.answer(ChangeRequest::read(C::REQUEST, &read_text(file)?)?)
     } else if let Some(file) = &mode.submit {
         let progress = change.submit(&read_text(file)?)?;
-        match json {
+        match is_json() {
             true => print_json(&progress),
-            false => show(change, &join(change)?.request, &progress),
+            false => show::<C>(&join(change)?.request, &progress),
         }
     } else if mode.open {
         open(change)
     } else if mode.request {
         let (out, request) = (change.out()?, join(change)?.request);
         let until = request.session.session.expires;
-        write_request_file(out, (&request.write(C::REQUEST), until), json)
+        write_request_file(out, (&request.write(C::REQUEST), until))
     } else if mode.show {
         let open = join(change)?;
-        show(change, &open.request, &open.progress)
+        show::<C>(&open.request, &open.progress)
     } else if mode.commit {
         change.commit(&join(change)?)
     } else if mode.papers {
         write_papers(change)
     } else if mode.abort {
-        abort::<C>(socket, json)
+        abort::<C>(socket)
     } else if mode.hash {
-        print_hash(socket, json)
+        print_hash(socket)
     } else {
         change.in_person()
     }
@@ -255,11 +255,11 @@ pub(super) fn candidate<'a, P>(request: &'a ChangeRequest, plan: &'a P) -> Candi
 
 fn open<C: Change>(change: &C) -> Result {
     let (op, notices) = change.opening()?;
-    if !change.json() {
+    if !is_json() {
         print_notices(&notices);
     }
     let reply: ChangeReply<C::Progress> = change.socket().call(op)?;
-    if change.json() {
+    if is_json() {
         return print_json(&json!({ "session": reply.session, "proposal": reply.proposal }));
     }
     let open = Open::of(change.socket(), reply)?;
@@ -268,12 +268,12 @@ fn open<C: Change>(change: &C) -> Result {
         "Remote holders: `{} --request --out FILE`. At this terminal: run the same command without --open.",
         change.command()
     );
-    screens::print_wrapped("", &how);
+    print_wrapped("", &how);
     Ok(())
 }
 
-fn show<C: Change>(change: &C, request: &ChangeRequest, progress: &C::Progress) -> Result {
-    if change.json() {
+fn show<C: Change>(request: &ChangeRequest, progress: &C::Progress) -> Result {
+    if is_json() {
         return print_json(progress);
     }
     C::show(request, progress);
@@ -287,7 +287,7 @@ fn write_papers<C: Change>(change: &C) -> Result {
     let chain = verify_chain(kept.chain.clone())?;
     make_directory(out)?;
     let files = outputs::write(out, &chain, &kept)?;
-    if change.json() {
+    if is_json() {
         return print_json(&json!({ "files": files }));
     }
     for path in files {
@@ -296,9 +296,9 @@ fn write_papers<C: Change>(change: &C) -> Result {
     Ok(())
 }
 
-pub(super) fn abort<C: Change>(socket: &SocketArgs, json: bool) -> Result {
+pub(super) fn abort<C: Change>(socket: &SocketArgs) -> Result {
     let report: StatusReport = socket.call(C::OPERATIONS.abort)?;
-    if json {
+    if is_json() {
         return print_json(&report);
     }
     println!("{}", C::ABORTED);
@@ -306,9 +306,9 @@ pub(super) fn abort<C: Change>(socket: &SocketArgs, json: bool) -> Result {
 }
 
 /// Prints the hash of the current manifest, for a plan.
-fn print_hash(socket: &SocketArgs, json: bool) -> Result {
+fn print_hash(socket: &SocketArgs) -> Result {
     let hash = manifest_chain(socket)?.current().hash();
-    if json {
+    if is_json() {
         return print_json(&json!({ "manifest_hash": hash }));
     }
     println!("{hash}");

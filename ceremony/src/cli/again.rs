@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use base::Error;
+use site::console;
 
 use crate::failure::{Failure, InTheWay};
-use crate::terminal::console;
 
 /// Leaves room for ` \` within 80 columns.
 const COLUMNS: usize = 77;
@@ -38,6 +38,18 @@ pub(crate) fn say_aftermath(failure: Failure, directories: [&Path; 2]) -> Error 
     console::print_complaint("", &text);
     for line in command(in_the_way) {
         console::note(&format!("{line}\n"));
+    }
+
+    // A site's own state directory is not on the command line, so that command cannot name another.
+    let [state, _] = directories;
+    let is_named =
+        std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--state-dir"));
+    if !is_named && !in_the_way.is_empty() && free(state) != state {
+        let text = format!(
+            "{} must be empty first. If it has a state.db, it holds a D-TA, and you must keep it.",
+            state.display()
+        );
+        console::print_complaint("", &text);
     }
     failure.error
 }

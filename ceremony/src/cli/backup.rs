@@ -7,9 +7,8 @@ use base::{Error, Exit, Result};
 use control::operator::{BackupReply, Op};
 use quorum::canonical_json;
 use serde_json::Value;
+use site::socket::SocketArgs;
 use state::backup::{Backup, BackupError, LONGEST_BACKUP};
-
-use super::socket::SocketArgs;
 
 /// Reads a backup and checks everything except its MAC, which needs a secret.
 pub fn read_backup(path: &Path) -> Result<Backup> {
@@ -61,4 +60,5 @@ pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first back
  --domain`). Only a drill proves to its holders that the escrow key is theirs.";
 
 /// The next step after any change that invalidates earlier backups.
-pub(crate) const BACKUP_NEXT: &str = "run `dta backup folder` or `dta backup --out FILE` now; earlier backups can no longer be restored.";
+pub(crate) const BACKUP_NEXT: &str =
+    "run `dta backup` or `dta backup --out FILE` now; earlier backups can no longer be restored.";

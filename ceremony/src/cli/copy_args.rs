@@ -9,12 +9,13 @@ use base::{Error, Exit, Result};
 use control::holder::HolderName;
 use control::plan::{Plan, SetPlan};
 use quorum::{HolderKey, SetKind, ShareIndex};
+use site::console::{self, print_wrapped};
 
 use crate::keys::hand_over::{self, HandOverError, NewCopy, Printed};
 use crate::keys::paper::{Page, PaperError};
 use crate::keys::pin::SharePin;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::{CopyName, OnPaper, PaperAtHand, PinAtHand, console, prompts, screens};
+use crate::terminal::{CopyName, OnPaper, PaperAtHand, PinAtHand, prompts};
 
 /// `HOLDER:COPY=VALUE`, such as `alice:2=alice.pin`, or `HOLDER:SET:COPY=VALUE`.
 #[derive(Clone, Debug)]
@@ -217,7 +218,7 @@ impl NewCopies {
             holder, set, index, ..
         } = slot;
         console::say("");
-        screens::print_wrapped("", &format!("New {set} share {index} is for {holder}."));
+        print_wrapped("", &format!("New {set} share {index} is for {holder}."));
         for copy in slot.copies() {
             if self.pin(&copy).is_some() {
                 continue;

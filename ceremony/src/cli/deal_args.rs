@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use base::Result;
 use control::plan::Plan;
 use control::transcript::StepRecord;
+use site::output::is_json;
 
 use super::copy_args::{self, Dealt, ForCopy, Medium};
 use super::share_args::{AtHand, at_hand};
@@ -56,13 +57,16 @@ impl DealArgs {
         &self,
         plan: &Plan,
         shares: Vec<(PathBuf, Option<PathBuf>)>,
-        json: bool,
     ) -> Result<Option<AtHand>> {
         if self.holder_keys.is_empty() {
             return Ok(None);
         }
         let keys = self.holder_keys.clone();
-        let report: fn(&StepRecord, u32) = if json { |_, _| {} } else { screens::print_step };
+        let report: fn(&StepRecord, u32) = if is_json() {
+            |_, _| {}
+        } else {
+            screens::print_step
+        };
         let prompter = at_hand(Named { keys, shares }, &self.passphrase_files, report)?
             .with_pins(copy_args::pins(&self.pin_files, Dealt::Planned(plan))?)
             .with_papers(copy_args::papers(

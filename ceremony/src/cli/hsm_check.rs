@@ -13,9 +13,12 @@ use hsm::fitness::{Finding, Fitness, Level};
 use hsm::{Config, HsmChild, HsmError, LastTry, Pin, PinSource, TokenInfo};
 use quorum::SoPin;
 use serde_json::json;
+use site::SiteArgs;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
 
 use super::spawn::{last_try, spawn_for_trial, spawn_officer};
-use crate::terminal::{console, print_json, screens};
+use crate::cli::disk_args::hsm_config_of;
 
 /// The user of the package's HSM process.
 pub const SERVICE_USER: &str = "dta-hsm";
@@ -30,23 +33,25 @@ pub const LACKS_A_GROUP: &str = "if the HSM works for root, the service's user l
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta hsm check --module /usr/lib/softhsm/libsofthsm2.so --token-label east --pin-file pin\n  \
-    dta hsm check --config /etc/dta/east/hsm.toml --so-pin-file so-pin")]
+    dta hsm check --site east --so-pin-file so-pin")]
 pub struct CheckArgs {
     /// The vendor's PKCS#11 library.
-    #[arg(long, value_name = "FILE", required_unless_present = "config")]
+    #[arg(long, value_name = "FILE", requires_all = ["token_label", "pin_file"], conflicts_with = "SiteArgs")]
     module: Option<PathBuf>,
     /// The token's label.
-    #[arg(long, value_name = "LABEL", required_unless_present = "config")]
+    #[arg(long, value_name = "LABEL", requires = "module")]
     token_label: Option<String>,
     /// The token's serial number, if two tokens have that label.
-    #[arg(long, value_name = "SERIAL")]
+    #[arg(long, value_name = "SERIAL", requires = "module")]
     token_serial: Option<String>,
     /// The user PIN, in a file of mode 0600.
-    #[arg(long, value_name = "FILE", required_unless_present = "config")]
+    #[arg(long, value_name = "FILE", requires = "module")]
     pin_file: Option<PathBuf>,
     /// Take module, token and PIN file from this hsm.toml.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "SiteArgs"], help_heading = site::BY_PATH)]
     config: Option<PathBuf>,
+    #[command(flatten)]
+    site: SiteArgs,
     /// The security officer's PIN, to test support for an admin set too. The test sets both PINs to their current
     /// values.
     #[arg(long, value_name = "FILE")]
@@ -57,9 +62,6 @@ pub struct CheckArgs {
     /// Try a PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run(args: &CheckArgs) -> Result {
@@ -67,6 +69,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
     let directory = tempfile::tempdir().map_err(failed)?;
     let config = match &args.config {
         Some(path) => path.clone(),
+        None if args.module.is_none() => hsm_config_of(&args.site)?,
         None => args.write_config(directory.path()).map_err(failed)?,
     };
     let module = Config::read(&config)?.module;
@@ -95,7 +98,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
             },
         );
     }
-    if args.json {
+    if is_json() {
         print_json(
             &json!({ "ok": fitness.will_do(), "seal": fitness.way, "findings": fitness.findings, "verdict": verdict }),
         )?;
@@ -105,7 +108,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
     if !fitness.will_do() {
         return Err(Error::new(Exit::Hsm, verdict));
     }
-    if !args.json {
+    if !is_json() {
         println!("{verdict}");
     }
     Ok(())
@@ -299,8 +302,8 @@ fn print(finding: &Finding) {
         Level::Info => "info",
         Level::Fail => "FAIL",
     };
-    screens::print_wrapped(&format!("{level:<5}{:<12}", finding.topic), &finding.what);
+    print_wrapped(&format!("{level:<5}{:<12}", finding.topic), &finding.what);
     if let Some(remedy) = finding.remedy {
-        screens::print_wrapped(&format!("{:17}try: ", ""), remedy);
+        print_wrapped(&format!("{:17}try: ", ""), remedy);
     }
 }

@@ -1,18 +1,17 @@
-//! What the commands share: flags, the files that they name, child processes, and the operator socket.
+//! What the ceremonies' commands share: flags, the files that they name, and child processes.
 
 pub(crate) mod again;
 pub mod approvals;
 pub mod backup;
 pub(crate) mod copy_args;
 pub(crate) mod deal_args;
+pub(crate) mod disk_args;
 pub(crate) mod hsm_check;
-pub mod installed;
 pub mod key_order;
 pub(crate) mod papers;
 pub mod plan_file;
 pub(crate) mod share_args;
 pub(crate) mod signers;
-pub mod socket;
 pub(crate) mod spawn;
 
 pub use hsm_check::{LACKS_A_GROUP, SERVICE_USER};

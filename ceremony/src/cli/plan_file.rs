@@ -11,9 +11,10 @@ use control::approval::Approved;
 use control::holder::{HolderPublic, LONGEST_PUBLIC_FILE};
 use control::plan::{self, AnyPlan, Approvable, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
 use serde_json::json;
+use site::console::{self, print_wrapped};
+use site::output::print_json;
 
 use super::approvals;
-use crate::terminal::{console, print_json, screens};
 
 pub struct PlanFile<'a> {
     pub(crate) path: &'a Path,
@@ -130,7 +131,7 @@ impl<'a> PlanFile<'a> {
 /// Prints warnings about a plan that is otherwise valid.
 pub(crate) fn print_notices(notices: &[String]) {
     for notice in notices {
-        screens::print_wrapped("note: ", notice);
+        print_wrapped("note: ", notice);
     }
 }
 

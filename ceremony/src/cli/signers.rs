@@ -6,10 +6,10 @@ use std::path::Path;
 use base::Result;
 use control::operator::AcceptedShare;
 use quorum::{HolderKey, SetDescription, Timestamp};
+use site::console::{self, Quiet};
 
 use super::share_args::{Arrival, Arrivals};
 use crate::keys::HolderSecrets;
-use crate::terminal::console::{self, Quiet};
 use crate::terminal::forgive_no;
 use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
 

@@ -10,13 +10,15 @@ use control::approval::{CannotApprove, Paper, SignedApproval};
 use control::holder::HolderPublic;
 use control::plan::{AnyPlan, Approvable, HsmPlan, Plan, PlanHash};
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::words;
 use wire::key_order::KeyOrder;
 
 use super::plan::{hsm_summary, summary};
 use crate::cli::key_order::{read_order_text, with_dates};
 use crate::cli::plan_file::{PlanFile, print_notices};
-use crate::terminal::{Agreed, Echo, Matter, Turn, print_json, screens};
-use crate::words;
+use crate::terminal::{Agreed, Echo, Matter, Turn, screens};
 
 /// Sign a plan as one of its approvers. Shows the plan and its hash, asks, and writes PLANHASH-NAME.approval.
 #[derive(Debug, clap::Args)]
@@ -46,9 +48,6 @@ pub struct ApproveArgs {
     /// Where to write the approval.
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Convert a hash to 24 words, or 24 words to the hash.
@@ -60,14 +59,11 @@ pub struct WordsArgs {
     /// 64 hex digits, or 24 words of the BIP-39 list.
     #[arg(required = true, value_name = "HEX|WORDS")]
     hash: Vec<String>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 impl ApproveArgs {
     fn turn(&self) -> Turn {
-        let echo = if self.json {
+        let echo = if is_json() {
             Echo::Nowhere
         } else {
             Echo::Stdout
@@ -101,11 +97,7 @@ impl Matter for Approving<'_> {
             Self::Hsms(plan) => [screens::note_lines(&plan.notices()), hsm_summary(plan)].concat(),
             Self::Order(order, paper) => {
                 let order = with_dates(order).lines().map(str::to_owned).collect();
-                [
-                    order,
-                    screens::hash_lines("sha256", paper.hash().as_bytes()),
-                ]
-                .concat()
+                [order, words::hash_lines("sha256", paper.hash().as_bytes())].concat()
             }
         }
     }
@@ -165,8 +157,8 @@ pub(crate) fn run_approve(args: ApproveArgs) -> Result {
     }
     let file = PlanFile::read(&args.plan)?;
     let file = if args.tidy { file.tidied() } else { file };
-    let plan = file.any_plan(args.json)?;
-    if !args.json {
+    let plan = file.any_plan(is_json())?;
+    if !is_json() {
         print_notices(file.notice().as_slice());
     }
     let approving = match &plan {
@@ -185,7 +177,7 @@ fn approve_order(args: &ApproveArgs, plan: &Path) -> Result {
             let remedy = error.remedy();
             Error::new(Exit::Refused, format!("{}: {error}", args.plan.display())).remedy_is(remedy)
         })?;
-    let AnyPlan::Ceremony(plan) = PlanFile::read(plan)?.any_plan(args.json)? else {
+    let AnyPlan::Ceremony(plan) = PlanFile::read(plan)?.any_plan(is_json())? else {
         let error = "a plan for a change of HSMs names no approvers for keys";
         let remedy = "name the plan of the last founding, recovery or reshare";
         return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
@@ -208,7 +200,7 @@ fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, Plan
     files::refuse_existing(&path)?;
     let signed = args.turn().take(&key, approving)?.approve()?;
     files::create(&path, &signed.to_bytes(), Privacy::Public)?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "plan": hash.to_string(),
             "words": words::of_hash(hash.as_bytes()),
@@ -217,10 +209,10 @@ fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, Plan
         }));
     }
     println!();
-    screens::print_wrapped("", &format!("{} approves {what}:", signed.approval.name));
+    print_wrapped("", &format!("{} approves {what}:", signed.approval.name));
     println!("  {}", path.display());
     println!("Read the words out; every approver must hear the same.");
-    screens::print_hash("sha256", hash.as_bytes());
+    words::print_hash("sha256", hash.as_bytes());
     Ok(())
 }
 
@@ -229,7 +221,7 @@ pub(crate) fn run_words(args: WordsArgs) -> Result {
         [only] if !only.contains(' ') => read_hex(only)?,
         several => words::to_hash(&several.join(" "))?,
     };
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "hash": hex::encode(hash),
             "words": words::of_hash(&hash),

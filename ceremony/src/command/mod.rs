@@ -29,15 +29,17 @@ pub enum CeremonyCommand {
     Script(script::ScriptArgs),
     /// Rehearse a plan and a drill on a throw-away SoftHSM2 token. Nothing is kept.
     Rehearse(rehearse::command::RehearseArgs),
-    /// Run the founding ceremony, which creates a D-TA from a plan.
+    /// Deal the first shares by a plan, and nothing else. It is one step of `dta found`.
     Run(found::command::RunArgs),
     /// Change the holders, M or N of a running D-TA.
     Reshare(change::reshare::command::ReshareArgs),
     /// Recover a D-TA on another HSM, from a backup and with its domain set.
+    #[command(hide = true)]
     Recover(recover::command::RecoverArgs),
     /// Prove that a set still opens a backup, without going live.
     Drill(drill::command::DrillArgs),
     /// Restore the state directory from a backup after losing the disk.
+    #[command(hide = true)]
     Restore(restore::command::RestoreArgs),
     /// Use and renew the HSM's security officer PIN, which M admin holders reconstruct together.
     #[command(subcommand)]

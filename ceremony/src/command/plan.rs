@@ -13,21 +13,23 @@ use control::plan::{
 };
 use quorum::{Name, SetKind};
 use serde_json::json;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
+use site::{SiteArgs, words};
 
+use crate::cli::disk_args::hsm_config_of;
 use crate::cli::hsm_check::{self, Trial};
 use crate::cli::last_try;
 use crate::cli::papers::read_manifest_in_force;
 use crate::cli::plan_file::{PlanFile, print_notices, read_people};
-use crate::cli::socket::SocketArgs;
 use crate::keys::{paper, try_plugin};
-use crate::terminal::{console, print_json, screens};
-use crate::words;
 
 /// Write a commented plan to standard output.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta ceremony plan --authority east --m 2 --holder-pub a.holder.pub \
-                  --holder-pub b.holder.pub --holder-pub c.holder.pub --hsm-config hsm.toml > plan.toml"
+                  --holder-pub b.holder.pub --holder-pub c.holder.pub > plan.toml"
 )]
 pub struct PlanArgs {
     /// The name of the D-TA.
@@ -56,8 +58,10 @@ pub struct PlanArgs {
     approvers: Vec<PathBuf>,
     /// The machine's hsm.toml, which names the token. The token is tested as in `dta hsm check`. If the file sets
     /// token_serial, the token need not be reachable.
-    #[arg(long, value_name = "FILE")]
-    hsm_config: PathBuf,
+    #[arg(long, value_name = "FILE", conflicts_with = "SiteArgs", help_heading = site::BY_PATH)]
+    hsm_config: Option<PathBuf>,
+    #[command(flatten)]
+    site: SiteArgs,
     /// With an admin set: the token's current SO PIN, to test now what its security officer can do.
     #[arg(
         long,
@@ -80,17 +84,13 @@ pub struct PlanArgs {
 /// Check a plan, and list every mistake by line and field.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta ceremony check plan.toml\n  \
-    dta ceremony check reshare.toml --socket /run/dta/operator.sock")]
+    dta ceremony check reshare.toml --site east",
+ mut_arg("site", |flag| flag.help("Also ask this D-TA whether it would accept the plan for a reshare")))]
 pub struct CheckArgs {
     /// The plan.
     plan: PathBuf,
-    /// Also ask the authority on this operator socket whether it would accept the plan for a reshare. The plan must
-    /// succeed its manifest, and must leave nobody with M shares of both the unlock and the admin set.
-    #[arg(long, value_name = "PATH")]
-    socket: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    socket: SocketArgs,
 }
 
 pub(crate) fn run_plan(args: PlanArgs) -> Result {
@@ -153,22 +153,21 @@ fn predecessor(args: &PlanArgs) -> Result<Option<Predecessor>> {
 
 pub(crate) fn run_check(args: CheckArgs) -> Result {
     let file = PlanFile::read(&args.plan)?;
-    let any = file.any_plan(args.json)?;
-    if !args.json {
+    let any = file.any_plan(is_json())?;
+    if !is_json() {
         print_notices(file.notice().as_slice());
     }
     let plan = match any {
         AnyPlan::Ceremony(plan) => *plan,
         AnyPlan::Hsm(plan) => return report_hsm_plan(&args, &plan),
     };
-    if let Some(socket) = &args.socket {
-        let socket = socket.clone();
+    if args.socket.is_given() {
         let plan = file.text;
-        let _: StatusReport = SocketArgs { socket }.call(Op::ReshareCheck { plan })?;
+        let _: StatusReport = args.socket.call(Op::ReshareCheck { plan })?;
     }
     let mut notices = plan.notices();
     notices.extend(try_plugins(&plan)?);
-    if args.json {
+    if is_json() {
         let size = |set: &SetPlan| json!({"m": set.threshold.m(), "n": set.threshold.n()});
         return print_json(&json!({
             "plan": plan.hash.to_string(),
@@ -185,7 +184,7 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
             "mistakes": [],
         }));
     }
-    screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
+    print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
     print_notices(&notices);
     summary(&plan).iter().for_each(|line| console::say(line));
     Ok(())
@@ -209,7 +208,7 @@ fn try_plugins(plan: &Plan) -> Result<Vec<String>> {
 }
 
 fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "plan": plan.hash.to_string(),
             "authority": plan.authority,
@@ -223,7 +222,7 @@ fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
             "mistakes": [],
         }));
     }
-    screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
+    print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
     print_notices(&plan.notices());
     hsm_summary(plan).iter().for_each(|line| console::say(line));
     Ok(())
@@ -251,13 +250,13 @@ pub(crate) fn summary(plan: &Plan) -> Vec<String> {
         plan.token.label, plan.token.serial
     ));
     if let Some(before) = &plan.succeeds {
-        lines.extend(screens::hash_lines("succeeds", before.as_bytes()));
+        lines.extend(words::hash_lines("succeeds", before.as_bytes()));
     }
     lines.extend(
         plan.follows
             .map(|before| format!("follows admin set {before}")),
     );
-    lines.extend(screens::hash_lines("sha256", plan.hash.as_bytes()));
+    lines.extend(words::hash_lines("sha256", plan.hash.as_bytes()));
     lines
 }
 
@@ -273,8 +272,8 @@ pub(crate) fn hsm_summary(plan: &HsmPlan) -> Vec<String> {
         plan.token.label, plan.token.serial
     ));
     lines.extend(approvers(plan.approval()));
-    lines.extend(screens::hash_lines("succeeds", plan.succeeds.as_bytes()));
-    lines.extend(screens::hash_lines("sha256", plan.hash.as_bytes()));
+    lines.extend(words::hash_lines("succeeds", plan.succeeds.as_bytes()));
+    lines.extend(words::hash_lines("sha256", plan.hash.as_bytes()));
     lines
 }
 
@@ -299,7 +298,11 @@ fn people<'a>(
 }
 
 fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
-    let config = hsm::Config::read(&args.hsm_config)?;
+    let file = match &args.hsm_config {
+        Some(file) => file.clone(),
+        None => hsm_config_of(&args.site)?,
+    };
+    let config = hsm::Config::read(&file)?;
     let untried = |label, serial| TokenChoice {
         label,
         serial,
@@ -310,7 +313,7 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
         return Ok(untried(config.token_label, serial.clone()));
     }
     let trial = match (
-        Trial::begin(&args.hsm_config, last_try(args.spend_last_try)),
+        Trial::begin(&file, last_try(args.spend_last_try)),
         config.token_serial,
     ) {
         (Ok(trial), _) if args.follows.is_some() => {

@@ -10,6 +10,9 @@ use control::plan::{AnyPlan, Approvable, HsmPlan};
 use control::transcript::{CeremonyKind, SignedTranscript};
 use quorum::{AuthorityId, ManifestChain, SignedManifest};
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::words;
 
 use crate::change::hsms::HsmPapers;
 use crate::change::reshare::ResharePapers;
@@ -17,9 +20,7 @@ use crate::cli::papers::{LONGEST_PAPER, read, read_manifests, refused};
 use crate::cli::plan_file::PlanFile;
 use crate::found::FoundingPapers;
 use crate::recover::RecoveryPapers;
-use crate::terminal::{print_json, screens};
 use crate::verify::{Misfit, Proven};
-use crate::words;
 
 /// Check offline that a transcript, its manifests and a plan belong together, and print what that proves.
 #[derive(Debug, clap::Args)]
@@ -44,15 +45,12 @@ pub struct VerifyArgs {
     /// authority.vkey of the ceremony.
     #[arg(long, value_name = "FILE")]
     vkey: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run_verify(args: VerifyArgs) -> Result {
     let plan = PlanFile::read(&args.plan)?
         .named_in(&files::read_json(&args.transcript, LONGEST_PAPER)?)
-        .any_plan(args.json)?;
+        .any_plan(is_json())?;
     let manifests = args.manifests.iter().map(|path| read(path, read_manifests));
     let manifests = manifests.collect::<Result<Vec<_>>>()?.concat();
     let read_key = |path| {
@@ -70,7 +68,7 @@ pub(crate) fn run_verify(args: VerifyArgs) -> Result {
     })?;
     let verified = papers.verify(kind, &args.transcript)?;
     let Verified { proven, id, hash } = verified;
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "authority_id": id,
             "authority_words": words::of_hash(id.as_bytes()),
@@ -80,11 +78,11 @@ pub(crate) fn run_verify(args: VerifyArgs) -> Result {
         }));
     }
     for line in &proven.0 {
-        screens::print_wrapped("ok  ", line);
+        print_wrapped("ok  ", line);
     }
-    screens::print_hash("authority id", id.as_bytes());
-    screens::print_hash("transcript  ", hash.as_bytes());
-    screens::print_hash("plan        ", plan.hash().as_bytes());
+    words::print_hash("authority id", id.as_bytes());
+    words::print_hash("transcript  ", hash.as_bytes());
+    words::print_hash("plan        ", plan.hash().as_bytes());
     Ok(())
 }
 

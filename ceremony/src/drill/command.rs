@@ -15,15 +15,17 @@ use control::operator::{
 };
 use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use serde_json::json;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, share_refused};
 
 use crate::cli::backup::read_backup;
 use crate::cli::share_args::{Arrival, Arrivals, Gathered, Given};
-use crate::cli::socket::{SocketArgs, share_refused};
 use crate::drill;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
+use crate::terminal::Echo;
 use crate::terminal::keyboard::Keyboard;
-use crate::terminal::{Echo, console, print_json, screens};
 use crate::unlock::answering::ShareHolder;
 use crate::unlock::command::refusal;
 use crate::unlock::{SeenFile, asking};
@@ -109,9 +111,6 @@ pub struct DrillArgs {
     minutes: Option<u16>,
     #[command(flatten)]
     pub(crate) socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 pub(crate) fn run(args: DrillArgs) -> Result {
@@ -132,7 +131,7 @@ pub(crate) fn run(args: DrillArgs) -> Result {
     }
     if args.close {
         let report: StatusReport = args.socket.call(Op::DrillClose {})?;
-        return say(&args, &report, "closed: the drill's shares were wiped");
+        return say(&report, "closed: the drill's shares were wiped");
     }
     at_the_machine(&args)
 }
@@ -162,12 +161,12 @@ fn at_the_machine(args: &DrillArgs) -> Result {
     }
     let session = given?;
     match last {
-        Some(progress) if args.json => {
+        Some(progress) if is_json() => {
             let mut said = json!(progress);
             said["backup"] = json!(backup);
             print_json(&said)
         }
-        None if args.json => print_json(&session),
+        None if is_json() => print_json(&session),
         None => {
             println!("Holders here: `dta ceremony drill --share ... --holder-key ...`.");
             println!("Remote holders: `dta ceremony drill --request FILE`.");
@@ -186,7 +185,7 @@ fn give_all(
 ) -> Result<SignedSession> {
     let backup = reply.backup.clone();
     let request = read(args, reply)?;
-    if args.backup.is_some() && !args.json {
+    if args.backup.is_some() && !is_json() {
         println!("drill     {}", request.session.session.session);
         println!("backup    {backup}");
         println!("until     {}", request.session.session.expires);
@@ -201,7 +200,7 @@ fn give_all(
         let Some((_, share)) = share else { continue };
         let envelope = answer(args, &request, &key_file, &key, &share)?;
         let progress = give(args, &request, &envelope)?;
-        if !args.json {
+        if !is_json() {
             report(&progress);
         }
         *last = Some(progress);
@@ -282,7 +281,7 @@ fn give(args: &DrillArgs, request: &SessionRequest, envelope: &Envelope) -> Resu
         session: Box::new(request.session.clone()),
         envelope: envelope.clone(),
     })?;
-    progress.map_err(|problem| refusal(args.json, problem))
+    progress.map_err(|problem| refusal(problem))
 }
 
 fn report(progress: &DrillProgress) {
@@ -291,7 +290,7 @@ fn report(progress: &DrillProgress) {
         (&share.index, &share.holder, &progress.verdict),
         (progress.have, progress.m),
     );
-    screens::print_wrapped("", &judged);
+    print_wrapped("", &judged);
     if let Some(DrillOutcome {
         keys,
         customers,
@@ -320,10 +319,10 @@ fn write_request(args: &DrillArgs, path: &Path) -> Result {
     let request = read(args, reply)?;
     files::create(path, request.to_armour().as_bytes(), Privacy::Public)?;
     let until = request.session.session.expires;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "request_file": path, "until": until }));
     }
-    screens::print_wrapped(
+    print_wrapped(
         "",
         &format!("Wrote {}; answers must arrive by {until}", path.display()),
     );
@@ -345,10 +344,10 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
     let (path, key) = &present.keys[*at];
     let envelope = answer(args, &request, path, key, share)?;
     files::create(out, envelope.to_armour().as_bytes(), Privacy::Public)?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "answer_file": out }));
     }
-    screens::print_wrapped(
+    print_wrapped(
         "",
         &format!(
             "Wrote {}; only this drill can read the share in it",
@@ -363,15 +362,15 @@ fn submit(args: &DrillArgs, path: &Path) -> Result {
     let reply = join(&args.socket)?;
     let request = read(args, reply)?;
     let progress = give(args, &request, &envelope)?;
-    if args.json {
+    if is_json() {
         return print_json(&progress);
     }
     report(&progress);
     Ok(())
 }
 
-pub(crate) fn say(args: &DrillArgs, status: &StatusReport, line: &str) -> Result {
-    if args.json {
+pub(crate) fn say(status: &StatusReport, line: &str) -> Result {
+    if is_json() {
         return print_json(status);
     }
     println!("{line}");

@@ -8,6 +8,8 @@ use base::error::usage;
 use base::files::{self, Privacy};
 use control::drill::{LONGEST_REPORT, SignedReport};
 use control::operator::{Op, StatusReport};
+use site::console::{self, Needed, Quiet, print_wrapped};
+use site::output::{is_json, print_json};
 use state::backup::Backup;
 
 use super::DomainDrill;
@@ -16,9 +18,8 @@ use crate::cli::backup::read_backup;
 use crate::cli::share_args::{Arrival, Arrivals};
 use crate::drill;
 use crate::keys::HolderSecrets;
-use crate::terminal::console::Quiet;
 use crate::terminal::keyboard::Keyboard;
-use crate::terminal::{Echo, Judgement, Needed, Terminal, Turn, console, print_json, screens};
+use crate::terminal::{Echo, Judgement, Terminal, Turn, screens};
 
 /// The drill of the domain set, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {
@@ -34,7 +35,7 @@ pub(super) fn run(args: &DrillArgs) -> Result {
     if let Some(out) = &args.out {
         files::create(out, &signed.to_bytes(), Privacy::Public)?;
     }
-    if args.json {
+    if is_json() {
         return print_json(&signed);
     }
     let report = &signed.report;
@@ -42,14 +43,14 @@ pub(super) fn run(args: &DrillArgs) -> Result {
     println!("backup    {}", report.backup);
     println!("set       {}, the domain set", report.domain_set);
     let names: Vec<_> = signed.signatures.iter().map(|s| s.name.as_str()).collect();
-    screens::print_wrapped("signed    ", &names.join(", "));
+    print_wrapped("signed    ", &names.join(", "));
     println!(
         "opened    {}, each matching its commitment",
         counted(report.keys.len() as u64, "master key")
     );
     println!("{}", drill::WIPED);
     match &args.out {
-        Some(out) => screens::print_wrapped(
+        Some(out) => print_wrapped(
             "",
             &format!(
                 "Wrote the report to {}. Submit it with `dta ceremony drill --record`.",
@@ -73,7 +74,7 @@ fn hold(args: &DrillArgs, backup: &Backup) -> Result<SignedReport> {
     let mut keyboard = Keyboard::default();
     while let Some(Arrival { key, share, .. }) = arrivals.next(&mut keyboard)? {
         if let Some((path, share)) = share {
-            say_judgement(args, &drill.offer(turn, &key, &share)?, (&path, &key));
+            say_judgement(&drill.offer(turn, &key, &share)?, (&path, &key));
         }
     }
     if turn == Turn::AtTerminal && !drill.is_complete() {
@@ -84,12 +85,12 @@ fn hold(args: &DrillArgs, backup: &Backup) -> Result<SignedReport> {
 }
 
 /// Reports the verdict on a share, with its file and the key that opened it.
-fn say_judgement(args: &DrillArgs, judgement: &Judgement, (path, key): (&Path, &HolderSecrets)) {
+fn say_judgement(judgement: &Judgement, (path, key): (&Path, &HolderSecrets)) {
     let path = path.display();
     if !judgement.is_accepted() {
         let refused = format!("{path}, opened by {}: {judgement}", key.name());
         console::complain(&refused, judgement.remedy());
-    } else if !args.json {
+    } else if !is_json() {
         screens::print_judgement(judgement);
         println!("  {path}");
     }
@@ -100,5 +101,5 @@ pub(super) fn record(args: &DrillArgs, path: &Path) -> Result {
     let signed = SignedReport::parse(files::read_json(path, LONGEST_REPORT as u64)?.as_bytes())?;
     give_text(&args.socket, &signed.to_bytes())?;
     let status: StatusReport = args.socket.call(Op::DrillRecord {})?;
-    say(args, &status, drill::RECORDED)
+    say(&status, drill::RECORDED)
 }

@@ -18,13 +18,12 @@ use std::fmt::Display;
 use base::{Hex, Result, json};
 use control::holder::HolderPublic;
 use quorum::{Collector, Name, SetDescription, SetKind, Timestamp, Version1};
+use site::console;
 use state::backup::Backup;
 
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::{
-    self, Agreed, Judgement, Matter, Prompter, PrompterError, Turn, console, screens,
-};
+use crate::terminal::{self, Agreed, Judgement, Matter, Prompter, PrompterError, Turn, screens};
 
 pub use control::drill::{DRILL, DrillError, DrillReport, DrillSignature, ProvenKey, SignedReport};
 

@@ -1,13 +1,13 @@
 //! The script for a drill of the unlock set or the domain set. Its lines are the ones that the command shows.
 
 use quorum::{Manifest, SetDescription, SetKind};
+use site::words::BLANK;
 
 use super::{NOTHING_CHANGED, OPENED_ALONE, OPENED_WITH_THE_HSM, RECORDED, WIPED, judged};
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{self, AGREES, screen, whoever_comes};
 use crate::script::{NoScript, Script};
 use crate::terminal::keyboard::next_holder;
-use crate::words::BLANK;
 
 impl Script {
     /// The script for a drill of the unlock set or the domain set.

@@ -2,7 +2,7 @@
 #![allow(clippy::print_stdout)]
 
 use std::cell::RefCell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base::Result;
 use control::plan::Plan;
@@ -10,37 +10,35 @@ use hsm::{HsmClient, Pin, PinSource};
 use quorum::SetKind;
 use serde_json::json;
 use service::owner::GiveBack;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::words;
 
 use super::{Dealt, FirstOfficer, Init, Purpose, Report};
 use crate::admin::AdminHsm;
 use crate::cli::deal_args::DealArgs;
+use crate::cli::disk_args::DiskArgs;
 use crate::cli::plan_file::{PlanFile, print_notices, read_approvals};
 use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
 use crate::cli::{STATE_ENTRIES, again, last_try};
-use crate::terminal::{Prompter, Terminal, console, print_json, screens};
-use crate::{found, words};
+use crate::found;
+use crate::terminal::{Prompter, Terminal, screens};
 
 const REPLACES_SO_PIN: &str = "The ceremony's last step replaces the token's SO PIN with one that only the admin set \
     can put together. The PIN that you type here then stops working.";
 
 /// Found a D-TA from a plan. Nothing that exists is changed, and a failed run removes what it created.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Example: dta ceremony run plan.toml --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml --out \
+#[command(after_help = "Example: dta ceremony run plan.toml --out \
      ceremony/\n\
      \n\
      The tool calls each holder in turn. If you pass --holder-key and --passphrase-file for every holder in the \
-     plan, there are no prompts."
-)]
+     plan, there are no prompts.")]
 pub struct RunArgs {
     /// The plan.
     plan: PathBuf,
-    /// The state directory to create; it must be new or empty.
-    #[arg(long, value_name = "DIR")]
-    state_dir: PathBuf,
-    /// The machine's hsm.toml.
-    #[arg(long, value_name = "FILE")]
-    hsm_config: PathBuf,
+    #[command(flatten)]
+    disk: DiskArgs,
     /// Where shares, manifest.json, authority.vkey and transcript.json are written.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -53,30 +51,28 @@ pub struct RunArgs {
     /// Try the user PIN and the SO PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
-    /// Print one JSON object at the end, and nothing else.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run(args: RunArgs) -> Result {
-    let _owner = GiveBack::of(&args.state_dir, &STATE_ENTRIES);
-    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(args.json)?;
+    let disk = args.disk.find()?;
+    let _owner = GiveBack::of(&disk.state_dir, &STATE_ENTRIES);
+    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(is_json())?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let mut prompter = prompter(&args, &plan)?;
-    if !args.json {
+    if !is_json() {
         print_notices(&plan.notices());
     }
     let last_try = last_try(args.spend_last_try);
     let child = spawn_hsm_in(
         &std::env::temp_dir(),
-        &args.hsm_config,
+        &disk.hsm_config,
         Vec::new(),
         last_try,
     )?;
     let hsm = child.client();
     let so_pin = so_pin(&args, &plan)?;
     let officer = match so_pin {
-        Some(_) => Some(first_officer(&args, &hsm)?),
+        Some(_) => Some(first_officer(&disk.hsm_config, &hsm)?),
         None => None,
     };
     let officer = officer.as_ref().zip(so_pin.as_ref());
@@ -85,14 +81,14 @@ pub(crate) fn run(args: RunArgs) -> Result {
         approved: &approved,
         purpose: Purpose::Found,
         hsm: &hsm,
-        state_dir: &args.state_dir,
+        state_dir: &disk.state_dir,
         out_dir: &args.out,
         tool: crate::TOOL,
         officer: officer.map(|(hsm, pin)| FirstOfficer { hsm, pin, last_try }),
     };
     let report = found::run(order, prompter.as_mut())
-        .map_err(|failure| again::say_aftermath(failure, [&args.state_dir, &args.out]))?;
-    announce(&report, args.json)
+        .map_err(|failure| again::say_aftermath(failure, [&disk.state_dir, &args.out]))?;
+    announce(&report)
 }
 
 /// The token's current SO PIN, for a plan with an admin set.
@@ -113,14 +109,14 @@ fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
 }
 
 /// The security officer of the token that the user's process found.
-fn first_officer(args: &RunArgs, hsm: &HsmClient) -> Result<RefCell<AdminHsm>> {
+fn first_officer(config: &Path, hsm: &HsmClient) -> Result<RefCell<AdminHsm>> {
     let token = hsm.token_info()?.id();
-    let officer = spawn_officer(&args.hsm_config, &token, Vec::new())?;
+    let officer = spawn_officer(config, &token, Vec::new())?;
     Ok(RefCell::new(AdminHsm::new(officer)))
 }
 
 fn prompter(args: &RunArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
-    let Some(prompter) = args.deal.prompter(plan, Vec::new(), args.json)? else {
+    let Some(prompter) = args.deal.prompter(plan, Vec::new())? else {
         return Ok(Box::new(Terminal::begin()?));
     };
     for (_, set) in plan.sets() {
@@ -129,8 +125,8 @@ fn prompter(args: &RunArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
     Ok(Box::new(prompter))
 }
 
-fn announce(report: &Report, json: bool) -> Result {
-    if json {
+fn announce(report: &Report) -> Result {
+    if is_json() {
         return print_json(&json!({
             "authority_id": report.authority_id,
             "manifest_hash": report.manifest_hash,
@@ -159,7 +155,7 @@ fn announce(report: &Report, json: bool) -> Result {
         .filter(|(set, _)| *set != SetKind::Unlock)
     {
         let power = format!("Together the holders of its {set} set {}.", set.power());
-        screens::print_wrapped("", &power);
+        print_wrapped("", &power);
     }
     println!("Files:");
     print_dealt(&report.dealt);
@@ -167,7 +163,7 @@ fn announce(report: &Report, json: bool) -> Result {
         println!("  {}", path.display());
     }
     if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
-        screens::print_wrapped("Next: ", crate::cli::backup::DRILL_NEXT);
+        print_wrapped("Next: ", crate::cli::backup::DRILL_NEXT);
     }
     screens::read_out([
         ("authority id", report.authority_id.as_bytes()),
@@ -180,7 +176,7 @@ fn announce(report: &Report, json: bool) -> Result {
 pub(crate) fn print_dealt(dealt: &[Dealt]) {
     for share in dealt {
         let whose = format!("{} share {} of {}", share.set, share.index, share.holder);
-        screens::print_wrapped("  ", &whose);
+        print_wrapped("  ", &whose);
         for path in &share.files {
             println!("    {}", path.display());
         }

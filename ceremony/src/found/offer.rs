@@ -5,9 +5,9 @@ use control::change::reshare::SetChange;
 use control::holder::HolderPublic;
 use control::plan::Plan;
 use quorum::{Manifest, Name, SetKind};
+use site::console::wrapped;
 use state::backup::Backup;
 
-use crate::terminal::console::wrapped;
 use crate::terminal::{Matter, screens};
 
 /// A drafted manifest, as it is offered to the holders who get shares under it.

@@ -104,7 +104,7 @@ fn before(plan: &Plan) -> Section {
 fn steps(plan: &Plan) -> Section {
     let approvals = approval_flags(plan.approval.as_ref());
     let mut entries = vec![to_do(format!(
-        "command: dta ceremony run plan.toml --state-dir DIR --hsm-config hsm.toml --out DIR{approvals}"
+        "command: dta ceremony run plan.toml --site NAME --out DIR{approvals}"
     ))];
     entries.extend(screens(plan, steps::sequence(plan)));
     Section {
@@ -139,7 +139,7 @@ fn after(plan: &Plan) -> Section {
     ));
     if plan.admin.is_some() {
         entries.push(to_do(
-            "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it says: follows it",
+            "command: dta ceremony admin status --site NAME - it says: follows it",
         ));
         entries.push(to_do(
             "every note and file containing the HSM's old SO PIN is destroyed",

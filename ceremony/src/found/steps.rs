@@ -9,8 +9,7 @@ use control::approval::approved_by;
 use control::plan::{Plan, SetPlan};
 use control::steps::Step;
 use quorum::{SetKind, ShareIndex, Threshold};
-
-use crate::words::BLANK;
+use site::words::BLANK;
 
 /// The names of the step that a holder comes to the keyboard for, by set.
 pub(super) const SHARE: [&str; 3] = ["share", "admin-share", "domain-share"];

@@ -7,11 +7,13 @@ use base::{Error, Exit, Result, files};
 use control::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE, ShareRecipient};
 use quorum::{ManifestChain, SetKind, ShareHeader, SignedManifest};
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
 
 use crate::cli::share_args::read_page;
 use crate::keys::sharefile::{self, ShareFileName, Unsealed};
 use crate::keys::{HolderSecrets, Passphrase, PluginIdentity};
-use crate::terminal::{print_json, prompts, screens};
+use crate::terminal::{prompts, screens};
 
 /// The size limit of an identity file, in bytes.
 const LONGEST_IDENTITY: u64 = 16 * 1024;
@@ -41,9 +43,6 @@ pub struct NewArgs {
     /// The file with the plugin's identity (AGE-PLUGIN-...) for --recipient.
     #[arg(long, value_name = "FILE", requires = "recipient")]
     identity_file: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Describe a NAME.holder.pub file, a share file or a paper share. The share's value is never shown.
@@ -76,9 +75,6 @@ pub struct InspectArgs {
     /// Use this manifest.json, or chain of manifests, to show what the share's set is for.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run_new(args: NewArgs) -> Result {
@@ -92,7 +88,7 @@ pub(crate) fn run_new(args: NewArgs) -> Result {
     };
     let (secret, public) = key.write(&args.dir, &passphrase)?;
     let facts = key.public();
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "name": facts.name.as_str(),
             "recipient": facts.recipient.to_string(),
@@ -106,7 +102,7 @@ pub(crate) fn run_new(args: NewArgs) -> Result {
         (&public, "public: give it to the plan's author"),
     ];
     for (path, what) in told {
-        screens::print_wrapped("", &format!("{}  {what}", path.display()));
+        print_wrapped("", &format!("{}  {what}", path.display()));
     }
     println!("signing key {}", facts.sign_key);
     println!("Read the signing key out at the ceremony; the plan must show the same.");
@@ -157,17 +153,17 @@ pub(crate) fn run_inspect(args: InspectArgs) -> Result {
             let unsealed = sharefile::unseal(file, &key)?;
             show_share(&args, "file", name.map(|name| name.copy), unsealed)
         }
-        (None, Ok(public)) => show_public(&args, &public),
+        (None, Ok(public)) => show_public(&public),
         (None, Err(not_public)) => match sharefile::look_at(file) {
-            Ok(outside) => show_outside(&args, outside.name),
+            Ok(outside) => show_outside(outside.name),
             Err(damaged @ sharefile::ShareFileError::Damaged { .. }) => Err(damaged.into()),
             Err(_) => Err(not_public.into()),
         },
     }
 }
 
-fn show_public(args: &InspectArgs, public: &HolderPublic) -> Result {
-    if args.json {
+fn show_public(public: &HolderPublic) -> Result {
+    if is_json() {
         return print_json(&json!({
             "kind": "holder",
             "name": public.name.as_str(),
@@ -180,12 +176,12 @@ fn show_public(args: &InspectArgs, public: &HolderPublic) -> Result {
         public.name
     );
     println!("signing key {}", public.sign_key);
-    screens::print_wrapped("recipient   ", &public.recipient.to_string());
+    print_wrapped("recipient   ", &public.recipient.to_string());
     Ok(())
 }
 
-fn show_outside(args: &InspectArgs, name: Option<ShareFileName>) -> Result {
-    if args.json {
+fn show_outside(name: Option<ShareFileName>) -> Result {
+    if is_json() {
         return print_json(&json!({
             "kind": "share",
             "medium": "file",
@@ -217,7 +213,7 @@ fn inspect_page(args: &InspectArgs, path: &std::path::Path, key: Option<&HolderS
     if let Some(key) = key {
         return show_share(args, "paper", Some(page.copy()), page.unseal(key)?);
     }
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "kind": "share",
             "medium": "paper",
@@ -245,7 +241,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     if opened {
         prompts::open_share(unsealed, args.pin_file.as_deref())?;
     }
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "kind": "share",
             "medium": medium,

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
 
 use crate::cli::copy_args::{Medium, make_own};
 use crate::cli::share_args::ShareArgs;
@@ -12,7 +14,7 @@ use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{self, NewCopy};
 use crate::keys::paper::{self, Page, PageFiles};
 use crate::keys::pin::SharePin;
-use crate::terminal::{print_json, prompts, screens, wait_for_scan};
+use crate::terminal::{prompts, screens, wait_for_scan};
 
 /// Make another copy of your share, as a file or on paper, with its own PIN or none.
 ///
@@ -52,9 +54,6 @@ pub struct DuplicateArgs {
     /// Where to write it.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
@@ -85,7 +84,7 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
     };
     let mut paths = Vec::new();
     make_own(&copy, &mut paths, |printed| read_back(&args, printed.files))?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "copy": args.copy, "pin": pin.is_some(), "files": paths }));
     }
     for path in &paths {
@@ -107,7 +106,7 @@ fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> Result<Option<ShareP
         None if args.passphrase_file.is_some() => None,
         None => {
             if args.without_key && args.onto == Medium::Paper {
-                screens::print_wrapped(
+                print_wrapped(
                     "",
                     "Whoever has this page and its passphrase has your share, without your key file.",
                 );
@@ -115,8 +114,8 @@ fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> Result<Option<ShareP
             prompts::choose_pin(args.copy, name)?
         }
     };
-    if pin.as_ref().is_some_and(SharePin::is_digits) && !args.json {
-        screens::print_wrapped(
+    if pin.as_ref().is_some_and(SharePin::is_digits) && !is_json() {
+        print_wrapped(
             "note: ",
             "a numeric PIN is only a confirmation; it protects nothing if both this copy and your key file are stolen.",
         );
@@ -136,15 +135,15 @@ fn read_back(args: &DuplicateArgs, files: &PageFiles) -> Result<Page> {
                 let remedy = "name the file that the scanner will write";
                 return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
             }
-            if !args.json {
+            if !is_json() {
                 screens::print_page(files);
-                screens::print_wrapped("", &format!("Waiting for its scan: {}", scan.display()));
+                print_wrapped("", &format!("Waiting for its scan: {}", scan.display()));
             }
             wait_for_scan(scan)?;
             paper::read(scan)?
         }
         None => {
-            if !args.json {
+            if !is_json() {
                 screens::print_page(files);
             }
             prompts::type_page()?

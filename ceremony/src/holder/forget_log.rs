@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use base::{Error, Exit, Result};
 use quorum::AuthorityId;
 use serde_json::json;
+use site::output::{is_json, print_json};
 
-use crate::terminal::print_json;
 use crate::unlock::SeenFile;
 
 /// Forget what this holder has seen of an authority's audit log. Nothing else changes.
@@ -30,9 +30,6 @@ pub struct ForgetLogArgs {
     /// The authority id.
     #[arg(long, value_name = "HEX")]
     authority: AuthorityId,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Exits with 4 if no log of that authority is remembered.
@@ -49,7 +46,7 @@ pub(crate) fn run_forget_log(args: &ForgetLogArgs) -> Result {
         return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
     };
     memory.save(&seen)?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "forgotten": { "size": log.size, "root": log.root } }));
     }
     println!("forgotten: {} entries, root {}", log.size, log.root);

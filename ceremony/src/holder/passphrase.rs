@@ -5,9 +5,11 @@ use std::path::PathBuf;
 
 use base::Result;
 use serde_json::json;
+use site::console::Needed;
+use site::output::{is_json, print_json};
 
 use crate::keys::Passphrase;
-use crate::terminal::{Needed, print_json, screens};
+use crate::terminal::screens;
 
 const NEW: Needed = Needed {
     what: "the new passphrase",
@@ -30,9 +32,6 @@ pub struct PassphraseArgs {
     /// Take the new passphrase from the first line of this file instead of asking twice.
     #[arg(long, value_name = "FILE")]
     new_passphrase_file: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run(args: &PassphraseArgs) -> Result {
@@ -49,10 +48,11 @@ pub(crate) fn run(args: &PassphraseArgs) -> Result {
         Some(file) => Passphrase::chosen_from_file(file, key.name().as_str())?,
         None => NEW
             .check()
+            .map_err(Into::into)
             .and_then(|()| screens::choose_passphrase(key.name()))?,
     };
     key.rewrite(&args.holder_key, &new)?;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "name": key.name().as_str(), "key_file": args.holder_key }));
     }
     println!("Changed the passphrase of {}.", args.holder_key.display());

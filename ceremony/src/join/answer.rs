@@ -9,13 +9,13 @@ use control::holder::HolderPublic;
 use control::session::SessionPurpose;
 use quorum::{Holder, ManifestSignature, Version1};
 use serde_json::{Value, json};
+use site::{console, words};
 
 use super::group;
 use crate::keys::HolderSecrets;
-use crate::terminal::{Agreed, Matter, Turn, console, screens};
+use crate::terminal::{Agreed, Matter, Turn, screens};
 use crate::unlock::answering::{self, Outbox};
 use crate::unlock::{Asked, Recognised, SeenFile, recognise};
-use crate::words;
 
 /// The holder's own operator could put any keys behind the names, so the words must come from everybody else.
 const COMPARE: &str = "Compare all 24 words with the customer and with every other party. Each party must tell you \

@@ -8,6 +8,10 @@ use base::Result;
 use base::error::{refused, usage};
 use control::consent::{Consent, ConsentRequest};
 use control::operator::{ConsentReport, JoinedSplit, Op, SplitReport};
+use site::console::{self, Needed, print_wrapped};
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, manifest_chain};
+use site::words;
 use split::{Order, Vouched};
 
 use super::answer::Signer;
@@ -15,11 +19,9 @@ use super::group;
 use super::heard::{self, Typed};
 use crate::cli::share_args::{Arrivals, Given};
 use crate::cli::signers;
-use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::keys::HolderSecrets;
-use crate::terminal::{Echo, Needed, Turn, console, print_json, screens};
+use crate::terminal::{Echo, Turn};
 use crate::unlock::asking::{read_text, tell_lines, write_request_file};
-use crate::words;
 
 const WORDS: Needed = Needed {
     what: "the first 12 words that the customer read to you",
@@ -87,9 +89,6 @@ pub struct JoinArgs {
     abort: bool,
     #[command(flatten)]
     pub socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 fn name_and_words(text: &str) -> Result<(String, String), &'static str> {
@@ -108,7 +107,7 @@ pub fn run_join(args: &JoinArgs) -> Result {
     if let Some(out) = &args.out {
         let request = args.request_of(&report)?;
         let until = request.session.session.expires;
-        return write_request_file(out, (&request.to_armour(), until), args.json);
+        return write_request_file(out, (&request.to_armour(), until));
     }
     let signs = !(args.show || args.abort || args.submit.is_some());
     let joins = signs && args.joins(&report)?;
@@ -129,7 +128,7 @@ pub fn run_join(args: &JoinArgs) -> Result {
             )
             .ok()
         });
-    if args.json {
+    if is_json() {
         let mut all = serde_json::json!(report);
         if let Some(own) = own {
             all["own_words"] = words::of_hash(&own.0).into();
@@ -303,7 +302,7 @@ impl JoinArgs {
 
     fn print(&self, report: &SplitReport, has_just_joined: bool) {
         let name = &self.name;
-        let say = |text: String| screens::print_wrapped("", &text);
+        let say = |text: String| print_wrapped("", &text);
         if let Some(joined) = &report.joined {
             // Whoever has just joined has seen the group.
             let group = (!has_just_joined)
@@ -338,8 +337,7 @@ impl JoinArgs {
         let Some(consent) = &joined.consent else {
             return match joined.must_deal {
                 true => "The holders' session has ended. Join again to open a new one.".to_owned(),
-                false => "Joined. Once the customer has its new file, run `dta backup folder`."
-                    .to_owned(),
+                false => "Joined. Once the customer has its new file, run `dta backup`.".to_owned(),
             };
         };
         let until = consent.session.session.expires;
@@ -351,7 +349,7 @@ impl JoinArgs {
             ),
             None => format!(
                 "Joined and signed. The key is dealt if all members have joined by {until}. Once the customer has its \
-                 new file, run `dta backup folder`."
+                 new file, run `dta backup`."
             ),
         };
         format!(

@@ -7,12 +7,10 @@ use base::error::refused;
 use base::{Result, files, text};
 use control::logbook::verifier_of_all;
 use quorum::ManifestChain;
+use site::{console, words};
 use split::{NodeKey, Order, Vouched};
 use wire::api::AuthorityIdHex;
 use wire::keys::VerifyingKey;
-
-use crate::terminal::console;
-use crate::words;
 
 const LONGEST_VKEY: u64 = 64 * 1024;
 

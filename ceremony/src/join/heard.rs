@@ -5,10 +5,9 @@
 
 use base::error::{refused, usage};
 use base::{Hash, Result, sha256};
+use site::console::{self, Needed};
+use site::words;
 use split::{Member, Order, Vouched};
-
-use crate::terminal::{Needed, console};
-use crate::words;
 
 /// How many words an operator types: 132 bits.
 const TYPED_WORDS: usize = 12;

@@ -11,6 +11,9 @@ use control::plan::Plan;
 use quorum::{AuthorityId, Manifest};
 use serde_json::json;
 use service::owner::GiveBack;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::words;
 
 use super::{LONGEST_NOTE, LONGEST_PINS, Pins, Recover, Recovered};
 use crate::cli::backup::read_backup;
@@ -21,8 +24,8 @@ use crate::cli::spawn::spawn_hsm;
 use crate::cli::{STATE_ENTRIES, again};
 use crate::found::command::print_dealt;
 use crate::keys::try_plugins;
-use crate::terminal::{Judgement, Prompter, Terminal, print_json, screens};
-use crate::{recover, words};
+use crate::recover;
+use crate::terminal::{Judgement, Prompter, Terminal, screens};
 
 /// Recover a D-TA that has lost its HSM on another one, from a backup and with M holders of its domain set.
 ///
@@ -76,9 +79,6 @@ pub struct RecoverArgs {
     share_pins: Vec<String>,
     #[command(flatten)]
     deal: DealArgs,
-    /// Print one JSON object at the end, and nothing else.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run(args: RecoverArgs) -> Result {
@@ -86,14 +86,14 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     if args.pins.is_empty() && !args.without_pins {
         return Err(nothing_vouches());
     }
-    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(args.json)?;
+    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(is_json())?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let backup = read_backup(&args.backup)?;
     let checkpoint = args.checkpoint.as_deref().map(read_note).transpose()?;
     let pins = read_pins(&args.pins, backup.chain().authority_id())?;
     plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
     let mut prompter = prompter(&args, &plan)?;
-    if !args.json {
+    if !is_json() {
         print_notices(&plan.notices());
         say_changes(&plan, backup.chain().current());
     }
@@ -113,7 +113,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     };
     let recovered = recover::run(order, prompter.as_mut())
         .map_err(|failure| again::say_aftermath(failure, [&args.state_dir, &args.out]))?;
-    announce(&recovered, args.json)
+    announce(&recovered)
 }
 
 /// Shows which holders join and leave, before any domain holder presents a share.
@@ -121,7 +121,7 @@ fn say_changes(plan: &Plan, before: &Manifest) {
     // A plan for another manifest is refused shortly after this, with its own error.
     if plan.succeeds == Some(before.hash()) {
         for change in SetChange::planned(plan, before) {
-            screens::print_wrapped("", &change.to_string());
+            print_wrapped("", &change.to_string());
         }
     }
 }
@@ -156,10 +156,10 @@ fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
 
 fn prompter(args: &RecoverArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
     let shares = share_pins(&args.shares, &args.share_pins)?;
-    let Some(prompter) = args.deal.prompter(plan, shares, args.json)? else {
+    let Some(prompter) = args.deal.prompter(plan, shares)? else {
         return Ok(Box::new(Terminal::begin()?));
     };
-    let judged: fn(&Judgement, &HolderName) = if args.json {
+    let judged: fn(&Judgement, &HolderName) = if is_json() {
         print_refusal
     } else {
         screens::print_judgement_of
@@ -176,14 +176,14 @@ fn print_refusal(judgement: &Judgement, holder: &HolderName) {
     }
 }
 
-fn announce(recovered: &Recovered, json: bool) -> Result {
+fn announce(recovered: &Recovered) -> Result {
     let Recovered {
         authority_id,
         transcript_hash,
         before,
         ..
     } = recovered;
-    if json {
+    if is_json() {
         return print_json(&json!({
             "authority_id": authority_id,
             "authority_words": words::of_hash(authority_id.as_bytes()),
@@ -219,8 +219,8 @@ fn announce(recovered: &Recovered, json: bool) -> Result {
     for path in papers {
         println!("  {}", path.display());
     }
-    screens::print_wrapped("Revoked identities: ", crate::cli::backup::REVOCATIONS_LOST);
-    screens::print_wrapped(
+    print_wrapped("Revoked identities: ", crate::cli::backup::REVOCATIONS_LOST);
+    print_wrapped(
         "Next: ",
         "give every customer the new node key (authority.vkey); their own keys are unchanged. Give the authority a \
          new anchor_dir: the old one belongs to the old log.",

@@ -513,7 +513,7 @@ pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescr
     if keys.any(|key| key.hsm.as_str() == serial) {
         let message = format!("the D-TA in the backup already uses token {serial}");
         return Err(refused(message).remedy_is(
-            "if you still have that token, use `dta ceremony restore`; otherwise name another token in the plan. If a \
+            "if you still have that token, use `dta restore`; otherwise name another token in the plan. If a \
              new token's serial number is all zeros, give it its own with `token_serial` in hsm.toml",
         ));
     }
@@ -522,7 +522,7 @@ pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescr
 
 fn no_domain_set() -> Error {
     refused("the D-TA in the backup has no domain set: nobody can recover it without its HSM")
-        .remedy_is("use `dta ceremony restore` if you still have the HSM and the unlock set")
+        .remedy_is("use `dta restore` if you still have the HSM and the unlock set")
 }
 
 /// "alice, bob"

@@ -10,6 +10,9 @@ use control::change::ChangePlan;
 use control::plan::Plan;
 use quorum::{HolderKey, Manifest, SetKind};
 use serde_json::json;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::words;
 
 use super::Founding;
 use super::stage::Stage;
@@ -23,7 +26,7 @@ use crate::keys::{HolderSecrets, try_key, try_plugins, try_plugins_of_quorum};
 use crate::recover;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::practice::Practice;
-use crate::terminal::{console, print_json, screens};
+use crate::terminal::screens;
 
 /// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
 ///
@@ -72,9 +75,6 @@ pub struct RehearseArgs {
         conflicts_with = "manifest"
     )]
     onto: Vec<ForCopy<Medium>>,
-    /// Print one JSON object at the end, and nothing else.
-    #[arg(long)]
-    json: bool,
 }
 
 /// The ceremonies whose plan has `succeeds`.
@@ -87,7 +87,7 @@ enum Succeeding {
 }
 
 pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
-    let plan = PlanFile::read(&args.plan)?.plan(args.json)?;
+    let plan = PlanFile::read(&args.plan)?.plan(is_json())?;
     let in_force = args.in_force(&plan)?;
     let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
     args.try_plugins(&plan, in_force.as_ref())?;
@@ -99,11 +99,11 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
     say_removed(&throw_away::remove_forgotten());
     // Signals are handled between steps, and the work so far is undone.
     let interrupt = Interrupt::listen().map_err(failed)?;
-    if !args.json {
+    if !is_json() {
         println!("REHEARSAL. Nothing below is kept, and no D-TA is created.");
         print_notices(&plan.notices());
     }
-    let may_ask = !args.json && args.passphrase_files.is_empty() && console::can_ask();
+    let may_ask = !is_json() && args.passphrase_files.is_empty() && console::can_ask();
     let directory = ThrowAway::make().map_err(failed)?;
     let rehearsed = match &in_force {
         Some(in_force) => args.succeed((&plan, in_force), (directory.path(), &interrupt), may_ask),
@@ -115,7 +115,7 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
             // The holders practise only if prompting is possible and no program is answering for them.
             practice: may_ask.then(Practice::begin).transpose()?,
             interrupt: &interrupt,
-            json: args.json,
+            json: is_json(),
         }
         .hold(),
     };
@@ -125,7 +125,7 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
     interrupt.check()?;
     rehearsed?;
     closed.map_err(failed)?;
-    if args.json {
+    if is_json() {
         let mut report =
             json!({ "plan": plan.hash.to_string(), "rehearsed": true, "hsm_tried": false });
         if !untried.is_empty() {
@@ -143,9 +143,9 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
             "These holders' hardware keys were not tried: {}. To try one, plug it in and pass --holder-key.",
             untried.join(", ")
         );
-        screens::print_wrapped("", &text);
+        print_wrapped("", &text);
     }
-    screens::print_hash("plan", plan.hash.as_bytes());
+    words::print_hash("plan", plan.hash.as_bytes());
     Ok(())
 }
 
@@ -247,7 +247,7 @@ impl RehearseArgs {
             stage: Stage {
                 directory,
                 interrupt,
-                shows: !self.json,
+                shows: !is_json(),
             },
             plan,
             text: &PlanFile::read(&self.plan)?.text,

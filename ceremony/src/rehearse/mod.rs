@@ -139,7 +139,7 @@ fn screen(json: bool) -> Screen {
 /// Runs every step of the ceremony, then a drill in which M holders open the result.
 ///
 /// # Errors
-/// The error that would have stopped the ceremony, or [`PrompterError::Signalled`] after a signal.
+/// The error that would have stopped the ceremony, or [`site::console::ConsoleError::Signalled`] after a signal.
 pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
     let Rehearsal {
         plan,

@@ -15,14 +15,13 @@ use base::files::{self, Privacy};
 use hsm::HsmChild;
 use rustix::process::{Pid, Signal, kill_process};
 use service::process::LIFETIME_VARIABLE;
+use site::console::{REHEARSAL_VARIABLE, print_wrapped};
+use site::socket::SocketArgs;
 
 use super::token::Token;
 use crate::cli::again;
-use crate::cli::socket::SocketArgs;
 use crate::cli::spawn::this_program;
-use crate::terminal::console::REHEARSAL_VARIABLE;
 use crate::terminal::interrupt::Interrupt;
-use crate::terminal::screens;
 
 /// How long the authority may take to start or stop.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -48,14 +47,14 @@ impl Stage<'_> {
     /// Prints a remark that the real ceremony does not show.
     pub(super) fn say(&self, text: &str) {
         if self.shows {
-            screens::print_wrapped("REHEARSAL: ", text);
+            print_wrapped("REHEARSAL: ", text);
         }
     }
 
     /// The authority's operator socket.
     pub(super) fn socket(&self) -> SocketArgs {
         let socket = self.directory.join("operator.sock");
-        SocketArgs { socket }
+        SocketArgs::at(socket)
     }
 
     /// Runs a setup command, and returns its output.
@@ -105,7 +104,7 @@ impl Stage<'_> {
             "state_dir = {:?}\nhsm_socket = {hsm_socket:?}\noperator_socket = {:?}\nproxy_socket = {:?}\nanchor_dir = {anchor:?}\n\
              public_authority = \"rehearsal.invalid\"\n",
             path(state),
-            self.socket().socket,
+            self.socket().path()?,
             path("proxy.sock"),
         );
         files::replace(&path("authority.toml"), config.as_bytes(), Privacy::Secret)?;
@@ -122,7 +121,7 @@ impl Stage<'_> {
         let process = command.spawn().map_err(failed)?;
         let mut server = Server { process, _hsm: hsm };
         let deadline = Instant::now() + PATIENCE;
-        while UnixStream::connect(self.socket().socket).is_err() {
+        while UnixStream::connect(self.socket().path()?).is_err() {
             let ended = server.process.try_wait().map_err(failed)?.is_some();
             if ended || Instant::now() > deadline {
                 let said = std::fs::read_to_string(&log).unwrap_or_default();
@@ -143,7 +142,7 @@ impl Stage<'_> {
             .current_dir(self.directory)
             .envs([token.environment()])
             .env("TMPDIR", self.directory)
-            .env("DTA_SOCKET", self.socket().socket);
+            .env("DTA_SOCKET", self.socket().path()?);
         Ok(command)
     }
 

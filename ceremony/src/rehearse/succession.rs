@@ -10,13 +10,13 @@ use base::{Error, Result};
 use control::operator::{AuthorityState, Op, StatusReport};
 use control::plan::{self, Plan, TokenChoice};
 use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
+use site::socket::manifest_chain;
 
 use super::stage::{Stage, within};
 use super::stand_ins::StandIns;
 use super::token::Token;
 use crate::change::outputs::first_copy;
 use crate::cli::papers::read_manifest_in_force;
-use crate::cli::socket::manifest_chain;
 use crate::command::approve::Approving;
 use crate::keys::passphrase::Passphrase;
 use crate::keys::{HolderSecrets, key_path};

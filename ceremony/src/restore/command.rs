@@ -7,13 +7,15 @@ use base::Result;
 use control::steps::Steps;
 use serde_json::json;
 use service::owner::GiveBack;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
 
 use super::{LaterChanges, LogFate, Restore, Restored, steps};
 use crate::cli::STATE_ENTRIES;
 use crate::cli::backup::read_backup;
 use crate::cli::spawn::spawn_hsm;
 use crate::restore;
-use crate::terminal::{print_json, screens};
+use crate::terminal::screens;
 
 /// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock set remain.
 ///
@@ -53,9 +55,6 @@ pub struct RestoreArgs {
     /// Discard the changes that were made after the backup.
     #[arg(long, conflicts_with = "log_is_lost")]
     accept_older: bool,
-    /// Print one JSON object at the end, and nothing else.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run(args: RestoreArgs) -> Result {
@@ -80,8 +79,8 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
     let mut done = Steps::default();
     let mut report = |step| {
         let step = done.note(step, screens::wall_clock());
-        if !args.json {
-            screens::print_wrapped(
+        if !is_json() {
+            print_wrapped(
                 &format!("[{}/{}] ", step.number, steps::COUNT),
                 &step.detail,
             );
@@ -97,7 +96,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
 }
 
 fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
-    if args.json {
+    if is_json() {
         return print_json(&json!({
             "state_dir": args.state_dir,
             "generation": restored.generation,
@@ -117,7 +116,7 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
         }
     }
     if let Some(warning) = revocations(restored) {
-        screens::print_wrapped("Revoked identities: ", warning);
+        print_wrapped("Revoked identities: ", warning);
     }
     println!("Start the authority; M holders unlock it with their shares.");
     Ok(())

@@ -4,8 +4,7 @@ use std::fmt::Display;
 
 use control::steps::Step;
 use quorum::Manifest;
-
-use crate::words::BLANK;
+use site::words::BLANK;
 
 pub(crate) const COUNT: usize = 6;
 

@@ -8,9 +8,9 @@ pub(crate) mod parts;
 
 use control::plan::Plan;
 use quorum::{Manifest, Name, SetKind};
+use site::words;
 
 use self::page::Section;
-use crate::words;
 
 /// The label of the hash on the first page, when there is a plan.
 pub(crate) const PLAN: &str = "plan sha256";

@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use control::holder::HolderName;
 use control::transcript::StepRecord;
 use quorum::{ShareIndex, Timestamp};
+use site::console::{self, Needed, Quiet, print_wrapped};
 
 use super::bring::{Asked, Brought, Judgement};
-use super::console::{self, Quiet};
 use super::error::{AskError, PrompterError};
 use super::keyboard::Keyboard;
-use super::needed::Needed;
 use super::on_paper::OnPaper;
 use super::prompter::{CopyName, Prompter, Seat};
 use super::{Turn, prompts, screens};
@@ -78,7 +77,7 @@ impl Prompter for AdminTerminal {
         if copy == 1 {
             console::say("");
             let text = format!("New admin share {} is for {name}.", seat.index);
-            screens::print_wrapped("", &text);
+            print_wrapped("", &text);
         }
         prompts::choose_pin(copy, name)
     }

@@ -7,14 +7,14 @@ use control::holder::HolderName;
 use control::plan::{PlannedHolder, SetPlan};
 use control::transcript::StepRecord;
 use quorum::{SetKind, ShareIndex, Timestamp};
+use site::console::{Quiet, print_wrapped};
 
 use super::bring::{Asked, Brought, Judgement};
-use super::console::Quiet;
 use super::error::{AskError, PrompterError};
 use super::keyboard::{Keyboard, Named};
 use super::on_paper::OnPaper;
 use super::prompter::{CopyName, Prompter, Seat};
-use super::{Echo, Turn, prompts, screens};
+use super::{Echo, Turn, prompts};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -122,7 +122,7 @@ impl<C: Fn() -> Timestamp> Prompter for KeysAtHand<C> {
 
     fn tell(&mut self, text: &str) {
         if self.keyboard.is_some() {
-            screens::print_wrapped("note: ", text);
+            print_wrapped("note: ", text);
         }
     }
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use base::Exit;
 use control::holder::HolderName;
+use site::console::ConsoleError;
 
-use super::needed::Needed;
 use crate::keys::HolderSecretsError;
 use crate::keys::paper::PaperError;
 use crate::keys::passphrase::PassphraseError;
@@ -46,10 +46,6 @@ pub enum PrompterError {
     NotAwaited { have: HolderName, why: String },
     #[error("{0:?} is not a valid medium for a copy")]
     NoMedium(String),
-    #[error("cannot ask for {} without a terminal", .0.what)]
-    NoTerminal(Needed),
-    #[error("{} is missing, and --non-interactive turns prompts off", .0.what)]
-    MayNotAsk(Needed),
     /// The holder lets the others go first, and is called again afterwards.
     #[error("the holder is not ready")]
     Later,
@@ -58,16 +54,8 @@ pub enum PrompterError {
     Declined,
     #[error("cannot show what is asked")]
     NotShown(#[source] std::io::Error),
-    #[error("interrupted at the keyboard")]
-    BrokenOff,
-    #[error("the terminal was closed")]
-    HungUp,
-    #[error("stopped by a signal")]
-    Signalled,
-    #[error("the input is not UTF-8 text")]
-    NotText,
-    #[error("cannot read from the terminal")]
-    Terminal(#[from] std::io::Error),
+    #[error(transparent)]
+    Console(#[from] ConsoleError),
 }
 
 base::into_error!(PrompterError => PrompterError::exit);
@@ -78,7 +66,8 @@ impl PrompterError {
             Self::Key { source, .. } => source.exit(),
             Self::Passphrase { source, .. } => source.exit(),
             Self::Page { source, .. } => source.exit(),
-            Self::Absent(_) | Self::NoTerminal(_) | Self::MayNotAsk(_) => Exit::Usage,
+            Self::Console(error) => error.exit(),
+            Self::Absent(_) => Exit::Usage,
             Self::OtherKey { .. } | Self::NotAwaited { .. } | Self::Declined => Exit::Refused,
             _ => Exit::Failed,
         }
@@ -87,16 +76,7 @@ impl PrompterError {
     /// Whether prompting is now impossible for every holder, not just this one.
     #[must_use]
     pub fn leaves_nobody_to_ask(&self) -> bool {
-        matches!(
-            self,
-            Self::NoTerminal(_)
-                | Self::MayNotAsk(_)
-                | Self::BrokenOff
-                | Self::HungUp
-                | Self::Signalled
-                | Self::NotShown(_)
-                | Self::Terminal(_)
-        )
+        matches!(self, Self::Console(_) | Self::NotShown(_))
     }
 
     #[must_use]
@@ -111,15 +91,12 @@ impl PrompterError {
             Self::NoScan { .. } => {
                 Some("print the page, scan it, and save the scanner's output at that path")
             }
-            Self::NoTerminal(needed) | Self::MayNotAsk(needed) => Some(needed.instead),
+            Self::Console(error) => error.remedy(),
             Self::OtherKey { .. } => Some("use the key file that matches the plan"),
             Self::NotAwaited { .. } => Some("use the key file of a holder who is being called"),
             Self::NoMedium(_) => Some("type file or paper"),
-            Self::Later | Self::BrokenOff | Self::HungUp | Self::Signalled => {
-                Some("run this command again when everybody is ready")
-            }
-            Self::NotText => Some("set the terminal to UTF-8, or type ASCII"),
-            Self::Declined | Self::NotShown(_) | Self::Terminal(_) => None,
+            Self::Later => Some("run this command again when everybody is ready"),
+            Self::Declined | Self::NotShown(_) => None,
         }
     }
 }
@@ -142,6 +119,21 @@ pub enum AskError {
 }
 
 base::into_error!(AskError => AskError::exit);
+
+impl From<ConsoleError> for AskError {
+    fn from(error: ConsoleError) -> Self {
+        Self::Prompter(error.into())
+    }
+}
+
+/// The reason why a question got no answer, if that is what `error` is about.
+pub(crate) fn unanswered(error: &base::Error) -> Option<&ConsoleError> {
+    match (error.downcast_ref(), error.downcast_ref()) {
+        (Some(AskError::Prompter(PrompterError::Console(reason))), _)
+        | (_, Some(PrompterError::Console(reason))) => Some(reason),
+        _ => error.downcast_ref(),
+    }
+}
 
 impl AskError {
     fn exit(&self) -> Exit {

@@ -8,12 +8,11 @@ use std::path::PathBuf;
 use control::holder::HolderName;
 use control::transcript::StepRecord;
 use quorum::Timestamp;
+use site::console::{self, Needed, Quiet, complain, print_wrapped};
 
 use super::bring::{Asked, Brought, Judgement};
-use super::console::{self, Quiet, complain};
 use super::error::{AskError, PrompterError};
 use super::keyboard::Keyboard;
-use super::needed::Needed;
 use super::on_paper::read_back;
 use super::prompter::{Prompter, Seat};
 use super::{Turn, prompts, screens};
@@ -57,7 +56,7 @@ impl Prompter for Terminal {
     }
 
     fn tell(&mut self, text: &str) {
-        screens::print_wrapped("note: ", text);
+        print_wrapped("note: ", text);
     }
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
@@ -109,11 +108,11 @@ impl Prompter for Terminal {
             "Thank you, {}. Your share is on this machine; nobody else can open it:",
             seat.holder.name
         );
-        screens::print_wrapped("", &text);
+        print_wrapped("", &text);
         for path in files {
             console::say(&format!("  {}", path.display()));
         }
-        screens::print_wrapped("", TAKE_IT);
+        print_wrapped("", TAKE_IT);
     }
 
     fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
+use site::console::{ConsoleError, Held};
 
-use super::console::Held;
 use super::error::PrompterError;
 
 /// Whether a stop was requested. The default value never requests one.
@@ -44,7 +44,7 @@ impl Interrupt {
     /// Fails once a stop has been requested.
     pub fn check(&self) -> Result<(), PrompterError> {
         match self.given.load(Ordering::Relaxed) {
-            true => Err(PrompterError::Signalled),
+            true => Err(ConsoleError::Signalled.into()),
             false => Ok(()),
         }
     }

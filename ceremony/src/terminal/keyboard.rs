@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use control::holder::HolderName;
 use quorum::{HolderKey, ShareIndex};
+use site::console::{self, Needed, print_wrapped};
 
 use super::bring::{Asked, Brought};
 use super::error::AskError;
-use super::needed::Needed;
-use super::{PrompterError, Seat, Turn, console, prompts, screens};
+use super::{PrompterError, Seat, Turn, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::paper::place_of;
 use crate::keys::sharefile::OpenedShare;
@@ -65,7 +65,7 @@ impl Keyboard {
     pub(crate) fn call(&mut self, words: &str) -> Result<(), PrompterError> {
         self.free()?;
         console::say("");
-        screens::print_wrapped("", words);
+        print_wrapped("", words);
         Ok(())
     }
 
@@ -212,7 +212,7 @@ fn leave() -> Result<(), PrompterError> {
     console::guard_finished_work();
     let left = console::ask("Press Enter, then leave the keyboard. ", Needed::KEY_FILE);
     console::clear();
-    left.map(drop)
+    Ok(left.map(drop)?)
 }
 
 /// Asks for a key file until one opens whose signing key `fits`. `wrong` explains why another does not.

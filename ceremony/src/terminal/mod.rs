@@ -5,7 +5,6 @@
 //! | module | what |
 //! |---|---|
 //! | [`Turn`] | a holder sees what is asked and agrees, and only then does the key sign |
-//! | [`console`] | the terminal: lines of 80 columns, questions with and without echo |
 //! | [`screens`], [`prompts`] | show steps and hashes; ask for passphrases, PINs and pages |
 //! | `keyboard` | calls the holders of every ceremony, one after another |
 //! | [`Terminal`], [`AdminTerminal`], [`KeysAtHand`] | the prompters |
@@ -15,15 +14,11 @@
 mod admin;
 mod at_hand;
 mod bring;
-pub mod console;
 mod error;
 mod founding;
 pub mod interrupt;
-mod json;
 pub(crate) mod keyboard;
-mod needed;
 mod on_paper;
-mod paths;
 pub mod practice;
 mod prompter;
 pub mod prompts;
@@ -33,11 +28,10 @@ mod turn;
 pub use admin::AdminTerminal;
 pub use at_hand::{KeysAtHand, PinAtHand};
 pub use bring::{Asked, Brought, Judgement};
+pub(crate) use error::unanswered;
 pub use error::{AskError, PrompterError};
 pub use founding::Terminal;
-pub use json::print_json;
 pub use keyboard::Named;
-pub use needed::Needed;
 pub use on_paper::{OnPaper, PaperAtHand, wait_for_scan};
 pub use prompter::{CopyName, Prompter, Seat, collect};
 pub(crate) use turn::forgive_no;

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::console::{self, complain};
+use site::console::{self, Needed, complain};
+
 use super::error::{AskError, PrompterError};
-use super::needed::Needed;
 use super::prompter::CopyName;
 use super::{prompts, screens};
 use crate::keys::hand_over::{Medium, Printed};
@@ -67,7 +67,7 @@ impl OnPaper {
 /// Waits up to 10 minutes for somebody to print and scan the page, which creates the file.
 ///
 /// # Errors
-/// [`PrompterError::NoScan`] on timeout, [`PrompterError::BrokenOff`] on the interrupt key.
+/// [`PrompterError::NoScan`] on timeout, [`site::console::ConsoleError::BrokenOff`] on the interrupt key.
 pub fn wait_for_scan(scan: &Path) -> Result<(), PrompterError> {
     let begun = Instant::now();
     while !scan.exists() {

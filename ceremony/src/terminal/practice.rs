@@ -6,12 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use control::holder::HolderName;
+use site::console::{self, Needed, print_wrapped};
 use zeroize::Zeroizing;
 
 use super::error::{AskError, PrompterError};
-use super::needed::Needed;
 use super::prompter::{Prompter, Seat};
-use super::{Terminal, Turn, console, prompts, screens};
+use super::{Terminal, Turn, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -111,7 +111,7 @@ impl Practice {
             "Drill, as after a restart. It is {name}'s turn, with share {} of the {} set.",
             seat.index, seat.set
         );
-        screens::print_wrapped("", &text);
+        print_wrapped("", &text);
         let unsealed = loop {
             if let Some(unsealed) = screens::forgive(take_once(name, key, file))? {
                 break unsealed;
@@ -163,5 +163,5 @@ fn say_that_it_is_a_rehearsal() {
 }
 
 fn note(text: &str) {
-    screens::print_wrapped("REHEARSAL: ", text);
+    print_wrapped("REHEARSAL: ", text);
 }

@@ -4,10 +4,10 @@
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
 
+use site::console::{self, ConsoleError, Needed, Quiet};
+
 use super::bring::Brought;
-use super::console::{self, Quiet};
 use super::error::{AskError, PrompterError};
-use super::needed::Needed;
 use super::screens::forgive;
 use crate::keys::paper::{self, Entry, Page, PaperError};
 use crate::keys::pin::SharePin;
@@ -39,7 +39,7 @@ pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedS
     }
     if !console::can_ask() {
         Needed::PIN.check().map_err(|error| match error {
-            PrompterError::NoTerminal(_) => closed.pin_needed().into(),
+            ConsoleError::NoTerminal(_) => closed.pin_needed().into(),
             forbidden => AskError::from(forbidden),
         })?;
     }
@@ -137,7 +137,7 @@ pub fn try_keys<'k>(
 ) -> Result<(usize, Unsealed), AskError> {
     let mut keys: Vec<_> = keys.into_iter().enumerate().collect();
     keys.sort_by_key(|(_, key)| key.public().recipient.is_hardware());
-    let mut refusal = AskError::Prompter(PrompterError::NoTerminal(Needed::KEY_FILE));
+    let mut refusal = AskError::from(ConsoleError::NoTerminal(Needed::KEY_FILE));
     let mut failure = None;
     for (at, key) in keys {
         match unseal(key) {
@@ -189,7 +189,7 @@ fn read_lines() -> Result<Page, AskError> {
         if io::stdin()
             .lock()
             .read_line(&mut typed)
-            .map_err(PrompterError::from)?
+            .map_err(ConsoleError::from)?
             == 0
         {
             return Err(PaperError::Missing { line }.into());

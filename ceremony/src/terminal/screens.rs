@@ -6,23 +6,21 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use aws_lc_rs::constant_time::verify_slices_are_equal;
 use control::holder::{HolderName, HolderPublic};
 use control::plan::Plan;
 use control::transcript::StepRecord;
 use quorum::{Holder, SetKind, Timestamp};
+use site::console::{self, Needed, Quiet, complain, print_wrapped, wrapped};
+use site::words::{hash_lines, print_hash};
 use zeroize::Zeroizing;
 
 use super::AskError;
 use super::bring::Judgement;
-use super::console::{self, Quiet, complain, wrapped};
 use super::error::PrompterError;
-use super::needed::Needed;
 use super::prompter::Seat;
 use crate::keys::paper::PageFiles;
 use crate::keys::passphrase::{Passphrase, PassphraseError};
 use crate::keys::{HolderSecrets, HolderSecretsError};
-use crate::words;
 
 /// What a holder types to let somebody else go first.
 pub const LATER: &str = "later";
@@ -142,28 +140,8 @@ pub fn forgive<T>(outcome: Result<T, impl Into<AskError>>) -> Result<Option<T>, 
 /// Asks for a token's current SO PIN. It asks twice because the PIN is not echoed, and a real HSM erases itself after a
 /// few wrong PINs.
 pub fn ask_so_pin(token: &str) -> Result<Zeroizing<String>, PrompterError> {
-    ask_token_pin(
-        &format!("Current SO PIN of token {token}, tried once: "),
-        Needed::SO_PIN,
-    )
-}
-
-/// Asks for a token's PIN until two entries match.
-pub fn ask_token_pin(prompt: &str, needed: Needed) -> Result<Zeroizing<String>, PrompterError> {
-    let _quiet = Quiet::begin();
-    let typed = |prompt| console::ask_secret(prompt, needed).map(Zeroizing::new);
-    loop {
-        let pin = typed(prompt)?;
-        if !pin.is_empty()
-            && verify_slices_are_equal(pin.as_bytes(), typed("Type it again: ")?.as_bytes()).is_ok()
-        {
-            return Ok(pin);
-        }
-        complain(
-            &"the PIN is empty, or the two entries differ",
-            Some("enter it again; neither entry was sent to the token"),
-        );
-    }
+    let prompt = format!("Current SO PIN of token {token}, tried once: ");
+    Ok(console::ask_token_pin(&prompt, Needed::SO_PIN)?)
 }
 
 /// Asks twice for a new passphrase, until it is strong enough and both entries match.
@@ -261,45 +239,12 @@ pub(crate) fn print_turn(seat: Seat<'_>) {
     );
 }
 
-/// Prints `text` after `head`, wrapped to 80 columns. Later lines are indented to align with the text.
-pub fn print_wrapped(head: &str, text: &str) {
-    for line in wrapped(head, text) {
-        console::say(&line);
-    }
-}
-
 /// Prints a ceremony's two hashes last, so that they do not scroll away.
 pub fn read_out(hashes: [(&str, &[u8; 32]); 2]) {
     console::say("Read both out and write them down:");
     for (label, hash) in hashes {
         print_hash(label, hash);
     }
-}
-
-/// Prints a hash to be read out, in the lines of [`hash_lines`].
-pub fn print_hash(label: &str, hash: &[u8; 32]) {
-    for line in hash_lines(label, hash) {
-        console::say(&line);
-    }
-}
-
-/// A hash to be read out: `label`, 64 hex digits, then its 24 words on four lines.
-#[must_use]
-pub fn hash_lines(label: &str, hash: &[u8; 32]) -> Vec<String> {
-    let mut lines = Vec::new();
-    if console::is_rehearsed() {
-        lines.push(
-            "REHEARSAL: on the day you read out a hash here; this one is a dummy.".to_owned(),
-        );
-    }
-    lines.push(format!("{label} {}", hex::encode(hash)));
-    let indent = " ".repeat(label.len());
-    lines.extend(
-        words::lines_of_hash(hash)
-            .iter()
-            .map(|line| format!("{indent} {line}")),
-    );
-    lines
 }
 
 /// One line for each holder of a set. The line of the holder who reads them is marked.

@@ -15,8 +15,8 @@ use std::io::{self, Write};
 
 use base::{Error, Result};
 use control::holder::HolderPublic;
+use site::console;
 
-use super::console;
 use super::error::PrompterError;
 use crate::keys::HolderSecrets;
 

@@ -9,6 +9,8 @@ use base::{Error, Exit, Result};
 use control::holder::HolderPublic;
 use control::session::{Envelope, SessionPurpose, SessionRequest};
 use serde_json::{Value, json};
+use site::output::print_json;
+use site::{console, words};
 
 use super::asking::tell;
 use super::{AnswerError, Answerable, Question, Recognised, SeenFile, examine};
@@ -16,8 +18,7 @@ use crate::cli::copy_args::ForCopies;
 use crate::cli::share_args::Given;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::{Agreed, Echo, Matter, Turn, console, print_json, screens};
-use crate::words;
+use crate::terminal::{Agreed, Echo, Matter, Turn, screens};
 
 /// A holder who answers a proposal, with their command-line arguments.
 pub(crate) struct Answering<'a> {

@@ -11,10 +11,10 @@ use control::operator::{Op, SessionReply, ShareReply};
 use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use quorum::Timestamp;
 use serde_json::json;
+use site::console;
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, manifest_chain, problem_error};
 use wire::{Problem, ProblemType};
-
-use crate::cli::socket::{SocketArgs, manifest_chain, problem_error};
-use crate::terminal::{console, print_json};
 
 /// Joins the open session, or opens one. Returns it with the manifests that authenticate the authority.
 pub(crate) fn open_or_join(socket: &SocketArgs) -> Result<SessionRequest> {
@@ -75,13 +75,9 @@ pub(crate) fn read(socket: &SocketArgs, reply: SessionReply) -> Result<SessionRe
 }
 
 /// Writes the request as text for remote holders, and prints the deadline for answers.
-pub(crate) fn write_request_file(
-    out: &Path,
-    (armour, until): (&str, Timestamp),
-    json: bool,
-) -> Result {
+pub(crate) fn write_request_file(out: &Path, (armour, until): (&str, Timestamp)) -> Result {
     files::create(out, armour.as_bytes(), Privacy::Public)?;
-    if json {
+    if is_json() {
         return print_json(&json!({ "request_file": out }));
     }
     println!("Wrote {}; answers must arrive by {until}", out.display());

@@ -11,16 +11,18 @@ use control::operator::{AuthorityState, ShareReply};
 use control::session::{Envelope, SessionPurpose, SessionRequest};
 use quorum::Name;
 use serde_json::{Value, json};
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
 use wire::Problem;
 
 use super::answering::{Outbox, ShareHolder};
 use super::watch::{self, WaitArgs};
 use super::{SeenFile, asking};
 use crate::cli::share_args::ShareArgs;
-use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{OpenedShare, ShareFileError, ShareFileName};
-use crate::terminal::{AskError, Brought, Echo, Turn, console, print_json, screens};
+use crate::terminal::{AskError, Brought, Echo, Turn, screens};
 
 /// Give one holder's share to a sealed authority.
 ///
@@ -31,7 +33,8 @@ use crate::terminal::{AskError, Brought, Echo, Turn, console, print_json, screen
 /// if it was refused.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  dta unlock\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
+    after_help = "Examples:\n  dta unlock east\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
+    arg = site::name_argument(site::ONE_DTA),
     mut_arg("share", |share| share.required_unless_present(Resettable::Reset))
 )]
 pub struct UnlockArgs {
@@ -47,7 +50,7 @@ pub struct UnlockArgs {
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
     /// Answer the request in this file (`-`: standard input) that `dta session request` wrote.
-    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "wait", "no_wait"])]
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "SiteArgs", "wait", "no_wait"])]
     remote: Option<PathBuf>,
     /// Write the answer to this new file instead of standard output.
     #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
@@ -56,9 +59,6 @@ pub struct UnlockArgs {
     pub(crate) socket: SocketArgs,
     #[command(flatten)]
     wait: WaitArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// A holder who gives a share to an unlock or a drill.
@@ -114,7 +114,7 @@ impl UnlockArgs {
             asker,
             outbox: Outbox {
                 file: self.out.as_deref(),
-                json: self.json,
+                json: is_json(),
             },
         }
     }
@@ -124,7 +124,7 @@ impl UnlockArgs {
         // Wipe the key and the share before the wait for other holders.
         drop(brought);
         let reply = asking::give(&self.socket, &request.session, &envelope)?;
-        let reply = reply.map_err(|problem| refusal(self.json, problem))?;
+        let reply = reply.map_err(|problem| refusal(problem))?;
         report(self, &request, (&reply, &asked))
     }
 }
@@ -236,9 +236,9 @@ fn say_verdict(json: bool, verdict: &str) -> Result {
 }
 
 /// The authority's refusal of an answer.
-pub(crate) fn refusal(json: bool, problem: Problem) -> Error {
+pub(crate) fn refusal(problem: Problem) -> Error {
     let verdict = problem.extension("verdict").and_then(|word| word.as_str());
-    match verdict.map_or(Ok(()), |verdict| say_verdict(json, verdict)) {
+    match verdict.map_or(Ok(()), |verdict| say_verdict(is_json(), verdict)) {
         Ok(()) => problem_error(problem),
         Err(unprintable) => unprintable,
     }
@@ -249,7 +249,7 @@ fn report(
     request: &SessionRequest,
     (reply, asked): (&ShareReply, &Value),
 ) -> Result {
-    if args.json {
+    if is_json() {
         let mut reply = json!(reply);
         reply["asked"] = asked.clone();
         print_json(&reply)?;
@@ -257,7 +257,7 @@ fn report(
         say_reply(reply);
     }
     let done = reply.status.state == AuthorityState::Unlocked;
-    let wanted = if args.json {
+    let wanted = if is_json() {
         args.wait.explicit()
     } else {
         args.wait.wanted()
@@ -274,7 +274,7 @@ pub(super) fn say_reply(reply: &ShareReply) {
         "share {} of {} is {}",
         reply.share.index, reply.share.holder, reply.verdict
     );
-    screens::print_wrapped("", &judged);
+    print_wrapped("", &judged);
     let status = &reply.status;
     match status.state {
         AuthorityState::Unlocked => println!("unlocked"),

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use base::{Error, Exit, Result};
 use control::operator::{AuthorityState, StatusReport};
 use quorum::{Collector, Holder, ManifestChain};
+use site::console::{self, Needed, Quiet, print_wrapped};
+use site::socket::{SocketArgs, manifest_chain};
 
 use super::command::UnlockArgs;
 use super::search;
-use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::keys::sharefile::OpenedShare;
 use crate::keys::{HolderSecrets, paper};
-use crate::terminal::console::{self, Quiet};
-use crate::terminal::{Brought, Judgement, Needed, PrompterError, prompts, screens};
+use crate::terminal::{Brought, Judgement, PrompterError, prompts, screens};
 
 const FILES: Needed = Needed {
     what: "a holder's key and share",
@@ -69,7 +69,7 @@ impl Dialogue {
     fn introduce(&self) {
         let manifest = self.chain.current();
         let why = "is sealed, as after every start and every `dta lock`. It issues nothing until";
-        screens::print_wrapped(
+        print_wrapped(
             "",
             &format!(
                 "The D-TA {} {why} {} holders have given their shares.",

@@ -9,12 +9,13 @@ use control::operator::{AuthorityState, Op, SessionReply, StatusReport};
 use control::session::{Envelope, SessionRequest};
 use quorum::Name;
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, problem_error};
 
 use super::asking::{self, read_text};
 use super::command::{refusal, say_reply};
 use super::watch::{self, WaitArgs};
-use crate::cli::socket::{SocketArgs, problem_error};
-use crate::terminal::{print_json, screens};
 
 /// `dta session ...`
 #[derive(Debug, clap::Subcommand)]
@@ -83,9 +84,6 @@ pub struct RequestArgs {
     out: Option<PathBuf>,
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Submit a remote holder's answer to the authority.
@@ -114,9 +112,6 @@ pub struct CloseArgs {
 struct CommonArgs {
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub fn run_session(command: SessionCommand) -> Result {
@@ -135,7 +130,7 @@ fn open(args: &OpenArgs) -> Result {
     let reply = socket.ask(asking::open(args.minutes))?;
     let reply: SessionReply = reply.map_err(problem_error)?;
     let request = asking::read(socket, reply)?;
-    if args.common.json {
+    if is_json() {
         return print_json(&request.session);
     }
     describe(&request);
@@ -147,7 +142,7 @@ fn extend(args: &ExtendArgs) -> Result {
     let reply: SessionReply = args.common.socket.call(Op::SessionExtend {
         minutes: args.minutes,
     })?;
-    if args.common.json {
+    if is_json() {
         return print_json(&reply.session);
     }
     println!(
@@ -183,7 +178,7 @@ fn show(args: &ShowArgs) -> Result {
     let request = asking::join(socket)?;
     let report: StatusReport = socket.call(Op::Status {})?;
     let names = watch::roster(&request);
-    if args.common.json {
+    if is_json() {
         print_json(&json!({
             "session": request.session,
             "accepted": report.accepted,
@@ -192,10 +187,10 @@ fn show(args: &ShowArgs) -> Result {
     } else {
         describe(&request);
     }
-    if args.wait.explicit() || (args.wait.wanted() && !args.common.json) {
+    if args.wait.explicit() || (args.wait.wanted() && !is_json()) {
         return watch::watch(socket, &request);
     }
-    if !args.common.json {
+    if !is_json() {
         for name in &names {
             let there = report.accepted.iter().any(|share| share.holder == *name);
             println!("  {:<8}  {name}", if there { "accepted" } else { "-" });
@@ -209,7 +204,7 @@ fn request(args: &RequestArgs) -> Result {
     let request = asking::join(&args.socket)?;
     let text = request.to_armour();
     let Some(path) = &args.out else {
-        if args.json {
+        if is_json() {
             return print_json(&json!({ "request": text }));
         }
         print!("{text}");
@@ -217,22 +212,22 @@ fn request(args: &RequestArgs) -> Result {
     };
     files::create(path, text.as_bytes(), Privacy::Public)?;
     let expires = request.session.session.expires;
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "request_file": path, "expires": expires }));
     }
     let text = format!("Wrote {}; answers must arrive by {expires}", path.display());
-    screens::print_wrapped("", &text);
+    print_wrapped("", &text);
     Ok(())
 }
 
 fn submit(args: &SubmitArgs) -> Result {
     let envelope = Envelope::from_armour(&read_text(&args.answer)?)?;
-    let CommonArgs { socket, json } = &args.common;
+    let CommonArgs { socket } = &args.common;
     let request = asking::join(socket)
         .map_err(|error| too_late(socket, &envelope.holder).unwrap_or(error))?;
     let reply = asking::give(socket, &request.session, &envelope)?;
-    let reply = reply.map_err(|problem| refusal(*json, problem))?;
-    if *json {
+    let reply = reply.map_err(|problem| refusal(problem))?;
+    if is_json() {
         return print_json(&reply);
     }
     say_reply(&reply);
@@ -241,7 +236,7 @@ fn submit(args: &SubmitArgs) -> Result {
 
 fn close(args: &CloseArgs) -> Result {
     let report: StatusReport = args.common.socket.call(Op::SessionClose {})?;
-    if args.common.json {
+    if is_json() {
         return print_json(&report);
     }
     println!("closed: the session's shares were wiped");

@@ -9,9 +9,8 @@ use std::time::Duration;
 use base::{Error, Exit, Result};
 use control::operator::{AuthorityState, Op, StatusReport};
 use control::session::SessionRequest;
-
-use crate::cli::socket::SocketArgs;
-use crate::terminal::console;
+use site::console;
+use site::socket::SocketArgs;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Seconds between reminders while a session is quiet.

@@ -304,7 +304,7 @@ impl OpenError {
                  (`truncate -s BYTE FILE`), which loses no signed entry",
             ),
             Self::UnsignedRestore { .. } | Self::UnsignedShard { .. } => Some(
-                "somebody wrote to the log: find out who, and run `dta ceremony restore` with the newest copy of the log",
+                "somebody wrote to the log: find out who, and run `dta restore` with the newest copy of the log",
             ),
             Self::AnchorMissing { .. } => Some("mount the disk that holds `anchor_dir`"),
             Self::FirstCheckpoint(error) => error.remedy(),

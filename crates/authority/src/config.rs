@@ -11,7 +11,7 @@ use service::config::{Loopback, PublicAuthority};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The state directory that `dta ceremony run` made.
+    /// The state directory that `dta found` made.
     pub state_dir: PathBuf,
     /// The socket of `dta hsm`.
     pub hsm_socket: PathBuf,

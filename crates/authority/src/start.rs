@@ -397,7 +397,7 @@ impl From<StartError> for Error {
             StartError::Destroyed { .. } | StartError::ManifestMissing { .. } => (
                 Exit::Conflict,
                 Some(
-                    "put the newest state.db back; if it is lost, rebuild it from the latest backup with `dta ceremony restore`",
+                    "put the newest state.db back; if it is lost, rebuild it from the latest backup with `dta restore`",
                 ),
             ),
             StartError::RevocationsMissing { .. } => (

@@ -119,9 +119,7 @@ impl StateError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::InUse { .. } => "stop the other process first; only one may use the directory",
-            Self::Missing { .. } => {
-                "run `dta ceremony run`, or check `state_dir` in authority.toml"
-            }
+            Self::Missing { .. } => "run `dta found`, or check `state_dir` in authority.toml",
             Self::Exists { .. } => "name another directory; an existing D-TA is never overwritten",
             Self::NotPrivate { .. } => {
                 "chmod 700 the directory and chmod 600 state.db, then investigate who could have read it"
@@ -141,7 +139,7 @@ impl StateError {
                  could have written to it"
             }
             Self::OtherThanLog { .. } => {
-                "put back the state.db that this log belongs to; if it is lost, `dta ceremony restore` recreates it \
+                "put back the state.db that this log belongs to; if it is lost, `dta restore` recreates it \
                  from the latest backup"
             }
             Self::OlderThanLog { .. } => {

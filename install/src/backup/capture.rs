@@ -15,12 +15,13 @@ use login_server::verifier::database::SEEN;
 use quorum::Version1;
 use service::certificates::read_certificates;
 use service::tls::Pem;
+use site::files::{entries, group_name};
+use site::settings::{document, values};
+use site::{FOUNDING, Kind, RESTORING, Site};
 use toml_edit::{TableLike, Value};
 use zeroize::Zeroizing;
 
 use super::configuration::{Configuration, Content, Entry, UNITS, is_unit_of};
-use crate::settings::{document, values};
-use crate::site::{FOUNDING, Kind, RESTORING, Site, entries, group_name};
 
 /// More files than this are no configuration.
 const MOST_FILES: usize = 10_000;
@@ -32,8 +33,8 @@ const FILE_KEYS: [&str; 8] = [
 impl Configuration {
     /// Without its state's hash and time.
     pub(super) fn of(site: &Site, kind: Kind) -> Result<Self> {
-        let mut capture = Capture::new(&site.root, site.place("etc/dta"), kind == Kind::Dta);
-        capture.add(&site.place("etc/dta"), None)?;
+        let mut capture = Capture::new(&site.root, site.directory(), kind == Kind::Dta);
+        capture.add(&site.directory(), None)?;
         let mut units = Vec::new();
         for path in entries(&site.root.join(UNITS)) {
             let name = name_of(&path);

@@ -8,15 +8,11 @@ use base::error::refused;
 use base::{Hash, Result};
 use quorum::Version1;
 use serde::{Deserialize, Serialize};
+use site::files::at;
+use site::{Kind, PLACES, Site, name, settings};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
-use crate::questions::name;
-use crate::settings;
-use crate::site::{Kind, Site, at};
-
 pub(super) const UNITS: &str = "etc/systemd/system";
-/// The directories below a root that a configuration may name.
-const PLACES: [&str; 4] = ["etc/dta", "var/lib/dta", "var/backups/dta", "run/dta"];
 
 /// The file `nightly-TIME.config`. A login's is encrypted, since it has the login's secrets.
 #[derive(Serialize, Deserialize)]

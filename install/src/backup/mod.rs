@@ -19,19 +19,19 @@ use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy, raw};
 use base::time::{Timestamp, unix_seconds};
 use base::{Hash, Hex, Result};
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::print_json;
-use ceremony::terminal::screens::print_wrapped;
 use control::logbook::{AUDIT_DIR, verifier_of_all};
 use login_server::verifier;
 use service::backups::Stamp;
 use service::config::load;
 use sha2::{Digest, Sha256};
+use site::console::print_wrapped;
+use site::files::{at, entries};
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
+use site::{COPIER, Kind, Site, SiteArgs};
 
 pub use self::configuration::Configuration;
 pub(crate) use self::configuration::{Entry, Moves};
-use crate::questions::{PlaceArgs, name};
-use crate::site::{COPIER, Kind, Site, at, entries};
 use crate::steps;
 
 /// In a site's directory: the site's own program, which copies the folder off the machine.
@@ -45,39 +45,34 @@ pub(crate) const OLD_LOGS: &str = "old-logs";
 const PREFIX: &str = "nightly-";
 const KEPT_FOR: Duration = Duration::from_secs(30 * 86_400);
 
-/// Complete the backup folder of a D-TA or a login now, as its timer does each night.
-///
-/// With that folder, `dta restore` brings the site back on an empty machine. A D-TA must be unlocked.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  dta backup folder east\n  \
-    dta backup folder login --recovery-key login.recovery-key")]
-pub struct FolderArgs {
-    /// The D-TA or login [default: the only one on this machine].
-    #[arg(value_parser = name)]
-    name: Option<String>,
-    /// Encrypt a login's secrets to this key from now on. If the file does not exist, a new key is written there.
-    #[arg(long, value_name = "FILE")]
-    recovery_key: Option<PathBuf>,
-    #[command(flatten)]
-    place: PlaceArgs,
-}
-
 /// Record that the backup folder has just been copied off this machine.
 ///
 /// The package's unit does this after your `copy-backup`. Run it yourself if you copy the folder in another way.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta backup copied east")]
+#[command(after_help = "Example: dta backup copied east", arg = site::name_argument(site::EITHER))]
 pub struct CopiedArgs {
-    /// The D-TA or login [default: the only one on this machine].
-    #[arg(value_parser = name)]
-    name: Option<String>,
     #[command(flatten)]
-    place: PlaceArgs,
+    site: SiteArgs,
 }
 
-pub fn folder(args: &FolderArgs) -> Result {
-    let (site, kind) = args.place.existing(args.name.as_deref(), None)?;
-    if let Some(file) = &args.recovery_key {
+/// The site that the command line means, if it is one that has a backup folder.
+fn with_folder(args: &SiteArgs) -> Result<(Site, Kind)> {
+    let (site, kind) = args.find_any()?;
+    if !site.is_named() {
+        return Err(usage(format!(
+            "the files of this site lie in {} itself, so it has no backup folder",
+            site.name
+        ))
+        .remedy_is("write its state to a file with --out"));
+    }
+    site::files::use_usual_umask();
+    Ok((site, kind))
+}
+
+/// `dta backup`. With `recovery_key`, a login encrypts its secrets to that key from now on.
+pub fn folder(args: &SiteArgs, recovery_key: Option<&Path>) -> Result {
+    let (site, kind) = with_folder(args)?;
+    if let Some(file) = recovery_key {
         if kind == Kind::Dta {
             return Err(usage(
                 "a D-TA needs no --recovery-key: its folder holds no secret in the clear",
@@ -95,24 +90,24 @@ pub fn folder(args: &FolderArgs) -> Result {
         }
     }
     let set = make(&site, kind)?;
-    if site.is_quiet {
+    if is_json() {
         return print_json(
             &serde_json::json!({ "folder": site.folder(kind), "backup": set.state() }),
         );
     }
-    if args.recovery_key.is_some() {
+    if recovery_key.is_some() {
         say_what_to_keep(&site, kind);
     }
     Ok(())
 }
 
 pub fn copied(args: &CopiedArgs) -> Result {
-    let (site, kind) = args.place.existing(args.name.as_deref(), None)?;
+    let (site, kind) = with_folder(&args.site)?;
     let stamp = Stamp::Copied.path(&site.folder(kind));
     site.as_user(kind.user(), || {
         Ok(files::replace(&stamp, b"", Privacy::Public)?)
     })?;
-    match site.is_quiet {
+    match is_json() {
         true => print_json(&serde_json::json!({ "copied": unix_seconds() })),
         false => Ok(()),
     }
@@ -211,7 +206,7 @@ pub(crate) fn make(site: &Site, kind: Kind) -> Result<Set> {
         let turn = File::open(&folder).and_then(|turn| turn.lock().map(|()| turn));
         let _turn = turn.map_err(|error| {
             failed(format!("cannot open {}: {error}", folder.display()))
-                .remedy_is(format!("run `dta backup folder {}` as root", site.name))
+                .remedy_is(format!("run `dta backup {}` as root", site.name))
         })?;
         let set = Set::new(&folder, kind);
         let key = match kind {
@@ -255,7 +250,7 @@ pub(crate) fn make(site: &Site, kind: Kind) -> Result<Set> {
         let warning = format!(
             "{} holds only the database, which opens only with the secrets in {}. To add those, run: {}",
             folder.display(),
-            site.place("etc/dta").display(),
+            site.directory().display(),
             recovery_key::command(site)
         );
         print_wrapped("warning: ", &warning);
@@ -288,9 +283,7 @@ pub(crate) fn has_left_with(site: &Site, kind: Kind, changed: &Path) -> Option<b
 /// Writes the state. Returns the log's directory and its key.
 fn back_up_dta(site: &Site, set: &Set) -> Result<(PathBuf, VerifierKey)> {
     let config: authority::Config = load(&site.etc("authority.toml"))?;
-    let socket = SocketArgs {
-        socket: config.operator_socket,
-    };
+    let socket = SocketArgs::at(config.operator_socket);
     let backup = ceremony::cli::backup::make(&socket, &set.state())?;
     let key = verifier_of_all(backup.chain(), backup.node_key());
     Ok((config.state_dir.join(AUDIT_DIR), key))
@@ -375,7 +368,7 @@ fn let_group_read(path: &Path, group: u32) {
 
 /// All that a restore needs, in one place.
 pub(crate) fn say_what_to_keep(site: &Site, kind: Kind) {
-    ceremony::terminal::console::say("\nTo come back after this machine is lost, keep elsewhere:");
+    site::console::say("\nTo come back after this machine is lost, keep elsewhere:");
     let keep = |what: String| print_wrapped("  - ", &what);
     keep(format!(
         "the folder {}, copied every night",
@@ -392,7 +385,7 @@ pub(crate) fn say_what_to_keep(site: &Site, kind: Kind) {
             keep(match site.etc("softhsm2.conf").exists() {
                 true => format!(
                     "this trial's HSM, which is the directory {}, and its PIN in {}",
-                    site.place("var/lib/dta-hsm").display(),
+                    site.tokens().display(),
                     site.etc("pin").display()
                 ),
                 false => "the HSM's PIN, and what its vendor's library needs".to_owned(),

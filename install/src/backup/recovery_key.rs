@@ -11,9 +11,8 @@ use base::Result;
 use base::error::{failed, refused};
 use base::files::{self, Privacy};
 use base::text::{self, Text};
+use site::{Kind, Site};
 use zeroize::Zeroizing;
-
-use crate::site::Site;
 
 /// In the login's directory.
 const PUBLIC_HALF: &str = "recovery.pub";
@@ -30,7 +29,7 @@ pub(crate) fn is_adopted(site: &Site) -> bool {
 /// The command that gives a login its first recovery key.
 pub(crate) fn command(site: &Site) -> String {
     format!(
-        "dta backup folder {0}{1} --recovery-key {0}.recovery-key",
+        "dta backup {0}{1} --recovery-key {0}.recovery-key",
         site.name,
         site.root_flag()
     )
@@ -39,7 +38,7 @@ pub(crate) fn command(site: &Site) -> String {
 /// Has later backups encrypted to the key in `file`, which is made unless it exists.
 pub(crate) fn adopt(site: &Site, file: &Path) -> Result {
     let file = std::path::absolute(file).map_err(failed)?;
-    if [site.place("etc/dta"), site.place("var/backups/dta-login")]
+    if [site.directory(), site.folder(Kind::Login)]
         .iter()
         .any(|it| file.starts_with(it))
     {
@@ -58,7 +57,7 @@ pub(crate) fn adopt(site: &Site, file: &Path) -> Result {
         files::create(&file, text.as_bytes(), Privacy::Secret)?;
         if is_adopted(site) {
             let note = "this is a new recovery key. Keep the old one too, because only that opens the earlier backups.";
-            ceremony::terminal::screens::print_wrapped("note: ", note);
+            site::console::print_wrapped("note: ", note);
         }
     }
     let text = format!(

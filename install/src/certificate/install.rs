@@ -1,21 +1,20 @@
 //! `dta certificate install`: checks a new certificate, gives it to the services that have its name, and sees it served.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::error::{failed, refused, usage};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::installed::{installed, logins};
-use ceremony::terminal::print_json;
-use ceremony::terminal::screens::print_wrapped;
 use service::certificates::{Certificate, Chain, Worse, pem_of, read_certificates};
 use service::tls::{Identity, Pem, TlsError};
+use site::console::print_wrapped;
+use site::files::{at, can_read};
+use site::output::{is_json, print_json};
+use site::{Site, SiteArgs};
 
 use super::{CA_FILE, Listener, brought, is_trusted, own, read_cas};
-use crate::questions::{PlaceArgs, existing, name};
-use crate::site::{Site, at, can_read};
+use crate::questions::existing;
 use crate::steps;
 
 /// certbot tells its hooks by this variable where the renewed files are.
@@ -35,11 +34,8 @@ pub enum CertificateCommand {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta certificate install --tls-cert fullchain.pem --tls-key privkey.pem\n  \
-    dta certificate install east --self-signed --force")]
+    dta certificate install --site east --self-signed --force", arg = site::name_argument("").hide(true))]
 pub struct InstallArgs {
-    /// Only this D-TA or login.
-    #[arg(value_parser = name)]
-    name: Option<String>,
     /// The certificate with its chain, in any order.
     #[arg(long, value_name = "FILE", value_parser = existing)]
     tls_cert: Option<PathBuf>,
@@ -47,7 +43,7 @@ pub struct InstallArgs {
     #[arg(long, value_name = "FILE", value_parser = existing, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
     /// Make a certificate for the proxy or the portal, from a new private CA.
-    #[arg(long, requires = "name", conflicts_with_all = ["tls_cert", "ca_file"])]
+    #[arg(long, conflicts_with_all = ["tls_cert", "ca_file"])]
     self_signed: bool,
     /// The private CA that callers trust. It is kept, so that the doctor and later renewals check against it.
     #[arg(long, value_name = "FILE", value_parser = existing)]
@@ -56,7 +52,7 @@ pub struct InstallArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    place: PlaceArgs,
+    site: SiteArgs,
 }
 
 pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) -> Result {
@@ -69,24 +65,38 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             return Err(usage("no certificate is named").remedy_is("pass --tls-cert and --tls-key"));
         }
     };
-    let root = &args.place.root;
-    let names = [installed(root), logins(root)].concat().into_iter();
-    let names = names.filter_map(|(one, _)| name(&one).ok());
+    let mut sites = Site::all(&args.site.root);
+    sites.retain(|site| {
+        site.is_named()
+            && args
+                .site
+                .name
+                .as_ref()
+                .is_none_or(|name| *name == site.name)
+    });
+    // A certificate that is brought names its hosts. One that is made here is for one site.
+    if args.self_signed && sites.len() > 1 {
+        sites = vec![
+            args.site
+                .among("site", |site| sites.iter().any(|one| one.name == site.name))?,
+        ];
+    }
+
     let mut chosen = Vec::new();
     let mut hosts = Vec::new();
-    for one in BTreeSet::from_iter(names) {
-        if args.name.as_ref().is_some_and(|wanted| *wanted != one) {
-            continue;
-        }
-        for listener in Listener::all_in(&root.join("etc/dta").join(&one)) {
+    for site in &sites {
+        for listener in Listener::all_in(&site.directory()) {
             hosts.extend(listener.host.clone());
             let is_meant = match (&chain, &listener.host) {
                 (None, _) => listener.role != "console",
                 (Some(chain), Some(host)) => has_the_name(chain, host)?,
-                (Some(_), None) => args.name.is_some(),
+                (Some(_), None) => args.site.name.is_some(),
             };
             if is_meant {
-                chosen.push((args.place.site(&one, &[listener.user])?, listener));
+                chosen.push((
+                    Site::new(&site.name, &site.root, &[listener.user])?,
+                    listener,
+                ));
             }
         }
     }
@@ -100,7 +110,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             ))
             .remedy_is("get one that has the name as a subject alternative name"),
         };
-        if args.tls_cert.is_some() || args.self_signed || args.name.is_some() {
+        if args.tls_cert.is_some() || args.self_signed || args.site.name.is_some() {
             return Err(error);
         }
         // certbot calls its hooks for every certificate of the machine.
@@ -124,7 +134,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         done.push(serde_json::json!({ "name": one.site.name, "role": one.listener.role, "days_left": days_left }));
         one.install()?;
     }
-    match args.place.json {
+    match is_json() {
         true => print_json(&serde_json::json!({ "installed": done })),
         false => Ok(()),
     }
@@ -179,7 +189,7 @@ impl Renewal<'_> {
                 .is_ok_and(|new| (old.chain.certificates()).starts_with(&new.chain.certificates())),
         });
         let has_the_ca = self.ca_file.is_none_or(|file| {
-            let recorded = site.recorded_ca().and_then(|file| read_cas(&file).ok());
+            let recorded = super::recorded_ca(site).and_then(|file| read_cas(&file).ok());
             read_cas(file).ok() == recorded
         });
         match is_there && has_the_ca {
@@ -199,9 +209,9 @@ impl Renewal<'_> {
 
     fn check<'a>(&self, site: &'a Site, listener: &'a Listener) -> Result<Checked<'a>> {
         if let Source::SelfSigned = self.source {
-            let directory = tempfile::tempdir_in(site.place("etc/dta")).map_err(failed)?;
+            let directory = tempfile::tempdir_in(site.directory()).map_err(failed)?;
             let host = listener.host.as_deref().unwrap_or("localhost");
-            let [chain, key, ca] = site.certify(host, listener.user, directory.path())?;
+            let [chain, key, ca] = super::certify(site, host, listener.user, directory.path())?;
             let made = Renewal {
                 source: Source::Files(&chain, Some(&key)),
                 ca_file: Some(&ca),
@@ -248,7 +258,7 @@ impl Renewal<'_> {
         let was_served = served.is_some();
         let old = served.or_else(|| listener.configured_chain());
         let mut worse = old.and_then(|old| new.worse_than(&old));
-        if let Some(file) = site.recorded_ca().filter(|_| listener.role != "console")
+        if let Some(file) = super::recorded_ca(site).filter(|_| listener.role != "console")
             && !is_trusted(&new.chain, Some(&file))?
         {
             let (new, old) = (new.chain.anchor().to_owned(), file.display().to_string());
@@ -282,7 +292,7 @@ impl Checked<'_> {
             is_due &= steps::reload(site, &unit, self.was_served)?;
         }
         if role == "portal" && has_other_ca && site.etc("console.toml").exists() {
-            let ca = site.recorded_ca().map(|file| file.display().to_string());
+            let ca = super::recorded_ca(site).map(|file| file.display().to_string());
             site.change("console", &[("ca_file", ca)])?;
             steps::reload(site, &site.unit("console"), self.was_served)?;
         }
@@ -343,7 +353,7 @@ impl Checked<'_> {
     fn write(&self) -> Result<bool> {
         let Self { site, listener, .. } = self;
         let is_ours =
-            |file: &PathBuf| file.parent() == Some(&site.place("etc/dta")) && !file.is_symlink();
+            |file: &PathBuf| file.parent() == Some(&site.directory()) && !file.is_symlink();
         let [chain_file, key_file] = match listener.role {
             _ if listener.files.iter().all(is_ours) => listener.files.clone(),
             "console" => ["console.pem", "console.key"].map(|name| site.etc(name)),

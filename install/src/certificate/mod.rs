@@ -10,15 +10,17 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
-use ceremony::terminal::screens::print_wrapped;
 use rustls::pki_types::CertificateDer;
 use service::certificates::{Chain, pem_of, read_certificates};
 use service::tls::{Identity, Pem};
+use site::Site;
+use site::console::print_wrapped;
+use site::files::{at, can_read};
 
 pub use self::install::{CertificateCommand, run_certificate};
 pub(crate) use self::install::{Renewal, Source};
 pub(crate) use self::listener::{Listener, served_at};
-use crate::site::{Site, at, can_read};
+pub(crate) use self::own::certify;
 
 /// In a site's directory: the private CA that the callers of its proxy or portal trust.
 pub(crate) const CA_FILE: &str = "ca.pem";
@@ -56,7 +58,7 @@ impl Handed {
             user,
         } = self;
         if !place.exists() {
-            fs::create_dir_all(site.place("etc/dta")).map_err(at(place))?;
+            fs::create_dir_all(site.directory()).map_err(at(place))?;
             files::replace(place, &files::read(source, LONGEST_FILE)?, Privacy::Secret)?;
             let note = format!(
                 "{user} cannot read {}, so it has a copy. After each renewal, run `dta certificate install`.",
@@ -90,17 +92,15 @@ pub(crate) fn is_trusted(chain: &Chain, ca_file: Option<&Path>) -> Result<bool> 
     Ok(chain.is_under(ca_file.map(read_cas).transpose()?.as_deref()))
 }
 
-impl Site {
-    pub(crate) fn recorded_ca(&self) -> Option<PathBuf> {
-        Some(self.etc(CA_FILE)).filter(|file| file.exists())
-    }
+pub(crate) fn recorded_ca(site: &Site) -> Option<PathBuf> {
+    Some(site.etc(CA_FILE)).filter(|file| file.exists())
+}
 
-    pub(crate) fn record_ca(&self, file: &Path) -> Result {
-        let pem = pem_of(&read_cas(file)?);
-        Ok(files::replace(
-            &self.etc(CA_FILE),
-            pem.as_bytes(),
-            Privacy::Public,
-        )?)
-    }
+pub(crate) fn record_ca(site: &Site, file: &Path) -> Result {
+    let pem = pem_of(&read_cas(file)?);
+    Ok(files::replace(
+        &site.etc(CA_FILE),
+        pem.as_bytes(),
+        Privacy::Public,
+    )?)
 }

@@ -10,10 +10,10 @@ use rcgen::{
     KeyUsagePurpose,
 };
 use service::certificates::Chain;
+use site::Site;
 use zeroize::Zeroizing;
 
 use super::CA_FILE;
-use crate::site::Site;
 
 const CA_NAME: &str = "CA of D-TA";
 
@@ -21,46 +21,49 @@ pub(super) fn is_own(chain: &Chain) -> bool {
     chain.anchor().starts_with(&format!("CN={CA_NAME} "))
 }
 
-impl Site {
-    /// Writes `tls.pem`, `tls.key` and the CA's file into `directory`, and returns the three. The certificate is valid
-    /// for two years. The CA's key is discarded, so trusting the CA means trusting only this certificate.
-    ///
-    /// Apple's devices demand `serverAuth`, SHA-2, the host as an alternative name, and at most 825 days.
-    pub(crate) fn certify(&self, host: &str, user: &str, directory: &Path) -> Result<[PathBuf; 3]> {
-        let (ca_key, key) = (
-            KeyPair::generate().map_err(failed)?,
-            KeyPair::generate().map_err(failed)?,
-        );
-        let (mut ca, mut leaf) = (
-            CertificateParams::default(),
-            CertificateParams::new([host.to_owned()]).map_err(failed)?,
-        );
-        let now = time::OffsetDateTime::now_utc();
-        for (params, what) in [(&mut ca, CA_NAME), (&mut leaf, "D-TA")] {
-            params
-                .distinguished_name
-                .push(DnType::CommonName, format!("{what} {}", self.name));
-            (params.not_before, params.not_after) =
-                (now - time::Duration::DAY, now + time::Duration::days(730));
-        }
-        (ca.is_ca, ca.key_usages) = (
-            IsCa::Ca(BasicConstraints::Constrained(0)),
-            vec![KeyUsagePurpose::KeyCertSign],
-        );
-        leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        leaf.use_authority_key_identifier_extension = true;
-        let all = ["tls.pem", "tls.key", CA_FILE].map(|name| directory.join(name));
-        let [chain_file, key_file, ca_file] = &all;
-        let ca_pem = ca.self_signed(&ca_key).map_err(failed)?.pem();
-        files::replace(ca_file, ca_pem.as_bytes(), Privacy::Public)?;
-        let key_pem = Zeroizing::new(key.serialize_pem());
-        files::replace(key_file, key_pem.as_bytes(), Privacy::Secret)?;
-        self.give(key_file, user)?;
-        let leaf = leaf
-            .signed_by(&key, &Issuer::new(ca, ca_key))
-            .map_err(failed)?;
-        files::create(chain_file, leaf.pem().as_bytes(), Privacy::Public)?;
-        Ok(all)
+/// Writes `tls.pem`, `tls.key` and the CA's file into `directory`, and returns the three. The certificate is valid
+/// for two years. The CA's key is discarded, so trusting the CA means trusting only this certificate.
+///
+/// Apple's devices demand `serverAuth`, SHA-2, the host as an alternative name, and at most 825 days.
+pub(crate) fn certify(
+    site: &Site,
+    host: &str,
+    user: &str,
+    directory: &Path,
+) -> Result<[PathBuf; 3]> {
+    let (ca_key, key) = (
+        KeyPair::generate().map_err(failed)?,
+        KeyPair::generate().map_err(failed)?,
+    );
+    let (mut ca, mut leaf) = (
+        CertificateParams::default(),
+        CertificateParams::new([host.to_owned()]).map_err(failed)?,
+    );
+    let now = time::OffsetDateTime::now_utc();
+    for (params, what) in [(&mut ca, CA_NAME), (&mut leaf, "D-TA")] {
+        params
+            .distinguished_name
+            .push(DnType::CommonName, format!("{what} {}", site.name));
+        (params.not_before, params.not_after) =
+            (now - time::Duration::DAY, now + time::Duration::days(730));
     }
+    (ca.is_ca, ca.key_usages) = (
+        IsCa::Ca(BasicConstraints::Constrained(0)),
+        vec![KeyUsagePurpose::KeyCertSign],
+    );
+    leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    leaf.use_authority_key_identifier_extension = true;
+    let all = ["tls.pem", "tls.key", CA_FILE].map(|name| directory.join(name));
+    let [chain_file, key_file, ca_file] = &all;
+    let ca_pem = ca.self_signed(&ca_key).map_err(failed)?.pem();
+    files::replace(ca_file, ca_pem.as_bytes(), Privacy::Public)?;
+    let key_pem = Zeroizing::new(key.serialize_pem());
+    files::replace(key_file, key_pem.as_bytes(), Privacy::Secret)?;
+    site.give(key_file, user)?;
+    let leaf = leaf
+        .signed_by(&key, &Issuer::new(ca, ca_key))
+        .map_err(failed)?;
+    files::create(chain_file, leaf.pem().as_bytes(), Privacy::Public)?;
+    Ok(all)
 }

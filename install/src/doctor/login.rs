@@ -10,11 +10,11 @@ use login::{DAY, Durability};
 use login_server::portal;
 use login_server::verifier::operator::{Apps, Order};
 use login_server::verifier::{self, Cluster, Loaded, Status, database, standing, summary};
+use site::Kind;
 
 use super::{Level, Visit};
 use crate::certificate::{Listener, is_trusted};
 use crate::ping;
-use crate::site::Kind;
 use crate::steps::START_WITH;
 
 /// Whether the login runs, and its ports can be tried from here. Under Compose, each container has its own health check.
@@ -325,7 +325,7 @@ impl Visit<'_> {
                 Level::Warn,
                 "verifiers",
                 summary::VERIFIERS_DIFFER,
-                "`dta user status` lists them; copy the changed files to every machine, and reload",
+                "`dta status login` lists them; copy the changed files to every machine, and reload",
             ),
         }
         for odd in cluster.verifiers.iter().filter_map(summary::oddity) {
@@ -416,7 +416,7 @@ impl Visit<'_> {
                 Level::Fail,
                 "service",
                 "the database cannot be written, or something else has changed it",
-                "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta user restore FILE`",
+                "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta restore FILE`",
             ),
             Some(standing::KEEPS_OUT) => self.say(Level::Fail, "service", standing::OTHER_KEY, standing::OTHER_KEY_REMEDY),
             Some(_) if !counts.waiting_for.is_empty() => self.say(
@@ -426,7 +426,7 @@ impl Visit<'_> {
                     "the database was restored, and lacks revocations that only {} may know",
                     counts.waiting_for.join(", ")
                 ),
-                format!("{any_remedy}, or overrule with `dta user resume`"),
+                format!("{any_remedy}, or overrule with `dta login resume`"),
             ),
             Some(_) => self.say(
                 Level::Fail,

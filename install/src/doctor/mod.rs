@@ -5,7 +5,6 @@ mod login;
 mod paths;
 mod upkeep;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -14,13 +13,10 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use base::Result;
-use base::error::{causes, failed};
+use base::error::{Context, causes, failed};
 use base::time::unix_seconds;
+use base::{Exit, Result};
 use ceremony::cli::LACKS_A_GROUP;
-use ceremony::cli::installed::{installed, logins};
-use ceremony::cli::socket::{SocketArgs, manifest_chain};
-use ceremony::terminal::print_json;
 use control::operator::{Hindrance, StatusReport};
 use hsm::{HsmChild, HsmClient, HsmError};
 use rustix::process::{Resource, getrlimit};
@@ -28,8 +24,11 @@ use serde::Serialize;
 use service::config::load;
 use service::link::clock_warning;
 use service::process::free_bytes;
+use site::files::can_read;
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, manifest_chain};
+use site::{Kind, RESTORING, Site, SiteArgs};
 
-use crate::site::{Kind, RESTORING, can_read};
 use crate::{ping, units};
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
@@ -38,42 +37,49 @@ const DISK_PATIENCE: Duration = Duration::from_secs(10);
 ///
 /// It exits with 1 if any check reports FAIL. If `dta hsm` is not running, it logs in to the token once.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta doctor east")]
+#[command(
+    after_help = "Example: dta doctor east",
+    arg = site::name_argument("The D-TA or login [default: all on this machine]")
+)]
 pub struct DoctorArgs {
-    /// The D-TA to check; by default all in /etc/dta.
-    pub(crate) name: Option<String>,
-    /// Check the configuration files in this directory instead.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["name", "root"])]
-    pub(crate) config_dir: Option<PathBuf>,
-    /// As for `dta setup`.
-    #[arg(long, value_name = "DIR", default_value = "/")]
-    pub(crate) root: PathBuf,
-    /// Print one JSON object.
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    site: SiteArgs,
+    /// Check the configuration files in this directory.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["SiteArgs", "root"], help_heading = site::BY_PATH)]
+    config_dir: Option<PathBuf>,
 }
 
 pub fn doctor(args: &DoctorArgs) -> Result {
-    let mut findings = Vec::new();
-    for (name, directory) in chosen(args)? {
-        let mut visit = Visit {
-            args,
-            name,
-            directory,
-            findings: Vec::new(),
-        };
-        visit.run();
-        if !args.json {
-            println!("{}", visit.name);
-            visit.findings.iter().for_each(Finding::print);
+    match &args.config_dir {
+        Some(directory) => {
+            let name = directory.display().to_string();
+            report([Visit::findings(None, name, directory.clone())])
         }
-        findings.append(&mut visit.findings);
+        None => report(chosen(&args.site)?.iter().map(examine)),
     }
+}
+
+/// Runs every check of one site, and prints nothing.
+pub(crate) fn examine(site: &Site) -> Vec<Finding> {
+    Visit::findings(Some(site), site.name.clone(), site.directory())
+}
+
+/// Prints the findings of each site, and fails if a check has failed.
+pub(crate) fn report(sites: impl IntoIterator<Item = Vec<Finding>>) -> Result {
+    let mut findings = Vec::new();
+    for of_site in sites {
+        if let Some(first) = of_site.first().filter(|_| !is_json()) {
+            println!("{}", first.dta);
+            of_site.iter().for_each(Finding::print);
+        }
+        findings.extend(of_site);
+    }
+
     let failures = findings
         .iter()
         .filter(|one| one.level == Level::Fail)
         .count();
-    if args.json {
+    if is_json() {
         print_json(&serde_json::json!({ "ok": failures == 0, "findings": findings }))?;
     }
     match failures {
@@ -85,31 +91,18 @@ pub fn doctor(args: &DoctorArgs) -> Result {
     }
 }
 
-fn chosen(args: &DoctorArgs) -> Result<Vec<(String, PathBuf)>> {
-    if let Some(directory) = &args.config_dir {
-        return Ok(vec![(directory.display().to_string(), directory.clone())]);
+fn chosen(args: &SiteArgs) -> Result<Vec<Site>> {
+    let all = Site::all(&args.root);
+    if args.name.is_none() && !all.is_empty() {
+        return Ok(all);
     }
-    let (chosen, others): (Vec<_>, Vec<_>) =
-        BTreeSet::from_iter([installed(&args.root), logins(&args.root)].concat())
-            .into_iter()
-            .partition(|(name, _)| args.name.as_ref().is_none_or(|wanted| wanted == name));
-    if !chosen.is_empty() {
-        return Ok(chosen);
-    }
-    let others: Vec<_> = others.into_iter().map(|(name, _)| name).collect();
-    let what = match others.is_empty() {
-        true => "no D-TA is set up on this machine".to_owned(),
-        false => format!(
-            "there is no D-TA with that name; found only: {}",
-            others.join(", ")
-        ),
-    };
-    Err(failed(what).remedy_is("`dta setup NAME` sets one up; --config-dir checks files elsewhere"))
+    let named = args.among("site", |site| all.iter().any(|one| one.name == site.name));
+    Ok(vec![named.with_exit(Exit::Failed)?])
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Level {
+pub(crate) enum Level {
     Ok,
     /// A step of the installation that is still to come.
     Next,
@@ -118,13 +111,13 @@ enum Level {
 }
 
 #[derive(Serialize)]
-struct Finding {
+pub(crate) struct Finding {
     dta: String,
-    level: Level,
-    topic: &'static str,
-    what: String,
+    pub(crate) level: Level,
+    pub(crate) topic: &'static str,
+    pub(crate) what: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    remedy: Option<String>,
+    pub(crate) remedy: Option<String>,
 }
 
 impl Finding {
@@ -144,13 +137,25 @@ impl Finding {
 
 /// The checks of one directory of configuration files.
 struct Visit<'a> {
-    args: &'a DoctorArgs,
+    /// `None` for a directory that the operator has named by its path.
+    installed: Option<&'a Site>,
     name: String,
     directory: PathBuf,
     findings: Vec<Finding>,
 }
 
 impl Visit<'_> {
+    fn findings(installed: Option<&Site>, name: String, directory: PathBuf) -> Vec<Finding> {
+        let mut visit = Visit {
+            installed,
+            name,
+            directory,
+            findings: Vec::new(),
+        };
+        visit.run();
+        visit.findings
+    }
+
     fn run(&mut self) {
         let hsm = self.read("hsm", |path| {
             hsm::Config::read(path).map_err(base::Error::from)
@@ -393,9 +398,7 @@ impl Visit<'_> {
                 "mount another disk there, so that one snapshot cannot roll back both",
             );
         }
-        let socket = SocketArgs {
-            socket: config.operator_socket.clone(),
-        };
+        let socket = SocketArgs::at(config.operator_socket.clone());
         match socket.status() {
             Ok(status) => {
                 self.running(&status);
@@ -719,16 +722,16 @@ impl Visit<'_> {
     }
 
     fn unit(&self, role: &str, kind: &str) -> String {
-        match self.directory == self.args.root.join("etc/dta") {
+        match self.installed.is_some_and(|site| !site.is_named()) {
             true => format!("dta-{role}.{kind}"),
             false => format!("dta-{role}@{}.{kind}", self.name),
         }
     }
 
     fn unit_values(&self, role: &str, kind: &str, key: &str) -> Vec<String> {
-        match self.args.config_dir {
-            Some(_) => Vec::new(),
-            None => units::values(&self.args.root, &self.unit(role, kind), key),
+        match self.installed {
+            None => Vec::new(),
+            Some(site) => units::values(&site.root, &self.unit(role, kind), key),
         }
     }
 

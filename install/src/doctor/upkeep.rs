@@ -11,10 +11,10 @@ use quorum::ManifestChain;
 use service::backups::Stamp;
 use service::monitor::SCRAPED;
 use service::process::wait;
+use site::{Kind, Site};
 
 use super::{Level, Visit, in_time};
 use crate::backup::{COPY_COMMAND, Set, VKEY, recovery_key};
-use crate::site::{Kind, Site};
 
 /// A nightly job may miss one night.
 const HOURS_ALLOWED: u64 = 48;
@@ -24,9 +24,9 @@ const PATIENCE: Duration = Duration::from_secs(6);
 impl Visit<'_> {
     /// `None` for files that are not laid out as `dta setup` does. The timers do not know those either.
     pub(super) fn site(&self) -> Option<Site> {
-        let site = Site::at(&self.name, &self.args.root, true);
-        (self.args.config_dir.is_none() && crate::questions::name(&self.name).is_ok())
-            .then_some(site)
+        self.installed
+            .filter(|site| site::name(&site.name).is_ok())
+            .cloned()
     }
 
     pub(super) fn backup_folder(&mut self, site: &Site, kind: Kind) {
@@ -56,7 +56,7 @@ impl Visit<'_> {
             );
         }
         let [made, copied] = ages.map(|age| age.map(|age| age.as_secs() / 3_600));
-        let make = format!("dta backup folder {name}{}", site.root_flag());
+        let make = format!("dta backup {name}{}", site.root_flag());
         match made {
             _ if kind == Kind::Login && !recovery_key::is_adopted(site) => {
                 let what = "no backup has the login's secrets, and none opens without them";
@@ -149,7 +149,7 @@ impl Visit<'_> {
                 Level::Warn,
                 "backup",
                 what,
-                format!("dta backup folder {}{}", site.name, site.root_flag()),
+                format!("dta backup {}{}", site.name, site.root_flag()),
             );
         }
     }

@@ -6,19 +6,21 @@ use base::Result;
 use base::error::conflict;
 use base::files::{self, Privacy};
 use base::time::unix_seconds;
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::screens::{print_hash, print_wrapped};
-use ceremony::terminal::{console, print_json};
 use control::operator::{CustomerListReply, CustomerReport, Op};
 use quorum::Version1;
 use service::certificates::pem_of;
+use site::consent::confirm;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
+use site::words::print_hash;
+use site::{Kind, Site};
 use state::{CustomerId, Operation, PermitWindow, Policy};
 use wire::api::{CustomerStatus, Role, Suite};
 
 use super::hand_out;
 use crate::certificate::{Listener, is_trusted, read_cas};
 use crate::registration::{Answer, Request};
-use crate::site::{Kind, Site};
 use crate::{backup, steps};
 
 const ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
@@ -47,18 +49,15 @@ pub struct AcceptArgs {
     yes: bool,
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub fn accept(args: &AcceptArgs) -> Result {
     console::stand_aside();
     let request = steps::read(&args.request, Request::from_armour)?;
-    let site = Site::behind(&args.socket.socket);
+    let site = args.socket.laid_out()?;
     let proxy = site
         .as_ref()
-        .and_then(|site| Listener::of(&site.place("etc/dta"), "proxy"));
+        .and_then(|site| Listener::of(&site.directory(), "proxy"));
     let chain = proxy
         .and_then(|proxy| proxy.configured().ok())
         .map(|it| it.chain);
@@ -67,7 +66,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
             .as_ref()
             .is_none_or(|chain| is_trusted(chain, ca).unwrap_or(false))
     };
-    let recorded = site.as_ref().and_then(Site::recorded_ca);
+    let recorded = site.as_ref().and_then(crate::certificate::recorded_ca);
     let ca = (args.ca_file.clone()).or(recorded.clone().filter(|file| is_known_by(Some(file))));
     let pem = ca
         .as_deref()
@@ -90,7 +89,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
         .filter(|_| is_known && recorded.is_none())
     {
         // An operator who is not root cannot record it, and passes it again next time.
-        let _ = site.record_ca(&file);
+        let _ = crate::certificate::record_ca(site, &file);
     }
     let answer = Answer {
         v: Version1,
@@ -99,7 +98,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
         ca: pem,
         trial: site.is_some_and(|site| site.is_trial()),
     };
-    if args.json {
+    if is_json() {
         return print_json(&serde_json::json!({
             "customer": report.name,
             "answer": answer.to_armour(),
@@ -149,7 +148,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
     if may_be_repeated && !args.yes && !console::can_ask() {
         return show();
     }
-    steps::confirm(
+    confirm(
         args.yes,
         "Has the login's operator read the same words to you, and do you accept?",
         "the same command asks again; if the words differ, ask for the request again",

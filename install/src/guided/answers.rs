@@ -4,15 +4,16 @@ use std::path::PathBuf;
 
 use base::error::{refused, usage};
 use base::{Error, Result};
-use ceremony::terminal::screens::{print_hash, print_wrapped};
 use client::config::DtaPins;
 use client::{ClientError, DtaError};
+use site::Site;
+use site::console::print_wrapped;
+use site::words::print_hash;
 
 use super::TRIAL;
-use super::request::REQUEST_FILE;
 use crate::registration::{Answer, Request};
-use crate::site::Site;
 use crate::steps;
+use crate::which_login::REQUEST_FILE;
 
 pub(super) struct Received {
     pub(super) file: PathBuf,
@@ -22,11 +23,10 @@ pub(super) struct Received {
 
 pub(super) fn request_of(site: &Site) -> Result<Request> {
     if !site.etc(REQUEST_FILE).exists() {
-        return Err(usage(format!(
-            "{} holds no request",
-            site.place("etc/dta").display()
-        ))
-        .remedy_is("run this command on the machine where you ran `dta login request`"));
+        return Err(
+            usage(format!("{} holds no request", site.directory().display()))
+                .remedy_is("run this command on the machine where you ran `dta login request`"),
+        );
     }
     steps::read(&site.etc(REQUEST_FILE), Request::from_armour)
 }

@@ -6,19 +6,20 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed, usage};
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{console, print_json};
 use client::config::DtaPins;
 use client::{Client, Source, Survey, Wait, failure};
 use login_server::verifier::operator::Order;
 use login_server::verifier::{Config, Status, ask};
 use service::process::wait;
+use site::consent::confirm;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::{Kind, Site, settings};
 
 use super::answers::{self, Received};
-use crate::questions::{PlaceArgs, name};
-use crate::site::{Kind, LOGIN_USERS, Site};
-use crate::steps::{self, Dta, heading};
-use crate::{backup, settings};
+use crate::backup;
+use crate::steps::{Dta, heading};
+use crate::which_login::WhichLogin;
 
 /// What an answer says about a D-TA itself, and not about the login's keys there.
 const ADDRESS: [&str; 5] = [
@@ -52,16 +53,13 @@ pub struct ChangeArgs {
     /// Exit with 6 instead of waiting for operators, holders or a backup. Run it again later.
     #[arg(long)]
     no_wait: bool,
-    /// The login's name on this machine.
-    #[arg(long, default_value = "login", value_parser = name)]
-    name: String,
     #[command(flatten)]
-    place: PlaceArgs,
+    which: WhichLogin,
 }
 
 pub(super) fn change(args: &ChangeArgs) -> Result {
-    args.place.existing(Some(&args.name), Some(Kind::Login))?;
-    let site = args.place.site(&args.name, &LOGIN_USERS)?;
+    let found = args.which.set_up()?;
+    let site = Site::new(&found.name, &found.root, Kind::Login.users())?;
     let change = Change::new(&site, args.no_wait)?;
     let (pinned, answers) = (change.pinned()?, answers::read(&site, &args.answers)?);
     let (old, new): (Vec<_>, Vec<_>) =
@@ -109,7 +107,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
             true => "Make this change?",
             false => "Has each operator read the same words to you, and do you make this change?",
         };
-        steps::confirm(
+        confirm(
             args.yes,
             question,
             "nothing was changed; if the words differ, ask for that answer again",
@@ -302,7 +300,7 @@ impl<'a> Change<'a> {
                 .with("--add", added)
                 .with("--remove", leaving)
                 .with("--server-share", [&self.config.server_share])
-                .run(self.site)
+                .run()
         };
         split()?;
         // The first run has only completed the record of a split that was killed at its very end.
@@ -356,7 +354,7 @@ impl<'a> Change<'a> {
 
     /// Asks before the finish of a split that this run has not shown.
     pub(super) fn confirm_finish(is_given: bool) -> Result {
-        steps::confirm(
+        confirm(
             is_given,
             "Finish the last split, so that every D-TA wipes its old keys for good?",
             "nothing was wiped; run the same command again once all your servers have the new customer.toml",
@@ -368,14 +366,14 @@ impl<'a> Change<'a> {
         self.expect_a_copy()?;
         self.split_command("request split --finish")?
             .without_questions()
-            .run(self.site)
+            .run()
     }
 
     fn announce(&self) -> Result {
         let pinned = self.pinned()?;
         let names = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
         let threshold = pinned.together.group().map(|group| group.threshold());
-        if self.site.is_quiet {
+        if is_json() {
             return print_json(&serde_json::json!({ "dtas": names, "threshold": threshold }));
         }
         let needed = threshold.map_or("all".to_owned(), |threshold| format!("any {threshold}"));

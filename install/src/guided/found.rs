@@ -8,19 +8,21 @@ use base::Result;
 use base::error::{conflict, failed};
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
-use ceremony::cli::socket::{SocketArgs, manifest_chain};
 use ceremony::keys::key_path;
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{console, print_json};
 use rustix::io::FdFlags;
 use service::backups::Stamp;
+use site::console::{self, print_wrapped};
+use site::files::{at, entries};
+use site::output::{is_json, print_json};
+use site::socket::{SocketArgs, manifest_chain};
+use site::{FOUNDING, Kind, RootArgs, Site, name};
 
 use super::TRIAL;
 use super::plan::{PeopleArgs, Planning};
 use crate::backup::{self, VKEY};
-use crate::questions::{DtaArgs, ListenArgs, PlaceArgs, name};
+use crate::doctor::Level;
+use crate::questions::{DtaArgs, ListenArgs};
 use crate::setup::set_up_dta;
-use crate::site::{DTA_USERS, FOUNDING, Kind, Site, at, entries};
 use crate::steps::{self, Dta, heading};
 use crate::unlock::{Scripted, Unlock, pair_up};
 
@@ -62,14 +64,14 @@ pub struct FoundArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    place: PlaceArgs,
+    place: RootArgs,
 }
 
 pub fn found(mut args: FoundArgs) -> Result {
     args.listener.is_guided = true;
-    let site = args.place.site(&args.name, &DTA_USERS)?;
+    let site = Site::new(&args.name, &args.place.root, Kind::Dta.users())?;
     let founding = Founding::new(&site, &args)?;
-    if let Some((wanted, proxy)) = args.dta.public_authority.as_ref().zip(site.proxy())
+    if let Some((wanted, proxy)) = args.dta.public_authority.as_ref().zip(proxy_of(&site))
         && *wanted != proxy.public_authority
     {
         let what = format!(
@@ -78,7 +80,7 @@ pub fn found(mut args: FoundArgs) -> Result {
         );
         return Err(conflict(what).remedy_is(RENAMING));
     }
-    let is_founded = site.place("var/lib/dta").join("state.db").exists();
+    let is_founded = site.usual_state(Kind::Dta).join("state.db").exists();
     if is_founded {
         console::say(&format!("The D-TA {} has been founded already.", site.name));
         founding.apply_flags(true)?;
@@ -102,7 +104,6 @@ pub fn found(mut args: FoundArgs) -> Result {
     })?;
     heading(5, 5, "the unlock");
     let unlock = Unlock {
-        site: &site,
         socket: &founding.socket,
         keys: &founding.keys,
         shares: entries(&founding.out),
@@ -112,7 +113,7 @@ pub fn found(mut args: FoundArgs) -> Result {
     if Stamp::Made.age(&site.folder(Kind::Dta)).is_none() {
         backup::make(&site, Kind::Dta)?;
     }
-    steps::check(&site, &["warn", "fail"])?;
+    steps::check(&site, &[Level::Warn, Level::Fail])?;
     founding.announce()
 }
 
@@ -162,24 +163,20 @@ impl<'a> Founding<'a> {
             args,
             plan: or_named(&args.plan, "plan.toml"),
             out: or_named(&args.out, "ceremony"),
-            socket: SocketArgs {
-                socket: site.place("run/dta").join("operator.sock"),
-            },
+            socket: SocketArgs::at(site.operator_socket()),
             keys,
         })
     }
 
     fn set_up(&self) -> Result {
         // Setup writes these last.
-        let has_token = !self.site.etc("softhsm2.conf").exists()
-            || !entries(&self.site.place("var/lib/dta-hsm")).is_empty();
-        let has_chain = self
-            .site
-            .proxy()
+        let has_token =
+            !self.site.etc("softhsm2.conf").exists() || !entries(&self.site.tokens()).is_empty();
+        let has_chain = proxy_of(self.site)
             .is_some_and(|proxy| proxy.tls_cert.exists() && proxy.tls_key.exists());
         if self.site.etc("pin").exists() && has_token && has_chain {
             self.apply_flags(false)?;
-            let directory = self.site.place("etc/dta");
+            let directory = self.site.directory();
             console::say(&format!("It is set up in {}.", directory.display()));
         } else {
             set_up_dta(self.site, &self.args.dta, &self.args.listener)?;
@@ -249,7 +246,7 @@ impl<'a> Founding<'a> {
 
     /// A mistyped name would otherwise show only when the first customer calls.
     fn show_address(&self) {
-        let Some(proxy) = self.site.proxy() else {
+        let Some(proxy) = proxy_of(self.site) else {
             return;
         };
         let (address, host) = (
@@ -285,14 +282,14 @@ impl<'a> Founding<'a> {
         self.put_leftovers_aside()?;
         Dta::new("ceremony run")?
             .arg(&self.plan)
-            .with("--state-dir", [self.site.place("var/lib/dta")])
+            .with("--state-dir", [self.site.usual_state(Kind::Dta)])
             .with("--hsm-config", [self.site.etc("hsm.toml")])
             .with("--out", [&self.out])
             .with("--approval", approvals)
             .with("--holder-key", self.keys.iter().map(|(key, _)| key))
             .with("--passphrase-file", &self.args.passphrase_files)
             .with("--so-pin-file", &self.args.so_pin_file)
-            .run(self.site)
+            .run()
     }
 
     /// What is there of the files that a ceremony writes.
@@ -303,7 +300,7 @@ impl<'a> Founding<'a> {
                 || name.starts_with(&format!("{}-", self.site.name))
                     && (name.ends_with(".share") || name.contains(".paper"))
         };
-        let mut left = entries(&self.site.place("var/lib/dta"));
+        let mut left = entries(&self.site.usual_state(Kind::Dta));
         left.extend(entries(&self.out).into_iter().filter(is_ours));
         left
     }
@@ -343,7 +340,7 @@ impl<'a> Founding<'a> {
             .with("--manifest", [self.out.join("manifest.json")])
             .with("--vkey", [self.out.join("authority.vkey")])
             .with("--plan", [&self.plan])
-            .run(self.site)?;
+            .run()?;
         // The nightly check then goes by the ceremony's key, and not by what the authority reports.
         if !self.site.etc(VKEY).exists() {
             let key = files::read(&self.out.join(VKEY), LONGEST_FILE)?;
@@ -354,7 +351,7 @@ impl<'a> Founding<'a> {
 
     fn announce(&self) -> Result {
         let (name, is_trial) = (&self.site.name, self.site.is_trial());
-        if self.site.is_quiet {
+        if is_json() {
             return print_json(&serde_json::json!({
                 "name": name,
                 "authority_id": manifest_chain(&self.socket)?.authority_id(),
@@ -374,11 +371,15 @@ impl<'a> Founding<'a> {
             ),
         );
         backup::say_what_to_keep(self.site, Kind::Dta);
-        steps::say_what_is_open(self.site)?;
+        steps::say_what_is_open(self.site);
         print_wrapped(
             "Next: ",
             "register a login's request with `dta customer accept FILE`.",
         );
         Ok(())
     }
+}
+
+fn proxy_of(site: &Site) -> Option<proxy::Config> {
+    service::config::load(&site.config("proxy")).ok()
 }

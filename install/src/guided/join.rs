@@ -5,11 +5,10 @@ use std::time::Duration;
 use base::Result;
 use base::error::{conflict, usage};
 use ceremony::join::{JoinArgs, run_join};
-use ceremony::terminal::console;
 use control::operator::{CustomerReport, MasterKeyState, Op, SplitReport};
+use site::{Kind, console};
 
 use crate::backup;
-use crate::site::{Kind, Site};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -27,10 +26,9 @@ pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
         return run_join(join);
     }
     let (socket, name) = (&join.socket, || join.name.clone());
-    let site = Site::behind(&socket.socket).ok_or_else(|| {
-        usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out").remedy_is(
-            "leave it out, and run `dta backup folder` once the customer has its new file",
-        )
+    let site = socket.laid_out()?.ok_or_else(|| {
+        usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out")
+            .remedy_is("leave it out, and run `dta backup` once the customer has its new file")
     })?;
     let has_a_new_part = || -> Result<bool> {
         let customer: CustomerReport = socket.call(Op::CustomerShow { name: name() })?;

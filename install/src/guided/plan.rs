@@ -8,14 +8,14 @@ use base::error::{conflict, usage};
 use base::files::{self, Privacy};
 use ceremony::cli::plan_file::{PlanFile, read_approvals, read_people};
 use ceremony::keys::public_path;
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{Needed, console};
 use control::holder::HolderName;
 use control::plan::{Plan, SetPlan};
+use site::Site;
+use site::consent::confirm;
+use site::console::{self, Needed, print_wrapped};
 
 use crate::questions::ask;
-use crate::site::Site;
-use crate::steps::{self, Dta};
+use crate::steps::Dta;
 
 const HOLDERS: Needed = Needed {
     what: "the holders",
@@ -73,7 +73,7 @@ impl Planning<'_> {
         }
         let text = fs::read(self.file).ok();
         console::before_a_question(!self.yes);
-        Dta::new("ceremony check")?.arg(self.file).run(self.site)?;
+        Dta::new("ceremony check")?.arg(self.file).run()?;
         let approvals = self.approvals()?;
         print_wrapped(
             "",
@@ -85,7 +85,7 @@ impl Planning<'_> {
         let otherwise = format!(
             "`dta found {name}` asks again; for another plan, edit or remove {shown} first"
         );
-        steps::confirm(self.yes, "Found the D-TA by this plan?", &otherwise)?;
+        confirm(self.yes, "Found the D-TA by this plan?", &otherwise)?;
         // The ceremony reads the file again, and the question may have been open for long.
         if fs::read(self.file).ok() != text {
             return Err(
@@ -268,7 +268,7 @@ impl Planning<'_> {
             print_wrapped("note: ", &note);
         } else {
             let new = Dta::new("holder new")?.arg(name.as_str());
-            new.with("--passphrase-file", passphrase).run(self.site)?;
+            new.with("--passphrase-file", passphrase).run()?;
         }
         Ok(public)
     }

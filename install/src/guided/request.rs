@@ -5,24 +5,23 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy};
-use ceremony::terminal::screens::{print_hash, print_wrapped};
-use ceremony::terminal::{console, print_json};
 use login::settings::Origin;
 use login_server::verifier::Config;
 use quorum::Version1;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::words::print_hash;
+use site::{Site, VERIFIER};
 use state::{CustomerId, PermitWindow};
 use wire::keys::{Algorithm, SigningKey};
 
 use super::hand_out;
-use crate::questions::{PlaceArgs, name};
 use crate::registration::Request;
-use crate::site::{LOGIN_USERS, Site, VERIFIER};
 use crate::steps;
+use crate::which_login::{REQUEST_FILE, WhichLogin};
 use client::failure;
 
 const USUAL_DAYS: u32 = 3;
-/// Where the request stays for `dta login start`, beside the key.
-pub(super) const REQUEST_FILE: &str = "request.txt";
 
 /// Make a login's signing key, and print the text that asks D-TAs to serve it.
 ///
@@ -44,20 +43,17 @@ pub struct RequestArgs {
     /// Write the request to this file, and not to standard output.
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
     out: Option<PathBuf>,
-    /// The login's name on this machine.
-    #[arg(long, default_value = "login", value_parser = name)]
-    name: String,
     #[command(flatten)]
-    place: PlaceArgs,
+    which: WhichLogin,
 }
 
 pub(super) fn request(args: &RequestArgs) -> Result {
     console::stand_aside();
-    let site = args.place.site(&args.name, &LOGIN_USERS)?;
+    let site = args.which.for_request(args.issuer.as_ref())?;
     if site.etc("authority.toml").exists() {
         return Err(
             conflict(format!("a D-TA on this machine is called {}", site.name))
-                .remedy_is("give the login another --name"),
+                .remedy_is("give the login another --site"),
         );
     }
     let (file, is_set_up) = (site.etc(REQUEST_FILE), site.etc("verifier.toml").exists());
@@ -105,12 +101,12 @@ pub(super) fn request(args: &RequestArgs) -> Result {
             "this login has made another request, for {issuer} as {customer}, with --permit-days {days}"
         );
         return Err(conflict(what).remedy_is(match is_set_up {
-            true => "for a second login on this machine, pass another --name".to_owned(),
+            true => "for a second login on this machine, pass another --site".to_owned(),
             false => format!("to give that one up, remove {}", file.display()),
         }));
     }
     files::replace(&file, request.to_armour().as_bytes(), Privacy::Public)?;
-    if args.place.json {
+    if is_json() {
         let (text, hash) = (request.to_armour(), request.hash());
         return print_json(&serde_json::json!({ "request": text, "sha256": hash }));
     }
@@ -174,7 +170,7 @@ fn key_in_use(pins: &client::Config) -> Result<String> {
 
 /// An earlier run may have made it.
 fn signing_key(site: &Site) -> Result<SigningKey> {
-    let directory = site.place("etc/dta");
+    let directory = site.directory();
     std::fs::create_dir_all(&directory)
         .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
     let new = SigningKey::generate(Algorithm::Ed25519).and_then(|key| key.to_pem());

@@ -5,8 +5,6 @@ use std::path::PathBuf;
 use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy};
 use base::{Exit, Result};
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{Needed, console, print_json};
 use client::failure;
 use login::settings::Origin;
 use login::users::Person;
@@ -14,16 +12,21 @@ use login::{HOUR, Seconds};
 use login_server::verifier::operator::{Delivery, Order, Outcome, Owner};
 use login_server::verifier::{self, Config};
 use service::backups::Stamp;
+use site::consent::confirm;
+use site::console::{self, Needed, print_wrapped};
+use site::output::{is_json, print_json};
+use site::settings::expect_copy;
+use site::{Kind, Site};
 
 use super::answers::{self, Received, name_and_address};
 use super::change::{Change, has_moved, majority, meaning};
 use crate::backup::{self, recovery_key};
-use crate::questions::{ListenArgs, LoginArgs, PlaceArgs, ask, name};
-use crate::settings::expect_copy;
+use crate::doctor::Level;
+use crate::questions::{ListenArgs, LoginArgs, ask};
 use crate::setup::console::{ADMINISTRATORS, Console, ConsoleArgs};
 use crate::setup::login::{self as setup, Login};
-use crate::site::{Kind, LOGIN_USERS, Site};
 use crate::steps::{self, heading};
+use crate::which_login::WhichLogin;
 
 const INVITATION_LIFE: Seconds = 72 * HOUR;
 const ADMINISTRATOR: Needed = Needed {
@@ -47,6 +50,9 @@ pub struct StartArgs {
     /// The user name of the first administrator.
     #[arg(long, value_name = "NAME")]
     admin: Option<String>,
+    /// If an earlier run has invited that administrator, do not replace the invitation. For scripts that run twice.
+    #[arg(long, requires = "admin")]
+    keep_invitation: bool,
     /// Allow a login with one D-TA, whose operators can then impersonate every user.
     #[arg(long)]
     single_dta: bool,
@@ -68,16 +74,13 @@ pub struct StartArgs {
     login: LoginArgs,
     #[command(flatten)]
     console: ConsoleArgs,
-    /// The login's name on this machine.
-    #[arg(long, default_value = "login", value_parser = name)]
-    name: String,
     #[command(flatten)]
-    place: PlaceArgs,
+    which: WhichLogin,
 }
 
 pub(super) fn start(args: &mut StartArgs) -> Result {
     args.listener.is_guided = true;
-    let site = args.place.site(&args.name, &LOGIN_USERS)?;
+    let site = args.which.requested()?;
     let request = answers::request_of(&site)?;
     let answers = answers::read(&site, &args.answers)?;
     if answers.len() == 1 && !args.single_dta {
@@ -102,7 +105,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     }
     if is_pinned && site.etc("console.toml").exists() {
         apply_flags(&site, args)?;
-        let directory = site.place("etc/dta");
+        let directory = site.directory();
         console::say(&format!(
             "This login is set up already, in {}.",
             directory.display()
@@ -113,7 +116,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
             console::before_a_question(!args.yes);
             heading(1, 4, "the D-TAs");
             answers.iter().for_each(Received::describe);
-            steps::confirm(
+            confirm(
                 args.yes,
                 "Has each D-TA's operator read the same words to you, and are these all?",
                 "the same command asks again; if the words differ, ask for that answer again",
@@ -139,14 +142,14 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     if Stamp::Made.age(&site.folder(Kind::Login)).is_none() {
         backup::make(&site, Kind::Login)?;
     }
-    steps::check(&site, &["warn", "fail"])?;
+    steps::check(&site, &[Level::Warn, Level::Fail])?;
     let config = Config::read(&site.etc("verifier.toml"))?;
     form_group(&site, args)?;
     heading(4, 4, "the first administrator");
-    let first = first_administrator(&config, admin.clone())?;
-    if !site.is_quiet {
+    let first = first_administrator(&config, admin.clone(), args.keep_invitation)?;
+    if !is_json() {
         backup::say_what_to_keep(&site, Kind::Login);
-        steps::say_what_is_open(&site)?;
+        steps::say_what_is_open(&site);
     }
     announce(&site, &request.issuer, &first)?;
     match admin.filter(|_| matches!(first, First::Past)) {
@@ -320,6 +323,8 @@ enum First {
         name: String,
         url: String,
     },
+    /// This administrator keeps the invitation of an earlier run.
+    Waiting(String),
     /// This administrator has logged in already.
     Enrolled(String),
     /// The login is past its first invitation, and the run has invited nobody.
@@ -328,7 +333,11 @@ enum First {
 
 /// Invites the first administrator, or replaces that invitation while nobody has used it. `name` is the one that the
 /// operator has given so far.
-fn first_administrator(config: &Config, name: Option<String>) -> Result<First> {
+fn first_administrator(
+    config: &Config,
+    name: Option<String>,
+    keep_invitation: bool,
+) -> Result<First> {
     let users: Vec<Owner> = verifier::ask(config, &Order::List)?;
     let is_admin = |one: &Owner| one.user.is_in(ADMINISTRATORS);
     let has_logged_in = |one: &Owner| one.devices.iter().any(|it| it.last_login.is_some());
@@ -363,6 +372,7 @@ fn first_administrator(config: &Config, name: Option<String>) -> Result<First> {
             );
         }
         Some(admin) if has_logged_in(&admin) => return Ok(First::Enrolled(name)),
+        Some(_) if keep_invitation => return Ok(First::Waiting(name)),
         Some(_) if !users.iter().any(|one| is_admin(one) && has_logged_in(one)) => {
             console::say(&format!(
                 "Any earlier invitation of {name} no longer works."
@@ -381,10 +391,10 @@ fn first_administrator(config: &Config, name: Option<String>) -> Result<First> {
 fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
     let address = login_console::Config::read(&site.etc("console.toml"))?.url;
     let (issuer, url) = (issuer.as_str(), address.as_str());
-    if site.is_quiet {
+    if is_json() {
         let invitation = match first {
             First::Invited { url, .. } => Some(url),
-            First::Enrolled(_) | First::Past => None,
+            First::Waiting(_) | First::Enrolled(_) | First::Past => None,
         };
         return print_json(
             &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation }),
@@ -413,6 +423,9 @@ fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
             ));
             return Ok(());
         }
+        First::Waiting(name) => console::say(&format!(
+            "{name} keeps the earlier invitation, unless it has expired."
+        )),
         First::Enrolled(name) => console::say(&format!("{name} has enrolled already.")),
         First::Past => {}
     }

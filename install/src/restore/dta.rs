@@ -10,19 +10,21 @@ use base::error::{causes, conflict, failed, refused};
 use base::{Error, Result};
 use ceremony::cli::SERVICE_USER;
 use ceremony::cli::backup::read_backup;
-use ceremony::cli::socket::SocketArgs;
-use ceremony::terminal::console;
-use ceremony::terminal::screens::{print_hash, print_wrapped};
 use control::logbook::{AUDIT_DIR, verifier_of_all};
 use hsm::PinSource;
 use serde_json::json;
+use site::Kind;
+use site::console::{self, print_wrapped};
+use site::files::{at, entries};
+use site::output::is_json;
+use site::settings::expect_copy;
+use site::socket::SocketArgs;
+use site::words::print_hash;
 use state::backup::Backup;
 
 use super::{Restore, has_file, say_lost};
 use crate::backup::{COPY_COMMAND, OLD_LOGS, log_in};
 use crate::questions::read_pin;
-use crate::settings::expect_copy;
-use crate::site::{Kind, at, entries};
 use crate::steps::{self, Dta, heading};
 use crate::unlock::{Unlock, pair_up};
 
@@ -85,7 +87,7 @@ impl Restore<'_> {
         let _lock = self.lay_out(has_state)?;
         let anchor_flag = flags.anchor_dir.as_ref().map(|it| it.display());
         site.expect_setting("--anchor-dir", anchor_flag, ("authority", "anchor_dir"))?;
-        site.socket_directory()?;
+        crate::setup::socket_directory(site)?;
         // The anchor's disk may be the old machine's, whose users had other ids.
         if anchored_checkpoint(&anchor, &key).is_ok_and(|found| found.is_some()) {
             site.give_all(&anchor, Kind::Dta.user())?;
@@ -108,9 +110,7 @@ impl Restore<'_> {
         }
 
         heading(4, 5, "the services");
-        let socket = SocketArgs {
-            socket: self.path("authority", "operator_socket")?,
-        };
+        let socket = SocketArgs::at(self.path("authority", "operator_socket")?);
         let roles = ["hsm", "authority", "proxy"].into_iter();
         let roles = Vec::from_iter(roles.filter(|role| site.etc(&format!("{role}.toml")).exists()));
         self.start(&roles, || socket.status().is_ok())?;
@@ -120,7 +120,6 @@ impl Restore<'_> {
             .iter()
             .flat_map(|path| [vec![path.clone()], entries(path)].concat());
         let unlock = Unlock {
-            site,
             socket: &socket,
             keys: &keys,
             shares: shares.collect(),
@@ -128,11 +127,11 @@ impl Restore<'_> {
         };
         unlock.run()?;
         self.finish()?;
-        if site.is_quiet {
+        if is_json() {
             return self.report(json!({ "authority_id": authority, "new_log": is_new_log }));
         }
         console::say(&format!("\nThe D-TA {} is back, and unlocked.", site.name));
-        steps::say_what_is_open(site)?;
+        steps::say_what_is_open(site);
         if is_new_log {
             let next = format!(
                 "tell the customers and auditors that there is a new log, from the backup with the SHA-256 {}. Customers \
@@ -268,7 +267,7 @@ impl Restore<'_> {
             return expect_copy("--pin-file", given, &file);
         }
         if site.etc("softhsm2.conf").exists() {
-            let tokens = site.place("var/lib/dta-hsm");
+            let tokens = site.tokens();
             if entries(&tokens).is_empty() {
                 fs::create_dir_all(tokens.with_file_name("")).map_err(at(&tokens))?;
                 return Err(failed(format!("this trial's HSM is the directory {}, which is missing or empty", tokens.display()))
@@ -315,7 +314,7 @@ impl Restore<'_> {
             .with("--hsm-config", [self.site.etc("hsm.toml")])
             .with("--anchor-dir", [anchor])
             .with("--audit", log)
-            .run(&self.site)
+            .run()
     }
 }
 

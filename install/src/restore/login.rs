@@ -2,15 +2,15 @@
 
 use base::Result;
 use base::error::{conflict, failed};
-use ceremony::terminal::console;
-use ceremony::terminal::screens::print_wrapped;
 use login::{Database, Trust};
 use login_server::verifier::{Loaded, database};
 use serde_json::json;
+use site::console::{self, print_wrapped};
+use site::output::is_json;
+use site::{Kind, Site, VERIFIER};
 
 use super::{Restore, has_file, say_lost};
 use crate::setup::login::make_directories;
-use crate::site::{Kind, Site, VERIFIER};
 use crate::steps::{self, Dta, heading};
 
 /// What a trial of the backup has shown.
@@ -34,7 +34,7 @@ impl Restore<'_> {
         if !self.is_under_way(has_state, otherwise)? {
             // Such files are of a new set-up, whose keys the D-TAs do not know.
             if let Some(other) = self.kept().first().filter(|_| !file.exists()) {
-                let remedy = format!("move {} away", site.place("etc/dta").display());
+                let remedy = format!("move {} away", site.directory().display());
                 return Err(conflict(format!("{other} is not this login's")).remedy_is(remedy));
             }
             console::before_a_question(!self.args.yes);
@@ -79,11 +79,11 @@ impl Restore<'_> {
         self.sync_group(&loaded)?;
         self.finish()?;
         let issuer = loaded.config.issuer.as_str();
-        if site.is_quiet {
+        if is_json() {
             return self.report(json!({ "issuer": issuer }));
         }
         console::say(&format!("\nThe login is back at {issuer}."));
-        steps::say_what_is_open(site)?;
+        steps::say_what_is_open(site);
         print_wrapped("Next: ", "take the recovery key off this machine again.");
         Ok(())
     }
@@ -93,7 +93,7 @@ impl Restore<'_> {
         // The secrets stay in memory. The database may be too large for that.
         let (root, scratch) = (tempfile::tempdir_in("/dev/shm"), tempfile::tempdir());
         let (root, scratch) = (root.map_err(failed)?, scratch.map_err(failed)?);
-        let site = Site::at(&self.site.name, root.path(), true);
+        let site = Site::at(&self.site.name, root.path());
         let moves = self.configuration.moves_to(root.path());
         for entry in &self.configuration.files {
             entry.lay_out(&site, root.path(), &moves, 0o077)?;

@@ -14,14 +14,17 @@ use base::Result;
 use base::error::{Context, conflict, failed, refused, usage};
 use base::files::{self, Privacy, raw};
 use base::time::unix_seconds;
-use ceremony::terminal::screens::print_wrapped;
-use ceremony::terminal::{Needed, console, print_json};
 use service::backups::Stamp;
+use site::consent::confirm;
+use site::console::{self, Needed, print_wrapped};
+use site::files::{at, entries};
+use site::output::{is_json, print_json};
+use site::{Kind, RESTORING, RootArgs, Site, plain_path};
 
 use crate::backup::{self, Configuration, Moves, Set, recovery_key};
 use crate::certificate::Listener;
-use crate::questions::{CertificateArgs, PlaceArgs, ask, existing, plain_path};
-use crate::site::{Kind, RESTORING, Site, at, entries};
+use crate::doctor::Level;
+use crate::questions::{CertificateArgs, ask, existing};
 use crate::steps;
 
 const LONGEST_CONFIGURATION: u64 = 256 << 20;
@@ -61,7 +64,7 @@ pub struct RestoreArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    place: PlaceArgs,
+    place: RootArgs,
 }
 
 /// What only a D-TA needs.
@@ -107,8 +110,8 @@ pub fn restore(args: &RestoreArgs) -> Result {
     let configuration = read(args, &set)?;
     let name = &configuration.name;
     let site = match args.check {
-        true => Site::at(name, &args.place.root, args.place.json),
-        false => args.place.site(name, set.kind.users())?,
+        true => Site::at(name, &args.place.root),
+        false => Site::new(name, &args.place.root, set.kind.users())?,
     };
     let mut moves = configuration.moves_to(&site.root);
     if let Some((new, old)) =
@@ -240,7 +243,7 @@ impl Restore<'_> {
     }
 
     fn checked(&self, mut facts: serde_json::Value) -> Result {
-        if !self.site.is_quiet {
+        if !is_json() {
             console::say("\nThis folder would do.");
             return Ok(());
         }
@@ -281,7 +284,7 @@ impl Restore<'_> {
         }
         Err(conflict(format!("a restore from {begun} is under way")).remedy_is(format!(
             "pass --backup {begun}. To begin anew, stop the site's services, and move {} and its state away",
-            self.site.place("etc/dta").display()
+            self.site.directory().display()
         )))
     }
 
@@ -333,12 +336,12 @@ impl Restore<'_> {
             "",
             "The old machine must be off, and must never start again.",
         );
-        steps::confirm(self.args.yes, "Restore it?", "nothing was changed")?;
+        confirm(self.args.yes, "Restore it?", "nothing was changed")?;
         let moved = kept.iter().filter(|_| is_second).map(PathBuf::from);
         if let Some(aside) = steps::put_aside(&self.site, moved.collect())? {
             print_wrapped("note: ", &format!("they are now in {}.", aside.display()));
         }
-        let directory = self.site.place("etc/dta");
+        let directory = self.site.directory();
         fs::create_dir_all(&directory).map_err(at(&directory))?;
         let state = self.set.state();
         let name = state.file_name().unwrap_or_default().as_encoded_bytes();
@@ -396,7 +399,7 @@ impl Restore<'_> {
 
     /// Gives the proxy or the portal the certificate of the flags. Asks for one if it has none.
     fn certify(&self, role: &str) -> Result {
-        let Some(listener) = Listener::of(&self.site.place("etc/dta"), role) else {
+        let Some(listener) = Listener::of(&self.site.directory(), role) else {
             return self.args.certificate.expect_none(role);
         };
         let (flags, [chain, key]) = (&self.args.certificate, &listener.files);
@@ -431,7 +434,7 @@ impl Restore<'_> {
     /// Makes the first backup on this machine, and ends the restore.
     fn finish(&self) -> Result {
         backup::make(&self.site, self.set.kind)?;
-        steps::check(&self.site, &["warn", "fail"])?;
+        steps::check(&self.site, &[Level::Warn, Level::Fail])?;
         let marker = self.site.etc(RESTORING);
         fs::remove_file(&marker).map_err(at(&marker))
     }

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::error::usage;
 use login::settings::Origin;
+use site::Site;
 use toml::Value;
 
 use super::login::{path, socket};
 use crate::certificate::{Handed, Listener, Renewal, Source, brought, is_trusted};
 use crate::questions::{existing, expect_free, usual_address};
-use crate::site::Site;
 
 pub(crate) const ADMINISTRATORS: &str = "admins";
 const HELP_DESK: &str = "helpdesk";
@@ -48,7 +48,7 @@ impl ConsoleArgs {
         let Some(chain) = &self.console_cert else {
             return Ok(());
         };
-        let Some(listener) = Listener::of(&site.place("etc/dta"), "console") else {
+        let Some(listener) = Listener::of(&site.directory(), "console") else {
             return site.expect_setting(
                 "--console-cert",
                 Some(chain.display()),
@@ -142,7 +142,7 @@ impl<'a> Console<'a> {
             ("verifier_socket", socket(site, "console.sock")),
             ("monitor_listen", format!("127.0.0.1:{port}").into()),
         ];
-        let ca_file = site.recorded_ca().or(ca_file.map(Path::to_owned));
+        let ca_file = crate::certificate::recorded_ca(site).or(ca_file.map(Path::to_owned));
         for (key, file, copy) in [
             ("tls_cert", &self.args.console_cert, "console.pem"),
             ("tls_key", &self.args.console_key, "console.key"),

@@ -6,12 +6,12 @@ use base::error::failed;
 use base::text::{LONGEST_FILE, Text};
 use base::{Error, Exit, Result, files};
 use login_server::verifier::{Config, database};
+use site::settings::{document, values};
+use site::{Site, VERIFIER};
 use toml_edit::{Item, Value};
 
 use super::login::{Portal, make_directories, own_keys};
 use crate::questions::SetupArgs;
-use crate::settings::{document, values};
-use crate::site::{Site, VERIFIER};
 
 pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
     let config = Config::read(&first.join("verifier.toml"))?;

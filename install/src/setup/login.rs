@@ -9,13 +9,14 @@ use client::{Client, Source, Which};
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::Origin;
 use login_server::verifier::{Database, ThroughVerifier, database};
+use site::files::at;
+use site::{Kind, Site, VERIFIER};
 use toml::Value;
 use zeroize::Zeroizing;
 
 use super::console::{Console, expect_trust_in};
 use crate::certificate::Handed;
 use crate::questions::{ListenArgs, LoginArgs};
-use crate::site::{Site, VERIFIER, at};
 use client::failure;
 use service::process::wait;
 
@@ -122,10 +123,10 @@ pub(crate) fn set_up(
 }
 
 pub(crate) fn make_directories(site: &Site) -> Result {
-    for parent in ["var/lib/dta-login", "var/backups/dta-login"] {
-        site.private_directory(&site.place(parent), VERIFIER)?;
+    for directory in [site.usual_state(Kind::Login), site.folder(Kind::Login)] {
+        site.private_directory(&directory, VERIFIER)?;
     }
-    let sockets = site.place("run/dta-login");
+    let sockets = site.sockets(Kind::Login);
     fs::create_dir_all(&sockets).map_err(at(&sockets))?;
     site.give(&sockets, VERIFIER)
 }
@@ -200,7 +201,7 @@ pub(super) fn own_keys(site: &Site) -> [(&'static str, Value); 5] {
         ("portal_socket", socket(site, "verifier.sock")),
         ("portal_users", users.into()),
         ("operator_socket", socket(site, "operator.sock")),
-        ("state_dir", path(&site.place("var/lib/dta-login"))),
+        ("state_dir", path(&site.usual_state(Kind::Login))),
         monitor(site, 0),
     ]
 }
@@ -248,7 +249,7 @@ impl Portal {
             monitor(site, 1),
         ];
         if has_tls {
-            let [chain, key] = site.tls_files(given.as_ref());
+            let [chain, key] = super::tls_files(site, given.as_ref());
             keys.extend([("tls_cert", path(&chain)), ("tls_key", path(&key))]);
         }
         let mut proxies = Vec::from_iter(args.balancers.iter().map(ToString::to_string));
@@ -279,7 +280,7 @@ impl Portal {
 }
 
 pub(super) fn socket(site: &Site, name: &str) -> Value {
-    path(&site.place("run/dta-login").join(name))
+    path(&site.sockets(Kind::Login).join(name))
 }
 
 fn monitor(site: &Site, offset: u16) -> (&'static str, Value) {

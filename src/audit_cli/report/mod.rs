@@ -10,13 +10,14 @@ mod place;
 mod testing;
 mod uptime;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, Clock, Progress, SystemClock, Timestamp, VerifierKey};
 use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;
+use site::output::is_json;
 
 use self::facts::{Facts, Period};
 use self::html::moment;
@@ -27,20 +28,17 @@ use super::reading::{
     Bar, OUTDATED, is_of_the_log, missing, outdated_fields, refusal, refusal_with,
     refuse_impossible, said_of,
 };
-use super::{input, seen, words};
+use super::which_log::WhichLog;
+use super::{seen, words};
 
 /// Arguments of `dta audit report`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReportArgs {
-    /// The directory that holds `journal` and `checkpoint`.
-    #[arg(long, value_name = "DIR")]
-    log: PathBuf,
     /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
-    /// The authority's verifier key, `authority.vkey`.
-    #[arg(long, value_name = "FILE")]
-    vkey: PathBuf,
+    #[command(flatten)]
+    log: WhichLog,
     /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers
     /// (repeatable).
     #[arg(long, value_name = "FILE")]
@@ -54,9 +52,6 @@ pub(crate) struct ReportArgs {
     /// The file to create; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Print the outcome as one line of JSON.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Verifies the log and writes the page. If verification fails, it still writes the page, and both the page and the
@@ -67,13 +62,12 @@ pub(super) fn report(args: ReportArgs) -> Result {
         Error::new(Exit::Usage, "a report must cover 1 to 366 days")
             .remedy_is("pass the first day to --from and the last day to --to")
     })?;
-    let key = input::verifier_key(&args.vkey)?;
-    input::log_and_shards(&args.log, &args.shard)?;
+    let (log, key) = args.log.open(&args.shard)?;
     let known = seen::read(&args.seen, &key)?;
     let mut facts = Facts::of(period);
     let mut fields = json!({});
     let mut impossible = 0;
-    let (verdict, failure) = match verified(&args, &key, known, &mut facts) {
+    let (verdict, failure) = match verified(&log, &args.shard, &key, known, &mut facts) {
         Ok((report, told)) => {
             fields = json!({
                 "begin": report.begin, "size": told, "unsigned_tail": report.size - told,
@@ -92,7 +86,7 @@ pub(super) fn report(args: ReportArgs) -> Result {
         }
         Err(error) if is_of_the_log(&error, &args.shard) => {
             facts = Facts::of(period);
-            read_what_is_there(&args, &mut facts);
+            read_what_is_there(&log, &args.shard, &mut facts);
             (Verdict::Refused(said(&error)), Some(error))
         }
         Err(error) => return Err(refusal_with(&args.shard)(error)),
@@ -107,7 +101,7 @@ pub(super) fn report(args: ReportArgs) -> Result {
     };
     let page = page::write(&heading, &facts);
     files::create(&args.out, page.as_bytes(), Privacy::Secret)?;
-    if args.json {
+    if is_json() {
         fields["out"] = json!(as_text(&args.out));
         fields["verified"] = (failure.is_none() && impossible == 0).into();
         fields["entries"] = facts.entries.into();
@@ -129,7 +123,8 @@ pub(super) fn report(args: ReportArgs) -> Result {
 
 /// Verifies the whole log, including its tiles, then reads the signed entries again. Also returns their number.
 fn verified(
-    args: &ReportArgs,
+    log: &Path,
+    shards: &[PathBuf],
     key: &VerifierKey,
     known: Vec<(PathBuf, Checkpoint)>,
     facts: &mut Facts,
@@ -138,15 +133,15 @@ fn verified(
     let mut progress = |progress: Progress| bar.at(progress);
     let options = VerifyOptions {
         known: known.clone(),
-        shards: args.shard.clone(),
+        shards: shards.to_vec(),
         progress: Some(&mut progress),
         ..VerifyOptions::default()
     };
-    let report = auditor::verify(&args.log, key, options);
+    let report = auditor::verify(log, key, options);
     bar.clear();
     let report = report?;
     facts.notice_impossible(&report.impossible, report.impossible_count);
-    let mut entries = SignedEntries::open(&args.log, key, &args.shard)?.with_seen(known);
+    let mut entries = SignedEntries::open(log, key, shards)?.with_seen(known);
     while let Some(entry) = entries.next_entry()? {
         facts.take(&entry);
     }
@@ -154,8 +149,8 @@ fn verified(
 }
 
 /// Reads up to the first damaged entry.
-fn read_what_is_there(args: &ReportArgs, facts: &mut Facts) {
-    let Ok(mut entries) = Entries::open(&args.log, &args.shard) else {
+fn read_what_is_there(log: &Path, shards: &[PathBuf], facts: &mut Facts) {
+    let Ok(mut entries) = Entries::open(log, shards) else {
         return;
     };
     while let Ok(Some(entry)) = entries.next_entry() {

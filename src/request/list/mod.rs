@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::{Error, Exit, Result, files};
-use ceremony::terminal::console;
 use client::{Chunk, Client, ClientError, DayRange, Issued};
 use indicatif::{ProgressBar, ProgressStyle};
 use mpin::Encoding;
 use sha2::{Digest as _, Sha256};
+use site::console;
 use wire::api::IdentityHex;
 use zeroize::Zeroizing;
 

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use base::error::{causes, failed, refused, usage};
 use base::time::{Timestamp, unix_seconds};
 use base::{Error, Result};
-use ceremony::terminal::print_json;
 use client::{Client, Config, LoggedRequest, NoteFiles, NoteIndex, Source};
 use serde_json::json;
+use site::output::{is_json, print_json};
 
 use self::memory::{Declared, Place, Progress};
 use self::statement::Statement;
@@ -49,9 +49,6 @@ pub(crate) struct LogArgs {
     /// End the alarm for the unknown requests that earlier runs have shown.
     #[arg(long)]
     acknowledge: bool,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 fn moment(text: &str) -> Result<Timestamp, &'static str> {
@@ -78,7 +75,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
     if let Some(keyid) = &args.declare {
         if connect::login_of(path).is_some() {
             return Err(usage("the login compares the log with its notes by itself")
-                .remedy_is("see `dta user status`"));
+                .remedy_is("see `dta status login`"));
         }
         let keyid = keyid.clone().or(client.keyid());
         let keyid = keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?;
@@ -87,10 +84,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
             Some(own) => format!(", which is not the key in {} ({own})", path.display()),
             None => String::new(),
         };
-        ceremony::terminal::console::print_complaint(
-            "declared ",
-            &format!("the signing key {keyid}{whose}"),
-        );
+        site::console::print_complaint("declared ", &format!("the signing key {keyid}{whose}"));
     }
     let directories =
         Vec::from_iter(std::iter::once(own.clone()).chain(args.seen_dirs.iter().cloned()));
@@ -108,7 +102,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
         names.iter().map(|name| check.of(name)),
     ))?;
     NoteFiles::of(&own).remove_old();
-    report(args, Vec::from_iter(names.into_iter().zip(outcomes)))
+    report(Vec::from_iter(names.into_iter().zip(outcomes)))
 }
 
 struct Check<'a> {
@@ -146,7 +140,7 @@ impl Check<'_> {
                      own machine run `dta request log` too",
                     other.display()
                 );
-                ceremony::terminal::console::print_complaint("warning: ", &text);
+                site::console::print_complaint("warning: ", &text);
             }
         }
         let mut said = client.authorities(Source::One(dta)).await.map_err(unread)?;
@@ -204,7 +198,7 @@ impl Check<'_> {
                         statement.to,
                         error.why_unread()
                     );
-                    ceremony::terminal::console::print_complaint("warning: ", &text);
+                    site::console::print_complaint("warning: ", &text);
                     break;
                 }
                 page => page.map_err(unread)?,
@@ -255,19 +249,19 @@ fn unread(error: client::ClientError) -> Error {
     why.remedy_is("`dta request key` checks the D-TA; the next run reads what this one has missed")
 }
 
-fn report(args: &LogArgs, outcomes: Vec<(&str, Result<Statement>)>) -> Result {
+fn report(outcomes: Vec<(&str, Result<Statement>)>) -> Result {
     let (mut statements, mut failures, mut errors) = (Vec::new(), Vec::new(), Vec::new());
     for (dta, outcome) in outcomes {
         match outcome {
             Ok(statement) => {
-                if !args.json {
+                if !is_json() {
                     print!("{statement}");
                 }
                 errors.extend(verdict(&statement));
                 statements.push(statement);
             }
             Err(error) => {
-                if !args.json {
+                if !is_json() {
                     println!("{dta}: FAILS: {}", causes(&error));
                 }
                 failures.push(json!({ "dta": dta, "error": causes(&error) }));
@@ -275,7 +269,7 @@ fn report(args: &LogArgs, outcomes: Vec<(&str, Result<Statement>)>) -> Result {
             }
         }
     }
-    if args.json {
+    if is_json() {
         print_json(&json!({ "dtas": statements, "failed": failures }))?;
     }
     errors.sort_by_key(|error| error.exit() != base::Exit::Refused);

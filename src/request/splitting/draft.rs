@@ -6,12 +6,13 @@ use std::path::Path;
 use base::error::{Context, failed, refused, usage};
 use base::time::unix_seconds;
 use base::{Hex, Result};
-use ceremony::terminal::{Needed, console};
 use client::config::{DtaPins, KeyPin};
 use client::{Client, Config, Group, Offer, Source, Survey, Wait};
 use install::registration::Answer;
 use mpin::Commitment;
 use quorum::Version1;
+use site::consent::is_watched;
+use site::console::{self, Needed};
 use split::{Dealer, LIFE_SECONDS, Member, NodeKey, Order};
 use toml_edit::{ArrayOfTables, DocumentMut, Table};
 use wire::api::{AuthorityIdHex, CommitmentHex, CustomerInfo, KeyVersion};
@@ -21,7 +22,6 @@ use super::rounds::named;
 use super::{SplitArgs, Wish};
 use crate::device::files::read_server_share;
 use crate::request::failure;
-use crate::term::is_watched;
 
 const LOWEST_THRESHOLD: u8 = 2;
 

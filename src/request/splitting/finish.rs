@@ -3,11 +3,12 @@
 use base::error::{conflict, refused};
 use base::time::unix_seconds;
 use base::{Result, json};
-use ceremony::terminal::console;
 use client::{Client, Config};
 use futures_util::future::join_all;
 use quorum::Timestamp;
 use serde::Serialize;
+use site::consent::is_watched;
+use site::console;
 use split::{Answer, OldKey, Order, Ready, Recall, Recalled, Signed};
 use wire::ProblemType;
 
@@ -15,7 +16,6 @@ use super::SplitArgs;
 use super::journal::{Files, Journal};
 use super::rounds::{Carrier, Members, RENEW};
 use crate::request::failure;
-use crate::term::is_watched;
 
 /// A server that fetches only permits may ask just once a day.
 const IN_USE_SECONDS: u64 = 86_400;

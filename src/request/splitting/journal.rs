@@ -10,11 +10,11 @@ use base::Result;
 use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy};
 use base::text::{self, LONGEST_FILE};
-use ceremony::words;
 use client::Config;
 use client::config::ConfigError;
 use quorum::Version1;
 use serde::{Deserialize, Serialize};
+use site::words;
 use split::{Dealing, Opening, Order, Ready, Signed};
 use toml_edit::{DocumentMut, Table, value};
 
@@ -220,7 +220,7 @@ impl Files {
                     "the configuration changed during the split; copy the changes over from {}",
                     old.display()
                 );
-                ceremony::terminal::console::print_complaint("note: ", &note);
+                site::console::print_complaint("note: ", &note);
             }
             files::replace_like(&self.old(), now.as_bytes(), &self.config)?;
             files::replace_like(&self.config, after.as_bytes(), &self.config)?;

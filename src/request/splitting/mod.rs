@@ -13,9 +13,10 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::conflict;
-use ceremony::terminal::{console, print_json, screens};
-use ceremony::words;
 use serde_json::json;
+use site::console::{self, print_wrapped};
+use site::output::{is_json, print_json};
+use site::words;
 
 use self::draft::Draft;
 use self::finish::Finish;
@@ -61,9 +62,6 @@ pub(crate) struct SplitArgs {
     /// Exit with 6 instead of waiting for operators, holders or a backup. Run it again later.
     #[arg(long)]
     no_wait: bool,
-    /// Print one JSON object at the end. Everything else goes to standard error.
-    #[arg(long)]
-    json: bool,
 }
 
 /// How the group is to change.
@@ -118,7 +116,7 @@ async fn split(args: &SplitArgs, files: &Files) -> Result {
         .await?;
     }
     files.switch(&mut journal)?;
-    if args.json {
+    if is_json() {
         return print_json(
             &json!({ "split": hash, "words": words::of_hash(&hash.0), "state": "written" }),
         );
@@ -128,7 +126,7 @@ async fn split(args: &SplitArgs, files: &Files) -> Result {
         args.config.display(),
         files.old().display()
     );
-    screens::print_wrapped("", &next);
+    print_wrapped("", &next);
     Ok(())
 }
 
@@ -194,10 +192,10 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
         written.is_finished = true;
         files.save(journal)?;
     }
-    if args.json {
+    if is_json() {
         return print_json(&json!({ "split": hash, "state": "finished", "wiped": old_keys }));
     }
-    screens::print_wrapped(
+    print_wrapped(
         "",
         &format!(
             "The split is finished, and {} no longer works.",
@@ -210,7 +208,7 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
 impl SplitArgs {
     /// Prints a line for the person who waits.
     fn say(&self, line: &str) {
-        match self.json {
+        match is_json() {
             true => console::note(&format!("{line}\n")),
             false => println!("{line}"),
         }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use base::error::{Context, causes, conflict, refused};
 use base::time::unix_seconds;
 use base::{Error, Exit, Hash, Hex, Result};
-use ceremony::terminal::print_json;
-use ceremony::words;
 use client::{Client, ClientError, Config, Source};
 use futures_util::future::join_all;
 use serde_json::json;
+use site::output::{is_json, print_json};
+use site::words;
 use split::{Answer, Awaited, Dealing, Opening, Order, Ready, Refusal, Request, Signed};
 use wire::api::AuthorityIdHex;
 
@@ -311,7 +311,7 @@ impl<'a> Carrier<'a> {
     }
 
     fn stop_waiting<T>(&self, waiting: &[(String, String)]) -> Result<T> {
-        if self.args.json {
+        if is_json() {
             let hash = self.order.hash();
             let waiting: Vec<_> = waiting
                 .iter()

@@ -1,7 +1,7 @@
 //! Approvals round-trip, and so do the words that encode a hash.
 #![no_main]
 
-use ceremony::words;
+use site::words;
 use control::approval::SignedApproval;
 use libfuzzer_sys::fuzz_target;
 

@@ -22,3 +22,10 @@ fn the_group_of_a_release_opens_with_its_login_and_its_machines() {
         holds("open-group.sh", &fixture, None, checks);
     }
 }
+
+#[test]
+fn the_backup_folders_of_a_release_bring_its_sites_back() {
+    for (fixture, checks) in fixtures("-folders") {
+        holds("open-folders.sh", &fixture, None, checks);
+    }
+}

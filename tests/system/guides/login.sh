@@ -24,15 +24,15 @@ systemctl() {
       sed "/^tls_/d; s|^listen.*|listen = '127.0.0.1:$CONSOLE_PORT'|; s|^# ca_file.*|ca_file = '$PWD/ca.pem'|; s|https://login.example|https://localhost:$PORT|" "$SAMPLE" >"$etc/console.toml"
       start console curl -f "http://localhost:$CONSOLE_PORT/" ;;
     enable*) systemctl start; start portal curl -f "https://localhost:$PORT/jwks" ;;
-    start) start verifier dta user status ;;
+    start) start verifier dta status login ;;
     stop) kill "${pid[verifier]}"; wait "${pid[verifier]}" ;;
   esac
 }
 
 dta() {
   case "$1 $2" in
-    "setup login" | "doctor login") command dta "$@" --root . ;;
-    "user check-page") command dta "$@" --ca-file ca.pem ;;
+    *" login") command dta "$@" --root . ;;
+    "login check-page") command dta "$@" --ca-file ca.pem ;;
     "user add")
       command dta "$@" | grep https: >invitation
       command dta device enroll --invitation invitation --device alice.device --pin-file pin --ca-file ca.pem ;;

@@ -35,13 +35,14 @@ systemctl() {
     disable*) stop portal; stop verifier ;;
     "stop dta-portal"*) stop portal ;;
     stop*) stop verifier ;;
-    *) start verifier dta user status; start portal curl -f --cacert "$top/ca.pem" "https://localhost:${port[$machine]}/health" ;;
+    *) start verifier dta status login; start portal curl -f --cacert "$top/ca.pem" "https://localhost:${port[$machine]}/health" ;;
   esac
 }
 
 dta() {
   case "$1 $2" in
     "setup login") command dta "$@" --root . --listen "127.0.0.1:${port[$machine]}" ;;
+    *" login") command dta "$@" --root . ;;
     *) command dta "$@" ;;
   esac
 }

@@ -89,6 +89,7 @@ dta() {
   esac
   for argument in "$@" "${typed[@]}"; do
     if [ "$argument" = --holder-key ]; then typed+=(--passphrase-file passphrase); fi
+    if [ "$argument" = --site ]; then typed+=(--root "$MACHINE"); fi
   done
   command dta "$@" "${typed[@]}"
 }

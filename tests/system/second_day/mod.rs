@@ -5,6 +5,7 @@
 mod certificates;
 mod flags;
 mod growing;
+mod naming;
 mod restoring;
 
 use std::fs;

@@ -137,7 +137,7 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
             .sh("dta request key --config etc/dta/login/customer.toml")
             .ok();
 
-        login.sh("dta backup folder --root .").ok();
+        login.sh("dta backup --root .").ok();
         login.lose();
         login = restored_login(&world, &format!("login{round}"));
         login.log_in("kim").ok();
@@ -167,7 +167,7 @@ fn a_restore_that_is_run_again_brings_back_no_checkpoint_of_a_log_that_was_left_
     };
     grow_beyond(&east, 15);
     login
-        .sh(&format!("{asks}; {asks}; dta backup folder --root ."))
+        .sh(&format!("{asks}; {asks}; dta backup --root ."))
         .ok();
     let old_size = entries_seen(&world, "acme/seen") + 20;
     login.lose();
@@ -198,7 +198,7 @@ fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_o
     let world = World::new();
     let east = world.dta("east");
     fetch_shares(&east).ok();
-    east.sh("dta backup folder --root .").ok();
+    east.sh("dta backup --root .").ok();
     wait_for("a checkpoint", || {
         fetch_shares(&east).code == 0 && entries_seen(&world, "acme/seen") > 15
     });
@@ -259,7 +259,7 @@ fn a_log_goes_on_if_it_has_survived_or_the_anchor_shows_that_its_copy_is_whole()
     let world = World::new();
     let mut east = world.dta("east");
     fetch_shares(&east).ok();
-    east.sh("dta backup folder --root .").ok();
+    east.sh("dta backup --root .").ok();
     fetch_shares(&east).ok();
     east.servers[1].terminate();
     east.sh("cp -a var/lib/dta/east/audit ../old-audit; cp -a var/lib/dta-anchor/east ../anchor")
@@ -299,7 +299,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
     let (east, west) = (world.dta("east"), world.dta("west"));
     let login = world.login(&[&east, &west]);
     login
-        .sh("dta backup folder --root . --recovery-key ../second-key")
+        .sh("dta backup --root . --recovery-key ../second-key")
         .ok();
     let secrets =
         "-e 'PRIVATE KEY' -e AGE-SECRET -f etc/dta/east/pin -f ../login/etc/dta/login/server-share";
@@ -463,7 +463,7 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
     let world = World::new();
     let east = world.dta("east");
     east.sh("cp -a var/backups/dta/east ../older; cd etc/dta/east; echo '# later' >>proxy.toml; chmod 600 *.toml").ok();
-    east.sh("dta backup folder --root .").ok();
+    east.sh("dta backup --root .").ok();
     east.lose();
     let (mut east, restore) = replacement(&world, "east2", "east");
     east.sh("mv var/lib/dta-hsm away").ok();
@@ -518,7 +518,7 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
     says(login.findings("monitoring"), "ok: /metrics was read");
     says(login.findings("mail"), "next: none is sent");
     says(
-        login.sh("dta backup folder --root .").ok(),
+        login.sh("dta backup --root .").ok(),
         "holds only the database",
     );
     let finding = login.findings("backup");
@@ -549,7 +549,7 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
     assert!(age("folder") > 250_000.0 && age("copy") > 250_000.0);
     assert_eq!(
         login
-            .sh("dta backup folder --root . >&2; ls var/backups/*/*/nightly-*")
+            .sh("dta backup --root . >&2; ls var/backups/*/*/nightly-*")
             .ok()
             .lines()
             .count(),

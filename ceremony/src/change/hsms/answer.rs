@@ -8,6 +8,7 @@ use control::holder::HolderPublic;
 use control::plan::{HsmPlan, PlannedChange};
 use quorum::{NotAHolder, Version1};
 use serde_json::{Value, json};
+use site::words;
 
 use super::command::{described, read_plan_of};
 use crate::change::driver::candidate;
@@ -114,7 +115,7 @@ impl Matter for Proposed<'_> {
         let plan = self.reviewed.plan();
         let mut lines = answering::describe(&self.recognised, holder);
         lines.extend(described(&self.reviewed));
-        lines.extend(screens::hash_lines("plan     ", plan.hash.as_bytes()));
+        lines.extend(words::hash_lines("plan     ", plan.hash.as_bytes()));
         lines.extend(screens::note_lines(
             &[answering::notes(&self.recognised), plan.notices()].concat(),
         ));

@@ -11,6 +11,9 @@ use control::change::{ChangeRequest, Examined};
 use control::operator::{HsmListReply, HsmProgress, Op};
 use control::plan::{HsmPlan, PlannedChange};
 use quorum::{Holder, ManifestChain};
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 
 use super::outputs::{commit, finish};
 use super::{HsmPapers, verify_hsms};
@@ -21,8 +24,6 @@ use crate::cli::copy_args::ForCopies;
 use crate::cli::hsm_check;
 use crate::cli::plan_file::{PlanFile, read_approvals};
 use crate::cli::share_args::Given;
-use crate::cli::socket::SocketArgs;
-use crate::terminal::{print_json, screens};
 use crate::unlock::answering::{Answering, Outbox};
 
 /// `dta hsm ...`
@@ -49,9 +50,6 @@ pub enum HsmCommand {
 pub struct ListArgs {
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 /// Abort a change that is waiting for its holders.
@@ -110,6 +108,8 @@ pub struct RemoveArgs {
 }
 
 #[derive(Debug, clap::Args)]
+// `dta hsm abort` is the visible way to end either kind of change.
+#[command(mut_arg("abort", |flag| flag.hide(true)))]
 pub(crate) struct ChangeArgs {
     /// The plan.
     plan: Option<PathBuf>,
@@ -139,9 +139,6 @@ pub(crate) struct ChangeArgs {
     pub(crate) passphrase_files: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) socket: SocketArgs,
-    /// Print one JSON object at the end, and nothing else.
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 /// Runs `dta hsm ...`
@@ -154,9 +151,7 @@ pub fn run_hsm(command: HsmCommand) -> Result {
         HsmCommand::Remove(args) if args.finish => finish(&args.change),
         HsmCommand::Remove(args) => change(&args.change, PlannedChange::Remove),
         HsmCommand::Gone(args) => super::gone::run(&args),
-        HsmCommand::Abort(args) => {
-            driver::abort::<HsmChange<'_>>(&args.common.socket, args.common.json)
-        }
+        HsmCommand::Abort(args) => driver::abort::<HsmChange<'_>>(&args.common.socket),
     }
 }
 
@@ -216,7 +211,7 @@ impl ChangeArgs {
 
 fn list(args: &ListArgs) -> Result {
     let reply: HsmListReply = args.socket.call(Op::HsmList {})?;
-    if args.json {
+    if is_json() {
         return print_json(&reply);
     }
     for hsm in &reply.hsms {
@@ -239,7 +234,7 @@ impl HsmChange<'_> {
     /// The approved plan, and its text.
     pub(super) fn plan(&self) -> Result<(HsmPlan, String)> {
         let file = PlanFile::approved(self.args.plan_file()?, &self.args.approvals)?;
-        read_plan_of(self.change, file, self.args.json)
+        read_plan_of(self.change, file, is_json())
     }
 }
 
@@ -266,10 +261,6 @@ impl Change for HsmChange<'_> {
 
     fn socket(&self) -> &SocketArgs {
         &self.args.socket
-    }
-
-    fn json(&self) -> bool {
-        self.args.json
     }
 
     fn out(&self) -> Result<&Path> {
@@ -302,7 +293,7 @@ impl Change for HsmChange<'_> {
             directory: Path::new("."),
             outbox: Outbox {
                 file: args.answer.as_deref(),
-                json: args.json,
+                json: is_json(),
             },
         };
         super::answer::run(&holder, self.change, request)
@@ -362,7 +353,7 @@ pub(crate) fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
         println!("{line}");
     }
     match progress.missing_in_words() {
-        Some(missing) => screens::print_wrapped("", &missing),
+        Some(missing) => print_wrapped("", &missing),
         None => println!("nobody is missing: finish with the same command and --commit --out DIR"),
     }
 }

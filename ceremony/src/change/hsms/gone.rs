@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
 use control::operator::{HsmGoneReply, Op};
+use site::console::{self, Needed, print_wrapped};
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 
 use super::outputs::say_destroyed;
-use crate::cli::socket::SocketArgs;
-use crate::terminal::{Needed, console, print_json, screens};
 
 /// Declare that a removed HSM is gone for good.
 ///
@@ -33,9 +34,6 @@ pub struct GoneArgs {
     hsm_socket: Option<PathBuf>,
     #[command(flatten)]
     socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn run(args: &GoneArgs) -> Result {
@@ -53,7 +51,7 @@ pub(super) fn run(args: &GoneArgs) -> Result {
         serial: args.serial.clone(),
         socket: socket.map(|socket| socket.display().to_string()),
     })?;
-    if args.json {
+    if is_json() {
         return print_json(&reply);
     }
     say_destroyed(&reply.destroyed);
@@ -63,7 +61,7 @@ pub(super) fn run(args: &GoneArgs) -> Result {
              of the disk from before its removal. If the HSM turns up, initialise it with the vendor's tool.",
             reply.hsm
         );
-        screens::print_wrapped("", &line);
+        print_wrapped("", &line);
     }
     if !reply.given_up.is_empty() {
         match reply.tried.is_empty() {
@@ -71,7 +69,7 @@ pub(super) fn run(args: &GoneArgs) -> Result {
             false => println!("The authority looked for it here:"),
         }
         for found in &reply.tried {
-            screens::print_wrapped("  ", found);
+            print_wrapped("  ", found);
         }
     }
     Ok(())

@@ -11,6 +11,9 @@ use control::change::{ChangePlan, ChangeRequest, examine};
 use control::operator::HsmProgress;
 use control::plan::HsmPlan;
 use serde_json::json;
+use site::console;
+use site::output::{is_json, print_json};
+use site::socket::manifest_chain;
 
 use super::command::{HsmChange, described, give, say_progress};
 use super::outputs::commit;
@@ -21,9 +24,8 @@ use crate::change::outputs::{PaperKind, make_directory};
 use crate::cli::plan_file::print_notices;
 use crate::cli::share_args::Arrivals;
 use crate::cli::signers;
-use crate::cli::socket::manifest_chain;
 use crate::keys::HolderSecrets;
-use crate::terminal::{Echo, Turn, console, print_json};
+use crate::terminal::{Echo, Turn};
 use crate::unlock::SeenFile;
 
 pub(super) fn run(change: &HsmChange<'_>) -> Result {
@@ -39,7 +41,7 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
     plan.check_against(chain.current())?;
     PaperKind::Hsms.refuse_existing(out, &chain)?;
     // With `--json`, the screens appear only when prompting, separately from the result.
-    let shows = !args.json || asks;
+    let shows = !is_json() || asks;
     if shows {
         print_notices(&plan.notices());
     }
@@ -102,7 +104,7 @@ impl Ceremony<'_> {
         let request = self.request;
         self.steps.done(steps::opened(self.plan));
         // Holders at the terminal read this in their turns.
-        if self.turn != Turn::AtTerminal && !self.change.json() {
+        if self.turn != Turn::AtTerminal && !is_json() {
             for line in described(&examine(candidate(request, self.plan))?) {
                 console::say(&line);
             }
@@ -139,7 +141,7 @@ impl Ceremony<'_> {
 
     /// Leaves the change open for the holders who have yet to answer.
     fn leave_open(&self, progress: &HsmProgress) -> Result {
-        if self.change.json() {
+        if is_json() {
             return print_json(&json!({ "progress": progress }));
         }
         say_progress(self.request, progress);

@@ -7,12 +7,14 @@ use base::{Error, Exit, Result};
 use control::change::ChangeRequest;
 use control::operator::{DestroyedKey, HsmFinished, Op};
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
 
 use super::command::{ChangeArgs, HsmChange};
 use crate::change::completion::Completion;
 use crate::change::outputs::remember;
 use crate::cli::backup::BACKUP_NEXT;
-use crate::terminal::{print_json, screens};
+use crate::terminal::screens;
 
 /// Checks that the papers can be written, has the authority commit, verifies its reply, and writes the papers. Records
 /// the new manifest for every holder key present, so that those holders refuse the previous one from now on.
@@ -23,7 +25,7 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
     let files = completion.write(&done)?;
     let (hash, done) = (done.chain.current().hash(), done.reply);
     let transcript = &done.papers.transcript;
-    if change.args.json {
+    if is_json() {
         return print_json(&json!({
             "manifest_hash": hash,
             "transcript_hash": transcript.hash(),
@@ -38,9 +40,9 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
         println!("  {}", path.display());
     }
     if let Some(why) = &done.unfinished {
-        screens::print_wrapped("note: ", &format!("not everything is done: {why}."));
+        print_wrapped("note: ", &format!("not everything is done: {why}."));
     }
-    screens::print_wrapped("Next: ", BACKUP_NEXT);
+    print_wrapped("Next: ", BACKUP_NEXT);
     screens::read_out([
         ("manifest  ", hash.as_bytes()),
         ("transcript", transcript.hash().as_bytes()),
@@ -50,7 +52,7 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
 
 pub(super) fn say_destroyed(keys: &[DestroyedKey]) {
     for DestroyedKey { hsm, key } in keys {
-        screens::print_wrapped(
+        print_wrapped(
             "",
             &format!("destroyed seal key {key} on HSM {hsm}; the key is gone"),
         );
@@ -63,7 +65,7 @@ pub(super) fn finish(args: &ChangeArgs) -> Result {
     let finished: HsmFinished = args.socket.call(Op::HsmFinish {
         socket: socket.map(|socket| socket.display().to_string()),
     })?;
-    if args.json {
+    if is_json() {
         print_json(&finished)?;
     } else {
         say_destroyed(&finished.destroyed);

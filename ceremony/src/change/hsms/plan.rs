@@ -7,10 +7,10 @@ use base::{Error, Exit, Result};
 use control::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
 use hsm::fitness::Fitness;
 use hsm::{HsmClient, Timeouts};
+use site::socket::{SocketArgs, manifest_chain};
 
 use crate::cli::hsm_check;
 use crate::cli::plan_file::read_people;
-use crate::cli::socket::{SocketArgs, manifest_chain};
 
 /// Print a plan for adding or removing an HSM.
 ///

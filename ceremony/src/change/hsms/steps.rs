@@ -3,8 +3,7 @@
 
 use control::plan::HsmPlan;
 use control::steps::Step;
-
-use crate::words::BLANK;
+use site::words::BLANK;
 
 pub(super) use control::change::hsms::steps::signature;
 

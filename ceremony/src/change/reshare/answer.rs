@@ -11,6 +11,7 @@ use control::change::ChangeRequest;
 use control::change::reshare::ReshareAnswer;
 use control::plan::Plan;
 use serde_json::{Value, json};
+use site::console::{self, Quiet};
 
 use super::new_share::keep_it;
 use super::part::{Proposed, vet};
@@ -21,7 +22,6 @@ use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::Gathered;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::console::{self, Quiet};
 use crate::unlock::SeenFile;
 use crate::unlock::answering::{self, Answering, Outbox};
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use base::Result;
 use quorum::{Collector, HolderKey};
+use site::console::{self, Needed, complain};
 
 use super::ending::Opened;
 use super::in_person::Ceremony;
@@ -12,9 +13,8 @@ use super::people::{has_confirmed, of_set, refusal};
 use crate::change::board::spoke;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::console::{self, complain};
 use crate::terminal::keyboard::ask_for_key_that;
-use crate::terminal::{Judgement, Needed, PrompterError, forgive_no, prompts, screens};
+use crate::terminal::{Judgement, PrompterError, forgive_no, prompts, screens};
 
 impl Ceremony<'_> {
     /// Calls current holders, each with key and share, until M have consented. After a "no", another holder may come.

@@ -9,6 +9,8 @@ use control::change::reshare::{ReshareAnswer, ReshareTranscript, SignedReshareTr
 use control::operator::{Op, ReshareProgress};
 use control::plan::Plan;
 use quorum::ManifestChain;
+use site::output::is_json;
+use site::socket::SocketArgs;
 
 use super::progress::say_progress;
 use super::{ResharePapers, submit, verify_reshare};
@@ -17,7 +19,6 @@ use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
 use crate::change::outputs::PaperKind;
 use crate::cli::copy_args::{ForCopy, Medium};
 use crate::cli::plan_file::{PlanFile, read_approvals};
-use crate::cli::socket::SocketArgs;
 use crate::unlock::answering::{Answering, Outbox};
 
 /// Change the holders, M or N of a running, unlocked authority.
@@ -70,9 +71,6 @@ pub struct ReshareArgs {
     pub(crate) people: PeopleArgs,
     #[command(flatten)]
     pub(crate) socket: SocketArgs,
-    /// Print one JSON object at the end, and nothing else.
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 /// The holders who are present, and their files.
@@ -161,10 +159,6 @@ impl Change for ReshareArgs {
         &self.socket
     }
 
-    fn json(&self) -> bool {
-        self.json
-    }
-
     fn out(&self) -> Result<&Path> {
         self.out.as_deref().ok_or_else(|| {
             Error::new(Exit::Usage, "--out is needed")
@@ -174,7 +168,7 @@ impl Change for ReshareArgs {
 
     fn opening(&self) -> Result<(Op, Vec<String>)> {
         let file = PlanFile::approved(self.plan()?, &self.approvals)?;
-        let plan = file.plan(self.json)?;
+        let plan = file.plan(is_json())?;
         Ok((
             self.operation(&plan, &file.text, self.minutes)?,
             plan.notices(),
@@ -195,7 +189,7 @@ impl Change for ReshareArgs {
             directory: self.out.as_deref().unwrap_or(Path::new(".")),
             outbox: Outbox {
                 file: self.answer.as_deref(),
-                json: self.json,
+                json: is_json(),
             },
         };
         super::answer::run(&holder, request)
@@ -225,7 +219,7 @@ impl Change for ReshareArgs {
         };
         let done = completion.commit()?;
         files.extend(completion.write(&done)?);
-        submit::announce(&open.request, &done, &files, self.json)
+        submit::announce(&open.request, &done, &files)
     }
 
     fn if_unsure(&self, request: &ChangeRequest, _: &Plan) -> String {

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit};
 use control::change::ChangeRequest;
+use site::console::print_complaint;
+use site::socket::{SocketArgs, manifest_chain};
 use wire::{Problem, ProblemType};
 
 use super::command::ReshareArgs;
 use crate::change::driver::{Change, abandon, find};
-use crate::cli::socket::{SocketArgs, manifest_chain};
-use crate::terminal::console::print_complaint;
 use crate::terminal::screens;
 use crate::unlock::AnswerError;
 

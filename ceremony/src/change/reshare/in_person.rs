@@ -17,6 +17,9 @@ use control::operator::{DestroyedKey, Op, ReshareProgress};
 use control::plan::Plan;
 use quorum::{Holder, ManifestChain, SetKind};
 use serde_json::json;
+use site::console::{Quiet, print_wrapped};
+use site::output::{is_json, print_json};
+use site::socket::manifest_chain;
 
 use super::command::ReshareArgs;
 use super::ending::{Failed, Opened};
@@ -32,19 +35,17 @@ use crate::change::outputs::{PaperKind, make_directory, remember};
 use crate::cli::copy_args::NewCopies;
 use crate::cli::plan_file::{PlanFile, print_notices};
 use crate::cli::share_args::{Arrival, Arrivals};
-use crate::cli::socket::manifest_chain;
 use crate::keys::sharefile::OpenedShare;
 use crate::keys::{HolderSecrets, paper, try_plugins};
-use crate::terminal::console::Quiet;
 use crate::terminal::keyboard::Keyboard;
-use crate::terminal::{Agreed, Echo, Turn, print_json, screens};
+use crate::terminal::{Agreed, Echo, Turn};
 use crate::unlock::SeenFile;
 
 pub(super) fn run(args: &ReshareArgs) -> Result {
     let _quiet = args.asks().then(Quiet::begin);
     let (path, out) = (args.plan()?, args.out()?);
     let file = PlanFile::approved(path, &args.approvals)?;
-    let plan = file.plan(args.json)?;
+    let plan = file.plan(is_json())?;
     let text = file.text;
     let opening = || args.operation(&plan, &text, args.minutes.or(Some(A_DAY)));
     let start = Start::find(args, &text, opening)?;
@@ -135,7 +136,7 @@ impl ReshareArgs {
 
     /// Whether to show screens. With `--json` they appear only when prompting, separately from the result.
     fn shows(&self) -> bool {
-        !self.json || self.asks()
+        !is_json() || self.asks()
     }
 
     /// Whether to call holders whom the command line does not name.
@@ -151,9 +152,9 @@ impl ReshareArgs {
             return Arrivals::of(&given);
         }
         if self.shows() {
-            screens::print_wrapped("", "By presenting an old share, you consent to this:");
+            print_wrapped("", "By presenting an old share, you consent to this:");
             for change in SetChange::planned(plan, chain.current()) {
-                screens::print_wrapped("  ", &change.to_string());
+                print_wrapped("  ", &change.to_string());
             }
         }
         let present = self.people.gather_for(chain)?;
@@ -241,10 +242,10 @@ impl Ceremony<'_> {
             let text = format!(
                 "The reshare is open until {until} at the latest; nothing changes before its last step."
             );
-            screens::print_wrapped("", &text);
+            print_wrapped("", &text);
         }
         if self.opened == Opened::Before && self.args.calls(self.opened) {
-            screens::print_wrapped(
+            print_wrapped(
                 "",
                 "This reshare is already open: the holders here add their answers to the remote ones.",
             );
@@ -306,14 +307,14 @@ impl Ceremony<'_> {
     /// The holder leaves before the commit, so the old share may remain the valid one.
     fn say_what_to_keep(&self, key: &HolderSecrets, new_files: &[PathBuf]) {
         for file in new_files {
-            screens::print_wrapped("", &keep_it(file));
+            print_wrapped("", &keep_it(file));
         }
         let in_force = self.proposed.request.chain.current();
         let dealt = self.proposed.reviewed.dealt();
         let mut replaced = dealt.iter().filter_map(|(kind, _)| in_force.set(*kind));
         if replaced.any(|set| set.holder_by_key(&key.public().sign_key).is_some()) {
             let text = "Keep your old share until the operator says that the reshare is done.";
-            screens::print_wrapped("", text);
+            print_wrapped("", text);
         }
     }
 
@@ -345,7 +346,7 @@ impl Ceremony<'_> {
         if self.args.asks() {
             agreed.choose_pins(&mut self.copies)?;
             if takes_one && agreed.key().public().recipient.is_hardware() {
-                screens::print_wrapped("", "Plug in your hardware key.");
+                print_wrapped("", "Plug in your hardware key.");
             }
         } else if self.args.shows()
             && self
@@ -354,7 +355,7 @@ impl Ceremony<'_> {
                 .iter()
                 .any(|came| came == name.as_str())
         {
-            screens::print_wrapped("note: ", &format!("For {name}: {KEY_CAME_BEFORE}"));
+            print_wrapped("note: ", &format!("For {name}: {KEY_CAME_BEFORE}"));
         }
         Ok(())
     }
@@ -441,12 +442,12 @@ impl Ceremony<'_> {
         }
         let files = [self.made.files.clone(), completion.write(&done)?].concat();
         remember(self.key_files.iter().map(PathBuf::as_path), &done.chain)?;
-        submit::announce(request, &done, &files, self.args.json)
+        submit::announce(request, &done, &files)
     }
 
     /// Leaves the reshare open for the remote holders who have yet to answer.
     fn leave_open(&self) -> Result {
-        if self.args.json {
+        if is_json() {
             return print_json(&json!({ "progress": self.progress, "files": self.made.files }));
         }
         say_progress(self.proposed.request, &self.progress);

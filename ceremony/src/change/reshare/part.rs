@@ -10,6 +10,7 @@ use control::holder::HolderPublic;
 use control::plan::Plan;
 use control::session::SessionPurpose;
 use quorum::{Holder, SetKind};
+use site::console::wrapped;
 
 use super::Reviewed;
 use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
@@ -17,7 +18,6 @@ use crate::change::outputs::make_directory;
 use crate::cli::copy_args::{NewCopies, NewSlot};
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::console::wrapped;
 use crate::terminal::{Agreed, Matter, screens};
 use crate::unlock::{Answerable, Asked, Question, Recognised, Seen, answering, recognise};
 

@@ -6,11 +6,11 @@ use base::{Error, Exit, Result};
 use control::operator::ReshareProgress;
 use control::plan::{Plan, PlannedHolder};
 use quorum::{Collector, HolderKey, ManifestChain, SetKind};
+use site::socket::share_refused;
 
 use super::command::PeopleArgs;
 use crate::cli::copy_args::ForCopies;
 use crate::cli::share_args::{Gathered, Given};
-use crate::cli::socket::share_refused;
 use crate::keys::HolderSecrets;
 use crate::terminal::Judgement;
 

@@ -5,10 +5,10 @@ use control::change::ChangeRequest;
 use control::change::reshare::{SetChange, dealt};
 use control::operator::ReshareProgress;
 use quorum::{Holder, SetKind};
+use site::console::{self, print_wrapped};
 
 use super::people::has_confirmed;
 use crate::change::board::{header, roster, spoke};
-use crate::terminal::{console, screens};
 
 /// Shows what is open, each holder's answer, and what is missing.
 pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) {
@@ -24,11 +24,11 @@ pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) 
                 "{name} has brought a one-time key. Write the request again with --request, and send it to {name}: it \
                  now contains the share."
             );
-            screens::print_wrapped("", &text);
+            print_wrapped("", &text);
         }
     }
     match &progress.missing {
-        Some(missing) => screens::print_wrapped("", missing),
+        Some(missing) => print_wrapped("", missing),
         None => {
             println!("nobody is missing: finish with `dta ceremony reshare --commit --out DIR`")
         }

@@ -141,7 +141,7 @@ fn after(plan: &Plan) -> Section {
     entries.extend(taken("new ", plan.sets()));
     entries.extend([
         to_do("the old shares and all earlier backups of the HSM are destroyed"),
-        to_do("command: dta backup folder - earlier backups now open only with the domain set"),
+        to_do("command: dta backup - earlier backups now open only with the domain set"),
     ]);
     Section {
         title: "Afterwards",

@@ -7,9 +7,9 @@ use control::change::reshare::SetChange;
 use control::plan::Plan;
 use control::steps::Step;
 use quorum::{Manifest, Name, SetKind, ShareIndex};
+use site::words::BLANK;
 
 use super::people::of_set;
-use crate::words::BLANK;
 
 pub(super) use control::change::reshare::steps::consent;
 

@@ -11,13 +11,15 @@ use control::change::reshare::{ReshareAnswer, ReshareTranscript};
 use control::operator::{Op, ReshareProgress};
 use quorum::{Holder, Manifest, SetKind};
 use serde_json::json;
+use site::console::print_wrapped;
+use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 
 use crate::change::completion::Done;
 use crate::change::outputs;
 use crate::cli::backup::{BACKUP_NEXT, DRILL_NEXT};
-use crate::cli::socket::SocketArgs;
 use crate::keys::paper;
-use crate::terminal::{print_json, screens};
+use crate::terminal::screens;
 
 /// Writes the new share of a holder who does not confirm it, as the authority sealed it. An identical existing file is
 /// accepted.
@@ -101,12 +103,11 @@ pub(super) fn announce(
     request: &ChangeRequest,
     done: &Done<ReshareTranscript>,
     files: &[PathBuf],
-    json: bool,
 ) -> Result {
     let Done { chain, reply } = done;
     let (hash, set) = (chain.current().hash(), &chain.current().unlock);
     let transcript = reply.papers.transcript.hash();
-    if json {
+    if is_json() {
         return print_json(&json!({
             "authority_id": chain.authority_id(),
             "manifest_hash": hash,
@@ -130,7 +131,7 @@ pub(super) fn announce(
         let whose = whose(chain.current(), path);
         let indent = if whose.is_some() { "    " } else { "  " };
         if let Some(share) = whose.filter(|share| said.as_ref() != Some(share)) {
-            screens::print_wrapped("  ", &share);
+            print_wrapped("  ", &share);
             said = Some(share);
         }
         println!("{indent}{}", path.display());
@@ -140,11 +141,11 @@ pub(super) fn announce(
             "the old seal key has not been destroyed yet ({why}). The authority retries automatically, and logs \
                  `seal-key-destroyed` when it succeeds. Until then, old shares can open old backups."
         );
-        screens::print_wrapped("note: ", &text);
+        print_wrapped("note: ", &text);
     }
-    screens::print_wrapped("Next: ", BACKUP_NEXT);
+    print_wrapped("Next: ", BACKUP_NEXT);
     if chain.current().domain != request.chain.current().domain {
-        screens::print_wrapped("Then: ", DRILL_NEXT);
+        print_wrapped("Then: ", DRILL_NEXT);
     }
     screens::read_out([
         ("manifest  ", hash.as_bytes()),

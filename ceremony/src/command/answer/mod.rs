@@ -12,12 +12,14 @@ use control::consent::ConsentRequest;
 use control::plan::PlannedChange;
 use control::session::{SessionPurpose, SessionRequest, SignedSession};
 use quorum::ManifestChain;
+use site::console::{self, Needed};
+use site::output::is_json;
 
 use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
 use crate::cli::share_args::{Given, ShareArgs};
 use crate::join::answer::Signer;
 use crate::keys::HolderSecrets;
-use crate::terminal::{Echo, Needed, Turn, console, screens};
+use crate::terminal::{Echo, Turn, screens};
 use crate::unlock::answering::{Answering, Outbox};
 use crate::unlock::asking::{read_text, tell};
 use crate::unlock::command::{Asker, Giver};
@@ -72,9 +74,6 @@ pub struct AnswerArgs {
     /// Write the answer to this new file instead of standard output. For several requests, name a directory.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
     /// The directory for your new share; created if missing.
     #[arg(long, value_name = "DIR", default_value = ".", help_heading = RESHARE)]
     dir: PathBuf,
@@ -219,7 +218,7 @@ impl AnswerArgs {
         request.confirm(self.purpose.first().copied())?;
         let outbox = Outbox {
             file: self.out.as_deref(),
-            json: self.json,
+            json: is_json(),
         };
         let with_plan = || {
             self.plan

@@ -11,6 +11,8 @@ use control::change::ChangeRequest;
 use control::session::SessionPurpose;
 use quorum::ManifestChain;
 use serde_json::{Value, json};
+use site::console::{self, ConsoleError, Quiet};
+use site::output::{is_json, print_json};
 
 use super::{AnswerArgs, Request, plan_needed, share_needed};
 use crate::change::{hsms, reshare};
@@ -18,8 +20,7 @@ use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::ShareArgs;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{OpenedShare, Unsealed};
-use crate::terminal::console::{self, Quiet};
-use crate::terminal::{AskError, PrompterError, Turn, print_json, screens};
+use crate::terminal::{AskError, Turn, screens};
 use crate::unlock::answering::Outbox;
 use crate::unlock::asking::{read_text, tell, tell_lines};
 use crate::unlock::{Asked, Seen, SeenFile, recognise};
@@ -42,7 +43,7 @@ pub(super) fn run(args: &AnswerArgs) -> Result {
         args.share.len() + args.paper.len(),
     )?;
     files::make_directories(directory)?;
-    if args.json {
+    if is_json() {
         console::stand_aside();
     }
     let mut visit = Visit {
@@ -296,7 +297,7 @@ impl<'a> Visit<'a> {
 
     /// Fails with the exit code of the first request that failed.
     fn report(self, ended: Result) -> Result {
-        if self.args.json {
+        if is_json() {
             let one = |file: &Path, error: &Error| json!({ "request": file.to_string_lossy(), "error": causes(error), "remedy": error.remedy() });
             let mut unanswered =
                 Vec::from_iter(self.unanswered.iter().map(|(file, error)| one(file, error)));
@@ -364,12 +365,8 @@ fn share_for<'s>(chain: &ManifestChain, shares: &'s [OpenedShare]) -> Option<&'s
 
 /// A holder who breaks off or hangs up ends the whole visit.
 fn unless_broken_off(error: Error) -> Result<Error> {
-    let prompt = match error.downcast_ref() {
-        Some(AskError::Prompter(prompt)) => Some(prompt),
-        _ => error.downcast_ref(),
-    };
-    match prompt {
-        Some(PrompterError::BrokenOff | PrompterError::HungUp | PrompterError::Signalled) => {
+    match crate::terminal::unanswered(&error) {
+        Some(ConsoleError::BrokenOff | ConsoleError::HungUp | ConsoleError::Signalled) => {
             Err(error)
         }
         _ => Ok(error),

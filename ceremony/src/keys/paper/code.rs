@@ -12,9 +12,9 @@
 //! The page's checksum catches anything worse.
 
 use bip39::Language;
+use site::words;
 
 use super::PaperError;
-use crate::words;
 
 pub(super) const WORDS: usize = 8;
 const DATA_WORDS: usize = 6;

@@ -29,12 +29,12 @@ use age::secrecy::ExposeSecret;
 use base::hpke::{self, PrivateKey};
 use control::holder::ShareRecipient;
 use quorum::Share;
+use site::words;
 use zeroize::Zeroizing;
 
 use super::HolderSecrets;
 use super::pin::{self, PinCost, SharePin};
 use super::sharefile::{OpenedShare, UnderPin, Unsealed};
-use crate::words;
 
 pub use error::PaperError;
 pub use file::{PAGE_ENDINGS, PageFiles, copy_of, place_of, read};

@@ -148,7 +148,7 @@ impl TokenError {
             Self::Hsm(error) => error.remedy(),
             Self::Anchor(error) => error.remedy(),
             Self::Log(_) => Some(
-                "put the newest state directory back; if it is lost, rebuild it from the latest backup with `dta ceremony restore`",
+                "put the newest state directory back; if it is lost, rebuild it from the latest backup with `dta restore`",
             ),
             Self::StillThere(_) => Some(
                 "destroy it with the vendor's tool; while it exists, old shares can still open old backups",

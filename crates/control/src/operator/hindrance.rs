@@ -68,7 +68,7 @@ impl Hindrance {
             }
             Self::StateDisplaced => {
                 "if the file was moved, move it back, and issuing resumes automatically. Otherwise run `dta backup` \
-                 now. Then put a complete copy back and restart, or restore that backup with `dta ceremony restore`"
+                 now. Then put a complete copy back and restart, or restore that backup with `dta restore`"
             }
             Self::DiskFull => "free some space on that disk; issuing then resumes automatically",
             Self::ClockFault => {

@@ -66,7 +66,7 @@ impl BackupError {
         Some(match self {
             Self::Newer => "use the newer version of dta that wrote it",
             Self::TooLong(_) | Self::NotABackup => "name the file that `dta backup` wrote",
-            Self::NoDomainSet => "use `dta ceremony restore`, or found a new D-TA",
+            Self::NoDomainSet => "use `dta restore`, or found a new D-TA",
             Self::OtherKey | Self::OtherDomainKey => {
                 "use a backup and shares from the same D-TA and epoch"
             }

@@ -54,7 +54,7 @@ impl Database {
             if !home.is_new(past) {
                 return Err(Error::Unusable {
                     what: "the database in `[database]` is empty".to_owned(),
-                    remedy: "check `url`; fill it with `dta user restore FILE`, or begin without users with `dta user new-database`",
+                    remedy: "check `url`; fill it with `dta restore FILE`, or begin without users with `dta login new-database`",
                 });
             }
             match Self::make_cluster(&home, server, |store| store.wrap_key(settings)) {

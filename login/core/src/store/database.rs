@@ -276,7 +276,7 @@ impl Store<'_> {
         let key = guards(settings).find_map(|guard| RowKey::under(guard, &copies));
         key.ok_or_else(|| Error::Unusable {
             what: "neither the signing key nor any key of `id_token_keys` opens the key of this database's MACs".to_owned(),
-            remedy: "put one of its time back into `id_token_keys`; if all are lost, `dta user restore FILE --unverified`",
+            remedy: "put one of its time back into `id_token_keys`; if all are lost, `dta restore FILE --unverified`",
         })
     }
 

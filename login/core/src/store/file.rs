@@ -35,7 +35,7 @@ impl Database {
         if home.is_empty() {
             return Err(unusable(
                 "is missing or empty",
-                "put a backup in its place with `dta user restore FILE`, or begin without users with `dta user new-database`",
+                "put a backup in its place with `dta restore FILE`, or begin without users with `dta login new-database`",
             ));
         }
         home.set_foreign_log_aside()?;
@@ -66,7 +66,7 @@ impl Database {
         } else {
             return Err(unusable(
                 "is back at version 1, which has no MACs, and has users or devices that the upgrade did not see",
-                "somebody may have forged it; if it is your own backup, vouch for it with `dta user restore FILE`",
+                "somebody may have forged it; if it is your own backup, vouch for it with `dta restore FILE`",
             ));
         };
         store.exclusively(|| {

@@ -46,7 +46,7 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
     match found {
         Found::AsItWasLeft => {}
         Found::Nothing => tracing::warn!(
-            "made a new database without users; if this login had some, see `dta user restore`"
+            "made a new database without users; if this login had some, see `dta restore`"
         ),
         Found::WithoutAnchor => tracing::warn!(
             "`state_dir` has no anchor. The database is no dump, but this verifier cannot know whether it is an older snapshot or base backup of the server"
@@ -222,7 +222,7 @@ fn restore_in(place: Place<'_>, loaded: &Loaded, backup: &Path, trust: Trust) ->
             Exit::Refused,
             format!("cannot restore {}: {why}", backup.display()),
         )
-        .remedy_is("name a whole, unchanged file that `dta user backup` wrote")
+        .remedy_is("name a whole, unchanged file that `dta backup` wrote")
     })
 }
 
@@ -289,9 +289,9 @@ pub(super) fn explained(error: Error) -> base::Error {
             "check that the server runs, that URL, password and CA are right, that pg_hba.conf takes a password, and that the role owns the database"
         }
         Error::Forged(_) => {
-            "find out who wrote it, then put a backup in its place with `dta user restore FILE`"
+            "find out who wrote it, then put a backup in its place with `dta restore FILE`"
         }
-        _ => "check `state_dir`, or put a backup in its place with `dta user restore FILE`",
+        _ => "check `state_dir`, or put a backup in its place with `dta restore FILE`",
     };
     failed(error.to_string()).remedy_is(remedy)
 }

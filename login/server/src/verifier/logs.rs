@@ -240,7 +240,7 @@ impl<'a> Reader<'a> {
                 tracing::error!(
                     dta,
                     count,
-                    "somebody else has used the login's signing key; see `dta user status`"
+                    "somebody else has used the login's signing key; see `dta status login`"
                 );
             }
             if is_done || unknown.is_none() {

@@ -3,7 +3,6 @@
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use base::{Error, Exit, Result};
@@ -14,11 +13,11 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
-use super::installed::installed;
+use crate::{BY_PATH, Kind, Site, SiteArgs};
 
-/// The path of the operator socket, unless the command line or the environment overrides it.
-const DEFAULT_SOCKET: &str = "/run/dta/operator.sock";
-/// Overrides the socket's path, for a shell session on a machine with several D-TAs.
+/// The operator socket of a D-TA whose files lie in `/etc/dta` itself.
+const NAMELESS_SOCKET: &str = "/run/dta/operator.sock";
+/// Names the socket, unless the command line names a site or a socket.
 const SOCKET_VARIABLE: &str = "DTA_SOCKET";
 
 /// Longer than any operation takes with a slow HSM behind it.
@@ -27,55 +26,63 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// Status must return within 3 seconds. The authority's own HSM timeout is shorter than this.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
 
-/// `--socket`, common to every command that talks to a running authority.
+// How a command finds a running authority. A doc comment would become that command's help.
 #[derive(Debug, clap::Args)]
 pub struct SocketArgs {
-    /// The authority's operator socket. Defaults to the variable DTA_SOCKET, or to the socket of the only installed
-    /// D-TA.
-    #[arg(long, value_name = "PATH", default_value_os_t = usual_socket())]
-    pub socket: PathBuf,
+    #[command(flatten)]
+    pub site: SiteArgs,
+    /// The authority's operator socket [default: $DTA_SOCKET].
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH)]
+    socket: Option<PathBuf>,
 }
-
-/// The variable sets the default, not the value, so it does not conflict with flags that exclude `--socket`.
-fn usual_socket() -> PathBuf {
-    let named = std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty());
-    match (named, INSTALLED.as_slice()) {
-        (Some(named), _) => named.into(),
-        (None, [(_, only)]) if !Path::new(DEFAULT_SOCKET).exists() => only.clone(),
-        (None, _) => DEFAULT_SOCKET.into(),
-    }
-}
-
-/// Name and operator socket of each D-TA on this machine.
-static INSTALLED: LazyLock<Vec<(String, PathBuf)>> = LazyLock::new(|| {
-    let socket = |(name, directory): (String, PathBuf)| {
-        let text = std::fs::read_to_string(directory.join("authority.toml"));
-        if text
-            .as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        {
-            return None;
-        }
-        let named = || {
-            Some(
-                text.ok()?
-                    .parse::<toml::Table>()
-                    .ok()?
-                    .get("operator_socket")?
-                    .as_str()?
-                    .into(),
-            )
-        };
-        let socket = named().unwrap_or_else(|| format!("/run/dta/{name}/operator.sock").into());
-        Some((name, socket))
-    };
-    installed(Path::new("/"))
-        .into_iter()
-        .filter_map(socket)
-        .collect()
-});
 
 impl SocketArgs {
+    pub fn at(socket: PathBuf) -> Self {
+        Self {
+            site: SiteArgs::default(),
+            socket: Some(socket),
+        }
+    }
+
+    /// Whether the command line names a site or a socket.
+    pub fn is_given(&self) -> bool {
+        self.site.is_given() || self.socket.is_some()
+    }
+
+    /// The socket that takes the place of a site: that of the flag, that of the variable, or that of an authority
+    /// which runs without a name.
+    pub fn by_path(&self) -> Option<PathBuf> {
+        if self.is_given() {
+            return self.socket.clone();
+        }
+        let named = std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty());
+        let nameless = || Some(PathBuf::from(NAMELESS_SOCKET)).filter(|path| path.exists());
+        named.map(PathBuf::from).or_else(nameless)
+    }
+
+    /// The operator socket of the D-TA that the command line means.
+    pub fn path(&self) -> Result<PathBuf> {
+        if let Some(path) = self.by_path() {
+            return Ok(path);
+        }
+        match self.site.find(Kind::Dta) {
+            Ok(site) => Ok(site.operator_socket()),
+            Err(error) if self.site.is_given() => Err(error),
+            // Monitors read exit code 1 as "no authority answers".
+            Err(error) => Err(error.with_exit(Exit::Failed)),
+        }
+    }
+
+    /// The site of that D-TA. `None` for one that setup has not laid out.
+    pub fn laid_out(&self) -> Result<Option<Site>> {
+        let socket = self.path()?;
+        let is_it = |site: &Site| {
+            site.is_named() && site.has("authority") && site.operator_socket() == socket
+        };
+        let found = Site::all(&self.site.root).into_iter().find(is_it);
+        Ok(found.or_else(|| Site::behind(&socket)))
+    }
+
     /// Asks the authority to do `op` and reads its reply.
     pub fn call<T: DeserializeOwned>(&self, op: Op) -> Result<T> {
         self.ask(op)?.map_err(problem_error)
@@ -83,20 +90,20 @@ impl SocketArgs {
 
     /// Uses a short timeout, in case the authority is frozen.
     pub fn status(&self) -> Result<StatusReport> {
-        exchange(&self.socket, Op::Status {}, STATUS_TIMEOUT)?
+        exchange(&self.path()?, Op::Status {}, STATUS_TIMEOUT)?
             .result
             .map_err(problem_error)
     }
 
     /// Like [`SocketArgs::call`], but returns the authority's refusal for the caller to inspect.
-    pub(crate) fn ask<T: DeserializeOwned>(&self, op: Op) -> Result<Result<T, Problem>> {
-        Ok(exchange(&self.socket, op, TIMEOUT)?.result)
+    pub fn ask<T: DeserializeOwned>(&self, op: Op) -> Result<Result<T, Problem>> {
+        Ok(exchange(&self.path()?, op, TIMEOUT)?.result)
     }
 
     /// Like [`SocketArgs::call`], for an operation that changes which shares or HSMs are valid. If the authority exits
     /// before answering, `unsure` tells the operator how to check the outcome and what to keep until then.
-    pub(crate) fn commit<T: DeserializeOwned>(&self, op: Op, unsure: String) -> Result<T> {
-        match exchange(&self.socket, op, TIMEOUT) {
+    pub fn commit<T: DeserializeOwned>(&self, op: Op, unsure: String) -> Result<T> {
+        match exchange(&self.path()?, op, TIMEOUT) {
             Ok(reply) => reply.result.map_err(problem_error),
             Err(error @ SocketError::Connect { .. }) => Err(error.into()),
             Err(_) => {
@@ -115,7 +122,7 @@ pub fn manifest_chain(socket: &SocketArgs) -> Result<ManifestChain> {
 }
 
 /// Verifies the manifests that an authority sent.
-pub(crate) fn verify_chain(manifests: Vec<SignedManifest>) -> Result<ManifestChain> {
+pub fn verify_chain(manifests: Vec<SignedManifest>) -> Result<ManifestChain> {
     ManifestChain::verify(manifests).map_err(|error| {
         Error::new(Exit::Refused, error)
             .remedy_is("do not answer; this authority cannot prove who its holders are")
@@ -145,21 +152,11 @@ enum SocketError {
 impl From<SocketError> for Error {
     fn from(error: SocketError) -> Self {
         let remedy = match &error {
-            SocketError::Connect { path, .. }
-                if path == Path::new(DEFAULT_SOCKET) && INSTALLED.len() > 1 =>
-            {
-                let (names, flags): (Vec<_>, Vec<_>) = INSTALLED
-                    .iter()
-                    .map(|(name, socket)| (name.as_str(), format!("--socket {}", socket.display())))
-                    .unzip();
-                let what = format!("this machine has several D-TAs: {}", names.join(", "));
-                return Self::new(Exit::Failed, what).remedy_is(flags.join(" or "));
-            }
             SocketError::Silent(_) => {
                 "the authority is frozen or overloaded: check its state with `ps`, and check its disks. A restart seals it"
             }
             SocketError::Connect { .. } => {
-                "check that `dta authority` is running, and pass its `operator_socket` with --socket"
+                "check that `dta authority` is running, and that you may use that socket; `dta doctor` says more"
             }
             SocketError::Broken { .. } => "check the log of `dta authority`",
             SocketError::Closed(_) => {
@@ -175,7 +172,7 @@ impl From<SocketError> for Error {
 }
 
 /// Converts the authority's refusal into a terminal error with the matching exit code.
-pub(crate) fn problem_error(problem: Problem) -> Error {
+pub fn problem_error(problem: Problem) -> Error {
     let exit = match problem.kind() {
         ProblemType::Sealed => Exit::Sealed,
         ProblemType::HsmUnavailable => Exit::Hsm,
@@ -209,7 +206,7 @@ fn remedy_of(problem: &Problem) -> Option<String> {
 }
 
 /// The error for a refused share, with its documented verdict and the reason.
-pub(crate) fn share_refused(verdict: &str, why: impl std::fmt::Display) -> Error {
+pub fn share_refused(verdict: &str, why: impl std::fmt::Display) -> Error {
     Error::new(Exit::Refused, format!("share refused, {verdict}: {why}"))
 }
 

@@ -5,6 +5,9 @@
 //! A terminating signal from elsewhere does the same. The end-of-file key ends nothing. Input is never read before its
 //! prompt.
 
+mod error;
+mod needed;
+mod paths;
 mod signals;
 
 use std::io::{self, IsTerminal, Write};
@@ -17,12 +20,12 @@ use rustix::termios::{
     InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios, Winsize, tcgetattr,
     tcgetwinsize, tcsetattr,
 };
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use super::error::PrompterError;
-use super::needed::Needed;
-
-pub(crate) use self::signals::Held;
+pub use self::error::ConsoleError;
+pub use self::needed::Needed;
+pub use self::signals::Held;
 
 const COLUMNS: usize = 80;
 /// The maximum length of a typed line in bytes, which is the most that a Linux terminal delivers at once.
@@ -74,13 +77,13 @@ pub fn is_output_unseen() -> bool {
 
 impl Needed {
     /// Fails if prompting is not possible.
-    pub fn check(self) -> Result<(), PrompterError> {
+    pub fn check(self) -> Result<(), ConsoleError> {
         if can_ask() {
             Ok(())
         } else if FORBIDDEN.load(Ordering::Relaxed) {
-            Err(PrompterError::MayNotAsk(self))
+            Err(ConsoleError::MayNotAsk(self))
         } else {
-            Err(PrompterError::NoTerminal(self))
+            Err(ConsoleError::NoTerminal(self))
         }
     }
 }
@@ -88,8 +91,8 @@ impl Needed {
 /// Prompts and reads a line, with echo.
 ///
 /// # Errors
-/// [`PrompterError`]: nobody is there, the person broke off, or the terminal is gone.
-pub fn ask(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
+/// [`ConsoleError`]: nobody is there, the person broke off, or the terminal is gone.
+pub fn ask(prompt: &str, needed: Needed) -> Result<String, ConsoleError> {
     needed.check()?;
     let _modes = Modes::set(Echo::On);
     let line = ask_until_text(prompt, "")?;
@@ -97,9 +100,9 @@ pub fn ask(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
 }
 
 /// Like [`ask()`], for an answer that may be a path. Quotes, `~/` and `*` work as in a shell.
-pub fn ask_path(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
+pub fn ask_path(prompt: &str, needed: Needed) -> Result<String, ConsoleError> {
     loop {
-        match super::paths::resolve(&ask(prompt, needed)?, std::env::home_dir().as_deref()) {
+        match paths::resolve(&ask(prompt, needed)?, std::env::home_dir().as_deref()) {
             Ok(path) => return Ok(path),
             Err(several) => complain(
                 &format!("several files match: {}", several.join(", ")),
@@ -110,7 +113,7 @@ pub fn ask_path(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
 }
 
 /// Asks until the answer is yes or no. An empty answer means no.
-pub fn ask_yes(question: &str) -> Result<bool, PrompterError> {
+pub fn ask_yes(question: &str) -> Result<bool, ConsoleError> {
     REPEATED.store(false, Ordering::Relaxed);
     loop {
         match ask(&format!("{question} [y/N] "), Needed::CONSENT)?
@@ -128,14 +131,14 @@ pub fn ask_yes(question: &str) -> Result<bool, PrompterError> {
 static OTHERS_HAVE_FINISHED: AtomicBool = AtomicBool::new(false);
 
 /// From now on the interrupt key needs confirmation before it ends the ceremony.
-pub(super) fn guard_finished_work() {
+pub fn guard_finished_work() {
     OTHERS_HAVE_FINISHED.store(true, Ordering::Relaxed);
 }
 
 /// Whether to stop the command. Once a holder has finished, the operator must type `end`.
 ///
 /// The question does not say that anything is undone, because some commands leave a session open with its signatures.
-pub(super) fn is_ended_on_purpose() -> Result<bool, PrompterError> {
+pub fn is_ended_on_purpose() -> Result<bool, ConsoleError> {
     if !OTHERS_HAVE_FINISHED.load(Ordering::Relaxed) {
         return Ok(true);
     }
@@ -147,7 +150,7 @@ pub(super) fn is_ended_on_purpose() -> Result<bool, PrompterError> {
     note("\n");
     match answer {
         Ok(word) => Ok(word.trim().eq_ignore_ascii_case("end")),
-        Err(PrompterError::BrokenOff | PrompterError::NotText) => Ok(false),
+        Err(ConsoleError::BrokenOff | ConsoleError::NotText) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -156,23 +159,40 @@ pub(super) fn is_ended_on_purpose() -> Result<bool, PrompterError> {
 ///
 /// # Errors
 /// As [`ask()`].
-pub fn ask_secret(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
+pub fn ask_secret(prompt: &str, needed: Needed) -> Result<String, ConsoleError> {
     needed.check()?;
     let _modes = Modes::set(Echo::Off);
     // The line ending was not echoed either.
     ask_until_text(prompt, "\n")
 }
 
+/// Asks for a token's PIN until two entries match.
+pub fn ask_token_pin(prompt: &str, needed: Needed) -> Result<Zeroizing<String>, ConsoleError> {
+    let _quiet = Quiet::begin();
+    let typed = |prompt| ask_secret(prompt, needed).map(Zeroizing::new);
+    loop {
+        let pin = typed(prompt)?;
+        if !pin.is_empty() && bool::from(pin.as_bytes().ct_eq(typed("Type it again: ")?.as_bytes()))
+        {
+            return Ok(pin);
+        }
+        complain(
+            &"the PIN is empty, or the two entries differ",
+            Some("enter it again; neither entry was sent to the token"),
+        );
+    }
+}
+
 /// Repeats the question until the answer is valid text, so that a stray key does not abort a ceremony.
-fn ask_until_text(prompt: &str, after: &str) -> Result<String, PrompterError> {
+fn ask_until_text(prompt: &str, after: &str) -> Result<String, ConsoleError> {
     let prompt = broken(prompt);
     loop {
         note(&prompt);
         let line = read_line();
         note(after);
         match line {
-            Err(error @ PrompterError::NotText) => complain(&error, error.remedy()),
-            Err(PrompterError::BrokenOff) if !is_ended_on_purpose()? => {}
+            Err(error @ ConsoleError::NotText) => complain(&error, error.remedy()),
+            Err(ConsoleError::BrokenOff) if !is_ended_on_purpose()? => {}
             line => return line,
         }
     }
@@ -197,6 +217,13 @@ impl Quiet {
 /// Prints a line. If the terminal is gone, the next prompt detects it.
 pub fn say(line: &str) {
     show(format!("{line}\n").as_bytes());
+}
+
+/// Prints `text` after `head`, wrapped to 80 columns. Later lines are indented to align with the text.
+pub fn print_wrapped(head: &str, text: &str) {
+    for line in wrapped(head, text) {
+        say(&line);
+    }
 }
 
 fn show(bytes: &[u8]) {
@@ -290,7 +317,7 @@ pub fn is_plain() -> bool {
 /// Set for a command that runs as part of a rehearsal, so that its screens are marked as such.
 pub const REHEARSAL_VARIABLE: &str = "DTA_REHEARSAL";
 
-pub(crate) fn is_rehearsed() -> bool {
+pub fn is_rehearsed() -> bool {
     std::env::var_os(REHEARSAL_VARIABLE).is_some()
 }
 
@@ -354,7 +381,7 @@ impl Drop for Modes {
 
 /// Checks for the interrupt key while waiting for something other than an answer. Discards any line typed ahead. Does
 /// nothing if the key raises its signal as usual.
-pub(crate) fn heed_interrupt() -> Result<(), PrompterError> {
+pub fn heed_interrupt() -> Result<(), ConsoleError> {
     let stdin = io::stdin();
     let raises = |modes: Termios| modes.local_modes.contains(LocalModes::ISIG);
     if tcgetattr(&stdin).map_or(true, raises) {
@@ -364,8 +391,8 @@ pub(crate) fn heed_interrupt() -> Result<(), PrompterError> {
     match poll(&mut typed, Some(&Timespec::default())) {
         Ok(0) | Err(_) => Ok(()),
         Ok(_) => match read_line() {
-            Ok(_) | Err(PrompterError::NotText) => Ok(()),
-            Err(PrompterError::BrokenOff) if !is_ended_on_purpose()? => Ok(()),
+            Ok(_) | Err(ConsoleError::NotText) => Ok(()),
+            Err(ConsoleError::BrokenOff) if !is_ended_on_purpose()? => Ok(()),
             Err(error) => Err(error),
         },
     }
@@ -382,7 +409,7 @@ fn survive_hang_up() {
 }
 
 /// Reads one line a byte at a time, so that no part of the next line ends up in a buffer.
-fn read_line() -> Result<String, PrompterError> {
+fn read_line() -> Result<String, ConsoleError> {
     let interrupt = tcgetattr(io::stdin())
         .map(|modes| modes.special_codes[SpecialCodeIndex::VEOL])
         .ok()
@@ -394,16 +421,16 @@ fn read_line() -> Result<String, PrompterError> {
         match rustix::io::read(io::stdin(), &mut byte) {
             // The end-of-file key was pressed before we disabled it. The terminal is still open.
             Ok(0) if tcgetattr(io::stdin()).is_ok() => {}
-            Ok(0) | Err(Errno::IO) => return Err(PrompterError::HungUp),
+            Ok(0) | Err(Errno::IO) => return Err(ConsoleError::HungUp),
             Ok(_) if byte[0] == CTRL_D => {}
             Ok(_) if byte[0] == b'\n' => break,
-            Ok(_) if Some(byte[0]) == interrupt => return Err(PrompterError::BrokenOff),
+            Ok(_) if Some(byte[0]) == interrupt => return Err(ConsoleError::BrokenOff),
             Ok(_) if line.len() < LONGEST_LINE => line.push(byte[0]),
             Ok(_) | Err(Errno::INTR) => {}
-            Err(error) => return Err(PrompterError::Terminal(error.into())),
+            Err(error) => return Err(ConsoleError::Terminal(error.into())),
         }
     }
-    let text = std::str::from_utf8(&line).map_err(|_| PrompterError::NotText)?;
+    let text = std::str::from_utf8(&line).map_err(|_| ConsoleError::NotText)?;
     // Allocate the exact length, so that converting it to a secret leaves no copy behind.
     Ok(text.to_owned())
 }

@@ -5,8 +5,10 @@
 
 use bip39::{Error, Language, Mnemonic};
 
+use crate::console;
+
 /// A script's placeholder for a value known only during the ceremony.
-pub(crate) const BLANK: &str = "................";
+pub const BLANK: &str = "................";
 
 /// How many words a hash has.
 pub const WORDS: usize = 24;
@@ -63,8 +65,34 @@ pub fn lines_of_hash(hash: &[u8; 32]) -> Vec<String> {
         .collect()
 }
 
+/// Prints a hash to be read out, in the lines of [`hash_lines`].
+pub fn print_hash(label: &str, hash: &[u8; 32]) {
+    for line in hash_lines(label, hash) {
+        console::say(&line);
+    }
+}
+
+/// A hash to be read out: `label`, 64 hex digits, then its 24 words on four lines.
+#[must_use]
+pub fn hash_lines(label: &str, hash: &[u8; 32]) -> Vec<String> {
+    let mut lines = Vec::new();
+    if console::is_rehearsed() {
+        lines.push(
+            "REHEARSAL: on the day you read out a hash here; this one is a dummy.".to_owned(),
+        );
+    }
+    lines.push(format!("{label} {}", hex::encode(hash)));
+    let indent = " ".repeat(label.len());
+    lines.extend(
+        lines_of_hash(hash)
+            .iter()
+            .map(|line| format!("{indent} {line}")),
+    );
+    lines
+}
+
 /// The words of a text, without the numbers and punctuation between them.
-pub(crate) fn split(text: &str) -> impl Iterator<Item = &str> {
+pub fn split(text: &str) -> impl Iterator<Item = &str> {
     let pieces = text.split(|c: char| !c.is_alphanumeric());
     pieces
         .map(|piece| piece.trim_start_matches(char::is_numeric))
@@ -72,7 +100,7 @@ pub(crate) fn split(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// A word's position in the list, ignoring case. Four letters are enough: no two words begin with the same four.
-pub(crate) fn number_of(word: &str) -> Option<u16> {
+pub fn number_of(word: &str) -> Option<u16> {
     let word = word.to_lowercase();
     let list = Language::English.word_list();
     let at = list.partition_point(|known| *known < word.as_str());

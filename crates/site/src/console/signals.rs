@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::{flag, low_level};
 
-use crate::terminal::error::PrompterError;
+use super::ConsoleError;
 
 /// The number of live [`Held`] guards.
 static HOLDERS: AtomicUsize = AtomicUsize::new(0);
@@ -49,10 +49,10 @@ fn signals() -> Option<&'static Signals> {
 
 /// While this guard lives, signals end the prompt instead of the process.
 #[derive(Debug)]
-pub(crate) struct Held(());
+pub struct Held(());
 
 impl Held {
-    pub(crate) fn begin() -> Self {
+    pub fn begin() -> Self {
         HOLDERS.fetch_add(1, Ordering::SeqCst);
         if let Some(signals) = signals() {
             signals.free.store(false, Ordering::SeqCst);
@@ -72,14 +72,14 @@ impl Drop for Held {
 }
 
 /// Waits until standard input is readable or closed.
-pub(super) fn wait_for_input() -> Result<(), PrompterError> {
+pub(super) fn wait_for_input() -> Result<(), ConsoleError> {
     let Some(signals) = signals() else {
         return Ok(());
     };
     let input = io::stdin();
     loop {
         if signals.heard.load(Ordering::SeqCst) {
-            return Err(PrompterError::Signalled);
+            return Err(ConsoleError::Signalled);
         }
         let wanted = PollFlags::IN;
         let mut either = [
@@ -88,7 +88,7 @@ pub(super) fn wait_for_input() -> Result<(), PrompterError> {
         ];
         match poll(&mut either, None) {
             Err(Errno::INTR) => {}
-            Err(error) => return Err(PrompterError::Terminal(error.into())),
+            Err(error) => return Err(ConsoleError::Terminal(error.into())),
             Ok(_) if either[1].revents().is_empty() => return Ok(()),
             Ok(_) => {}
         }

@@ -1,6 +1,6 @@
 //! Reads and changes single keys of a site's configuration, and holds the flags of a repeated command against them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed};
@@ -9,18 +9,18 @@ use base::text::LONGEST_FILE;
 use subtle::ConstantTimeEq;
 use toml_edit::{DocumentMut, Item, Value};
 
-use crate::site::Site;
+use crate::Site;
 
-pub(crate) fn document(text: &str) -> Result<DocumentMut> {
+pub fn document(text: &str) -> Result<DocumentMut> {
     base::text::parse(text, str::parse::<DocumentMut>).map_err(failed)
 }
 
-pub(crate) fn read(file: &Path) -> Result<DocumentMut> {
+pub fn read(file: &Path) -> Result<DocumentMut> {
     document(&files::read_text(file, LONGEST_FILE)?)
 }
 
 /// A value, or each value of an array.
-pub(crate) fn values(item: &mut Item) -> Vec<&mut Value> {
+pub fn values(item: &mut Item) -> Vec<&mut Value> {
     match item.as_value_mut() {
         Some(Value::Array(all)) => all.iter_mut().collect(),
         one => one.into_iter().collect(),
@@ -28,7 +28,7 @@ pub(crate) fn values(item: &mut Item) -> Vec<&mut Value> {
 }
 
 /// The texts under a key such as `database.url`.
-pub(crate) fn texts(document: &DocumentMut, key: &str) -> Vec<String> {
+pub fn texts(document: &DocumentMut, key: &str) -> Vec<String> {
     let found = (key.split('.')).try_fold(document.as_item(), |item, name| item.get(name));
     let mut found = found.cloned().unwrap_or_default();
     let all = values(&mut found).into_iter();
@@ -38,14 +38,29 @@ pub(crate) fn texts(document: &DocumentMut, key: &str) -> Vec<String> {
 
 impl Site {
     /// The texts under a key of `ROLE.toml`.
-    pub(crate) fn setting(&self, role: &str, key: &str) -> Vec<String> {
-        let document = read(&self.etc(&format!("{role}.toml")));
+    pub fn setting(&self, role: &str, key: &str) -> Vec<String> {
+        let document = read(&self.config(role));
         document.map(|it| texts(&it, key)).unwrap_or_default()
     }
 
+    /// The path under a key of `ROLE.toml`, as it is written there.
+    pub fn path(&self, role: &str, key: &str) -> Result<PathBuf> {
+        let file = self.config(role);
+        let named = texts(&read(&file)?, key).pop().ok_or_else(|| {
+            failed(format!("{} has no `{key}`", file.display())).remedy_is("add that key")
+        })?;
+        Ok(named.into())
+    }
+
+    /// Whether the site's HSM is SoftHSM2.
+    pub fn is_trial(&self) -> bool {
+        self.path("hsm", "module")
+            .is_ok_and(|module| module.ends_with("libsofthsm2.so"))
+    }
+
     /// Sets or removes keys of `ROLE.toml`, and keeps its comments. Returns whether that has changed the file.
-    pub(crate) fn change(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
-        let file = self.etc(&format!("{role}.toml"));
+    pub fn change(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
+        let file = self.config(role);
         let (mut document, mut is_changed) = (read(&file)?, false);
         for (key, text) in keys {
             if texts(&document, key).first() != text.as_ref() {
@@ -63,7 +78,7 @@ impl Site {
     }
 
     /// Refuses a flag that was `given` with another value than `ROLE.toml` has under `key`.
-    pub(crate) fn expect_setting(
+    pub fn expect_setting(
         &self,
         flag: &str,
         given: Option<impl ToString>,
@@ -73,7 +88,7 @@ impl Site {
         if given.is_none_or(|given| in_force.contains(&given)) {
             return Ok(());
         }
-        let file = self.etc(&format!("{role}.toml"));
+        let file = self.config(role);
         let has = match in_force.is_empty() {
             true => format!("no `{key}`"),
             false => format!("`{key}` = {}", in_force.join(", ")),
@@ -88,7 +103,7 @@ impl Site {
 }
 
 /// Refuses a flag that names a file with other content than the `copy` that an earlier run has made.
-pub(crate) fn expect_copy(flag: &str, given: Option<&Path>, copy: &Path) -> Result {
+pub fn expect_copy(flag: &str, given: Option<&Path>, copy: &Path) -> Result {
     if given.map_or(Ok(true), |given| has_same_text(given, copy))? {
         return Ok(());
     }
@@ -101,7 +116,7 @@ pub(crate) fn expect_copy(flag: &str, given: Option<&Path>, copy: &Path) -> Resu
 }
 
 /// Compares in constant time, since both may be secrets. `copy` need not exist.
-pub(crate) fn has_same_text(given: &Path, copy: &Path) -> Result<bool> {
+pub fn has_same_text(given: &Path, copy: &Path) -> Result<bool> {
     let given = files::read_text(given, LONGEST_FILE)?;
     let copy = files::read_text(copy, LONGEST_FILE);
     Ok(copy.is_ok_and(|copy| copy.trim().as_bytes().ct_eq(given.trim().as_bytes()).into()))

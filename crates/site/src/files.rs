@@ -1,4 +1,4 @@
-//! Where one D-TA or login lives on this machine, and how its files get their owners.
+//! Writes a site's files, and gives them their owners.
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
@@ -6,79 +6,20 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base::error::failed;
 use base::files::{self, Draft, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::installed::{installed, logins};
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
-use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use base::error::failed;
-
-pub(crate) const VERIFIER: &str = "dta-verifier";
-pub(crate) const DTA_USERS: [&str; 3] = ["dta-hsm", "dta-authority", "dta-proxy"];
-pub(crate) const LOGIN_USERS: [&str; 2] = [VERIFIER, "dta-portal"];
-/// It runs the site's own command that copies the backup folder, and its group may read that folder.
-pub(crate) const COPIER: &str = "dta-copy";
-/// In a site's directory, from the beginning of a ceremony until its records are verified.
-pub(crate) const FOUNDING: &str = "founding";
-/// In a site's directory, while a restore is under way.
-pub(crate) const RESTORING: &str = "restoring";
-/// The first D-TA's authority serves its metrics here, its proxy on the next port, and so on.
-const FIRST_MONITOR_PORT: u16 = 9_464;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Kind {
-    #[serde(rename = "d-ta")]
-    Dta,
-    #[serde(rename = "login")]
-    Login,
-}
-
-impl Kind {
-    /// Who owns the state and the backup folder.
-    pub(crate) fn user(self) -> &'static str {
-        match self {
-            Self::Dta => "dta-authority",
-            Self::Login => VERIFIER,
-        }
-    }
-
-    pub(crate) fn users(self) -> &'static [&'static str] {
-        match self {
-            Self::Dta => &DTA_USERS,
-            Self::Login => &LOGIN_USERS,
-        }
-    }
-
-    /// Its name in `/var/lib`, `/var/backups` and `/run`.
-    pub(crate) fn directory(self) -> &'static str {
-        match self {
-            Self::Dta => "dta",
-            Self::Login => "dta-login",
-        }
-    }
-
-    pub(crate) fn target(self, name: &str) -> String {
-        format!("{}@{name}.target", self.directory())
-    }
-}
-
-pub(crate) struct Site {
-    pub(crate) name: String,
-    pub(crate) root: PathBuf,
-    /// Whether each process runs as its own user.
-    pub(crate) is_system: bool,
-    /// Whether standard output is kept for JSON.
-    pub(crate) is_quiet: bool,
-}
+use crate::{COPIER, Site};
 
 impl Site {
     /// A site that is about to be written, for services that run as `users`.
-    pub(crate) fn new(name: &str, root: &Path, is_quiet: bool, users: &[&str]) -> Result<Self> {
-        let site = Self::at(name, root, is_quiet);
+    pub fn new(name: &str, root: &Path, users: &[&str]) -> Result<Self> {
+        let site = Self::at(name, root);
         if site.is_system && !geteuid().is_root() {
             return Err(failed(
                 "only root can write /etc/dta and give files to the services' users",
@@ -88,77 +29,16 @@ impl Site {
         for user in users {
             site.account(user)?;
         }
-        // The services must be able to reach their files, regardless of root's umask.
-        rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+        use_usual_umask();
         Ok(site)
     }
 
-    /// The D-TA with this operator socket, if setup has laid it out.
-    pub(crate) fn behind(socket: &Path) -> Option<Self> {
-        let socket = socket.canonicalize().ok()?;
-        let name = socket.parent()?.file_name()?.to_str()?;
-        let site = Self::at(name, socket.ancestors().nth(4)?, true);
-        let is_it = socket.starts_with(site.place("run/dta"));
-        (is_it && site.etc("authority.toml").exists()).then_some(site)
-    }
-
-    pub(crate) fn at(name: &str, root: &Path, is_quiet: bool) -> Self {
-        Self {
-            name: name.to_owned(),
-            root: root.to_owned(),
-            is_system: root == Path::new("/"),
-            is_quiet,
-        }
-    }
-
-    /// `None` unless it has an authority or a verifier.
-    pub(crate) fn kind(&self) -> Option<Kind> {
-        let kinds = [
-            ("authority.toml", Kind::Dta),
-            ("verifier.toml", Kind::Login),
-        ];
-        let mut found = kinds
-            .into_iter()
-            .filter(|(file, _)| self.etc(file).exists());
-        found.next().map(|(_, kind)| kind)
-    }
-
-    pub(crate) fn folder(&self, kind: Kind) -> PathBuf {
-        self.place(&format!("var/backups/{}", kind.directory()))
-    }
-
-    pub(crate) fn unit(&self, role: &str) -> String {
-        format!("dta-{role}@{}.service", self.name)
-    }
-
-    /// What a suggested command needs in order to find this site.
-    pub(crate) fn root_flag(&self) -> String {
-        match self.is_system {
-            true => String::new(),
-            false => format!(" --root {}", base::paths::shell_word(&self.root)),
-        }
-    }
-
-    pub(crate) fn has_systemd(&self) -> bool {
-        self.is_system && Path::new("/run/systemd/system").exists()
-    }
-
-    /// Whether its HSM is SoftHSM2.
-    pub(crate) fn is_trial(&self) -> bool {
-        let config = hsm::Config::read(&self.etc("hsm.toml"));
-        config.is_ok_and(|config| config.module.ends_with("libsofthsm2.so"))
-    }
-
-    pub(crate) fn proxy(&self) -> Option<proxy::Config> {
-        service::config::load(&self.etc("proxy.toml")).ok()
-    }
-
-    pub(crate) fn write_missing(&self, texts: &[(PathBuf, String)]) -> Result {
+    pub fn write_missing(&self, texts: &[(PathBuf, String)]) -> Result {
         for (path, text) in texts.iter().filter(|(path, _)| !path.exists()) {
             fs::create_dir_all(path.with_file_name("")).map_err(at(path))?;
             files::create(path, text.as_bytes(), Privacy::Public)?;
-            if !self.is_quiet {
-                println!("wrote {}", path.display());
+            if !crate::output::is_json() {
+                crate::console::say(&format!("wrote {}", path.display()));
             }
         }
         if self.has_systemd() {
@@ -169,7 +49,7 @@ impl Site {
     }
 
     /// Refuses a file that exists with other content.
-    pub(crate) fn refuse_others<'a>(
+    pub fn refuse_others<'a>(
         &self,
         mut wanted: impl Iterator<Item = (&'a PathBuf, &'a [u8])>,
     ) -> Result {
@@ -189,30 +69,18 @@ impl Site {
         Ok(())
     }
 
-    pub(crate) fn place(&self, parent: &str) -> PathBuf {
-        self.root.join(parent).join(&self.name)
-    }
-
-    pub(crate) fn etc(&self, file: &str) -> PathBuf {
-        self.place("etc/dta").join(file)
-    }
-
-    pub(crate) fn configuration(
-        &self,
-        role: &str,
-        keys: &[(&str, toml::Value)],
-    ) -> (PathBuf, String) {
+    pub fn configuration(&self, role: &str, keys: &[(&str, toml::Value)]) -> (PathBuf, String) {
         let lines: String = keys
             .iter()
             .map(|(key, value)| format!("{key} = {value}\n"))
             .collect();
         (
-            self.etc(&format!("{role}.toml")),
+            self.config(role),
             format!("# /usr/share/doc/dta/samples/{role}.toml explains every key.\n{lines}"),
         )
     }
 
-    pub(crate) fn drop_in(&self, role: &str, kind: &str, text: String) -> (PathBuf, String) {
+    pub fn drop_in(&self, role: &str, kind: &str, text: String) -> (PathBuf, String) {
         (
             self.root.join(format!(
                 "etc/systemd/system/dta-{role}@{}.{kind}.d/10-setup.conf",
@@ -222,29 +90,8 @@ impl Site {
         )
     }
 
-    /// The first port of each pair that no other site on this machine uses.
-    pub(crate) fn monitor_ports(&self) -> impl Iterator<Item = u16> {
-        let others = installed(&self.root)
-            .into_iter()
-            .chain(logins(&self.root))
-            .filter(|(name, _)| *name != self.name);
-        let taken: String = others
-            .flat_map(|(_, directory)| {
-                ["authority.toml", "verifier.toml", "console.toml"].map(|file| directory.join(file))
-            })
-            .flat_map(fs::read_to_string)
-            .collect();
-        (FIRST_MONITOR_PORT..u16::MAX)
-            .step_by(2)
-            .filter(move |port| !taken.contains(&format!(":{port}\"")))
-    }
-
-    pub(crate) fn monitor_port(&self) -> u16 {
-        self.monitor_ports().next().unwrap_or(FIRST_MONITOR_PORT)
-    }
-
     /// The user and group id, or `None` if the caller owns everything.
-    pub(crate) fn account(&self, user: &str) -> Result<Option<(u32, u32)>> {
+    pub fn account(&self, user: &str) -> Result<Option<(u32, u32)>> {
         let found = || {
             let user = base::User::try_from(user.to_owned()).ok()?;
             Some((user.uid, user.account()?.1))
@@ -258,13 +105,13 @@ impl Site {
             .transpose()
     }
 
-    pub(crate) fn give(&self, path: &Path, user: &str) -> Result {
+    pub fn give(&self, path: &Path, user: &str) -> Result {
         let (uid, gid) = self.account(user)?.unzip();
         lchown(path, uid, gid).map_err(at(path))
     }
 
     /// Gives a whole tree to `user`. chown(1) walks it without following links out of it.
-    pub(crate) fn give_all(&self, path: &Path, user: &str) -> Result {
+    pub fn give_all(&self, path: &Path, user: &str) -> Result {
         let Some((uid, gid)) = self.account(user)? else {
             return Ok(());
         };
@@ -279,14 +126,14 @@ impl Site {
         }
     }
 
-    pub(crate) fn is_owner(&self, path: &Path, user: &str) -> bool {
+    pub fn is_owner(&self, path: &Path, user: &str) -> bool {
         let owner = path.metadata().map(|found| found.uid()).ok();
         (self.account(user)).is_ok_and(|ids| ids.is_none_or(|(uid, _)| Some(uid) == owner))
     }
 
     /// The ids of a user, and of a group or else that user's. Root's for one that this machine lacks, and `None` if the
     /// caller owns everything.
-    pub(crate) fn ids(&self, (user, group): (&str, Option<&str>)) -> Option<(u32, u32)> {
+    pub fn ids(&self, (user, group): (&str, Option<&str>)) -> Option<(u32, u32)> {
         let (uid, gid) = self.account(user).unwrap_or(Some((0, 0)))?;
         let named = |name| groups().into_iter().find(|(known, _)| known == name);
         Some((
@@ -296,7 +143,7 @@ impl Site {
     }
 
     /// Writes or replaces a file, which has its owner and mode from its first moment.
-    pub(crate) fn put(
+    pub fn put(
         &self,
         path: &Path,
         content: &[u8],
@@ -313,7 +160,7 @@ impl Site {
 
     /// Runs `work` as `user`, if the caller is root. Root must not follow the links that a service can lay in its own
     /// directories. Linux keeps a user for each thread, so the rest of the process stays root.
-    pub(crate) fn as_user<T: Send>(
+    pub fn as_user<T: Send>(
         &self,
         user: &str,
         work: impl FnOnce() -> Result<T> + Send,
@@ -338,7 +185,7 @@ impl Site {
     }
 
     /// Makes a directory that can only be this site's, or gives it back to `user`.
-    pub(crate) fn own_directory(&self, path: &Path, user: &str) -> Result {
+    pub fn own_directory(&self, path: &Path, user: &str) -> Result {
         if !entries(path).is_empty() && !self.is_owner(path, user) {
             self.give_all(path, user)?;
         }
@@ -346,7 +193,7 @@ impl Site {
     }
 
     /// Never takes over a directory that holds another user's files.
-    pub(crate) fn private_directory(&self, path: &Path, user: &str) -> Result {
+    pub fn private_directory(&self, path: &Path, user: &str) -> Result {
         fs::create_dir_all(path).map_err(at(path))?;
         fs::read_dir(path).map_err(at(path))?;
         if entries(path).is_empty() {
@@ -364,7 +211,7 @@ impl Site {
     }
 
     /// Writes a secret file, unless it already exists.
-    pub(crate) fn secret(&self, file: &str, content: &[u8], user: &str) -> Result {
+    pub fn secret(&self, file: &str, content: &[u8], user: &str) -> Result {
         let path = self.etc(file);
         if !path.exists() {
             files::create(&path, content, Privacy::Secret)?;
@@ -373,8 +220,13 @@ impl Site {
     }
 }
 
+/// The services must be able to reach the files that a command writes, regardless of root's umask.
+pub fn use_usual_umask() {
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+}
+
 /// What a directory holds, by name. Empty if it cannot be read.
-pub(crate) fn entries(directory: &Path) -> Vec<PathBuf> {
+pub fn entries(directory: &Path) -> Vec<PathBuf> {
     let all = directory.read_dir().into_iter().flatten().flatten();
     let all = all.filter(|entry| entry.file_name() != "lost+found");
     let mut all = Vec::from_iter(all.map(|entry| entry.path()));
@@ -391,13 +243,13 @@ fn groups() -> Vec<(String, u32)> {
     text.lines().filter_map(group).collect()
 }
 
-pub(crate) fn group_name(gid: u32) -> Option<String> {
+pub fn group_name(gid: u32) -> Option<String> {
     let found = groups().into_iter().find(|(_, known)| *known == gid);
     found.map(|(name, _)| name)
 }
 
 /// Tests access as that user, so that groups, ACLs and parent directories count. The units hide some directories.
-pub(crate) fn can_read(user: &str, path: &Path) -> bool {
+pub fn can_read(user: &str, path: &Path) -> bool {
     let tried = Command::new("setpriv")
         .args([
             "--reuid",
@@ -417,7 +269,7 @@ pub(crate) fn can_read(user: &str, path: &Path) -> bool {
     !is_hidden && !tried.is_ok_and(|status| !status.success())
 }
 
-pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Error {
+pub fn at(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| {
         failed(format!("cannot create {}: {error}", path.display()))
             .remedy_is("fix the cause, then run the same command again")

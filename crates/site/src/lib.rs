@@ -1,0 +1,27 @@
+//! What all commands of `dta` share. A *site* is one D-TA or one login on this machine.
+//!
+//! | module | what |
+//! |---|---|
+//! | [`SiteArgs`] | finds the site that a command line means |
+//! | [`Site`] | knows where a site's files, sockets and units are |
+//! | [`files`] | writes a site's files, and gives them their owners |
+//! | [`settings`] | reads and changes single keys of a site's configuration |
+//! | [`socket`] | calls a D-TA's authority |
+//! | [`output`] | prints a result as JSON |
+//! | [`console`] | prints text, and asks questions |
+//! | [`consent`] | asks before a command does something grave |
+//! | [`words`] | shows a hash as words, to be read out |
+#![forbid(unsafe_code)]
+
+mod choice;
+pub mod consent;
+pub mod console;
+pub mod files;
+mod layout;
+pub mod output;
+pub mod settings;
+pub mod socket;
+pub mod words;
+
+pub use choice::{BY_PATH, EITHER, ONE_DTA, RootArgs, SiteArgs, name, name_argument, plain_path};
+pub use layout::{COPIER, FOUNDING, Kind, PLACES, RESTORING, Site, VERIFIER};

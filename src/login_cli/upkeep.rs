@@ -1,0 +1,232 @@
+//! `dta login`: beside the guided set-up, what an operator does after a restore, an alarm or a break-in.
+
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+
+use base::error::failed;
+use base::{Error, Exit, Result};
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use login::Seconds;
+use login::ids::Epoch;
+use login::settings::Origin;
+use login_server::portal::files::{FILES, POLICY, epoch_of, page};
+use login_server::verifier::operator::Order;
+use login_server::verifier::{self, Loaded, database};
+use serde_json::json;
+use site::consent::CONSENT;
+use site::console::{self};
+use site::output;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::link::{Common, ask};
+use super::report;
+use crate::request::wait;
+use login_server::web::Agent;
+
+/// `dta login ...`
+#[derive(Debug)]
+pub(crate) enum LoginCommand {
+    Guided(install::LoginCommand),
+    Upkeep(Common, Upkeep),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Upkeep {
+    /// After a break-in at a portal, revoke every device that was invited, enrolled or used during it.
+    ///
+    /// Also ends the sessions and invitations created before the break-in ended, and moves the PIN page to a path
+    /// that no browser has cached.
+    #[command(
+        after_help = "Example: dta login clean --from 2030-01-30T22:00:00Z --to 2030-01-31T06:00:00Z --dry-run"
+    )]
+    Clean {
+        /// When the break-in began.
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        from: Seconds,
+        /// When the break-in ended.
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        to: Seconds,
+        /// Show what would happen, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// After a restore, let people in although a D-TA has not given its list. A device that only it knows as revoked gets in.
+    #[command(after_help = "Example: dta login resume")]
+    Resume,
+    /// End the alarm about requests under the login's signing key that the login has not made. It shows them, and asks.
+    #[command(after_help = "Example: dta login acknowledge")]
+    Acknowledge {
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Begin again without users, because the database and its backups are lost.
+    #[command(after_help = "Example: dta login new-database")]
+    NewDatabase,
+    /// Check that a portal serves the PIN page of this release.
+    #[command(after_help = "Example: dta login check-page https://login.example")]
+    CheckPage {
+        /// The page's address.
+        url: Origin,
+        /// The certificate of a private CA.
+        #[arg(long, value_name = "FILE")]
+        ca_file: Option<PathBuf>,
+    },
+}
+
+// Not derived, because each command of `Upkeep` gets the flags here that it inherits under `dta user`.
+impl Subcommand for LoginCommand {
+    fn augment_subcommands(login: Command) -> Command {
+        let guided = install::LoginCommand::augment_subcommands(login);
+        Upkeep::augment_subcommands(guided).mut_subcommands(|command| {
+            if Upkeep::has_subcommand(command.get_name()) {
+                Common::augment_args(command)
+            } else {
+                command
+            }
+        })
+    }
+
+    fn augment_subcommands_for_update(login: Command) -> Command {
+        Self::augment_subcommands(login)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        install::LoginCommand::has_subcommand(name) || Upkeep::has_subcommand(name)
+    }
+}
+
+impl FromArgMatches for LoginCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        match matches.subcommand() {
+            Some((name, flags)) if Upkeep::has_subcommand(name) => Ok(Self::Upkeep(
+                Common::from_arg_matches(flags)?,
+                Upkeep::from_arg_matches(matches)?,
+            )),
+            _ => install::LoginCommand::from_arg_matches(matches).map(Self::Guided),
+        }
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+pub(crate) fn run_login(command: LoginCommand) -> Result {
+    match command {
+        LoginCommand::Guided(command) => install::run_login(command),
+        LoginCommand::Upkeep(common, command) => command.run(&common),
+    }
+}
+
+impl Upkeep {
+    pub(super) fn run(self, common: &Common) -> Result {
+        match self {
+            Self::Clean { from, to, .. } if from > to => {
+                Err(Error::new(Exit::Usage, "--from is after --to"))
+            }
+            Self::Clean { from, to, dry_run } => {
+                let print = |all: &Vec<_>| report::cleaned(all, dry_run);
+                common
+                    .order(&Order::Clean { from, to, dry_run }, print)
+                    .map(drop)
+            }
+            Self::Resume => common.order(&Order::Resume, report::status).map(drop),
+            Self::Acknowledge { yes } => acknowledge(common, yes),
+            Self::NewDatabase => {
+                database::begin_anew(&Loaded::read(&common.path()?)?)?;
+                output::print(&json!({ "users": 0 }), |_| {
+                    println!(
+                        "made a database without users; start the verifier, and add them again"
+                    )
+                })
+            }
+            Self::CheckPage { url, ca_file } => check_page(&url, Agent::new(ca_file.as_deref())?),
+        }
+    }
+}
+
+/// `dta status` for a login.
+pub(crate) fn status(common: &Common) -> Result {
+    report::verdict(&common.order(&Order::Status, report::status)?)
+}
+
+/// `dta backup --out` for a login.
+pub(crate) fn back_up(common: &Common, out: &Path) -> Result {
+    verifier::back_up(&common.config()?, out)?;
+    output::print(&json!({ "file": out }), |_| {
+        println!("wrote {}", out.display())
+    })
+}
+
+fn check_page(origin: &Origin, mut agent: Agent) -> Result {
+    let mut get = |path: &str| wait(agent.get(&origin.url().join(path).map_err(failed)?))?;
+    let is_ours = |reply: &http::Response<bytes::Bytes>, content: &[u8]| {
+        reply.body() == content
+            && reply
+                .headers()
+                .get("content-security-policy")
+                .is_some_and(|policy| policy == POLICY)
+    };
+    // The files are checked where the served page loads them, and where the page of an earlier release did.
+    let first = get("/")?;
+    let epoch = epoch_of(&String::from_utf8_lossy(first.body())).unwrap_or(Epoch(login::random()));
+    let mut differing =
+        Vec::from_iter((!is_ours(&first, page(epoch, "").as_bytes())).then_some("/"));
+    for (path, file) in &*FILES {
+        let moved = format!("{}{}", epoch.path(), &path[1..]);
+        if !is_ours(&get(path)?, &file.content) || !is_ours(&get(&moved)?, &file.content) {
+            differing.push(path);
+        }
+    }
+    let all = FILES.len() + 1;
+    let same = all - differing.len();
+    output::print(&json!({ "same": same, "differing": differing }), |_| {
+        println!("{same} of {all} files and their policy match this release")
+    })?;
+    if differing.is_empty() {
+        return Ok(());
+    }
+    Err(Error::new(
+        Exit::Refused,
+        format!("these differ: {}", differing.join(" ")),
+    )
+    .remedy_is("if the portal runs this release, treat it as a break-in (docs/login/break-in.md)"))
+}
+
+fn time(text: &str) -> Result<Seconds, &'static str> {
+    match text {
+        "now" => Ok(login_server::verifier::now()),
+        _ => OffsetDateTime::parse(text, &Rfc3339)
+            .map(OffsetDateTime::unix_timestamp)
+            .map_err(|_| "expected now, or a time such as 2030-01-31T06:00:00Z"),
+    }
+}
+
+/// Only what it has shown is acknowledged, whatever the verifier finds meanwhile.
+fn acknowledge(common: &Common, yes: bool) -> Result {
+    let status: login_server::verifier::Status = ask(&common.config()?, &Order::Status)?;
+    let findings = status.logs.unwrap_or_default().findings;
+    output::print(&findings, |findings| {
+        print!("{}", report::unknown_requests(findings))
+    })?;
+    if findings.open() == 0 {
+        eprintln!("there is no unknown request to acknowledge");
+        return Ok(());
+    }
+    if !yes {
+        CONSENT.check()?;
+        if !std::io::stdout().is_terminal() {
+            eprint!("{}", report::unknown_requests(&findings));
+        }
+        if !console::ask_yes("Is that key revoked, or do you know who has made these requests?")? {
+            return Err(base::error::refused("the alarm stays")
+                .remedy_is(login_server::verifier::summary::REVOKE_IT));
+        }
+    }
+    ask::<serde::de::IgnoredAny>(&common.config()?, &Order::Acknowledge(findings.found))?;
+    eprintln!("acknowledged");
+    Ok(())
+}

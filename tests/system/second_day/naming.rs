@@ -1,0 +1,96 @@
+//! How a command finds its site: by one name, or as the only one that it could mean.
+
+use super::{World, says};
+use crate::guided::{WAITING, json, start};
+
+#[test]
+fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
+    let world = World::new();
+    let east = world.dta("east");
+    let dta = |line: &str| east.sh(&format!("dta {line} --root ."));
+
+    // The only login is not called `login`, and only its first command has to say so.
+    let issuer = format!("https://localhost:{}", super::free_port());
+    dta(&format!("login request {issuer} --site shop --out request")).ok();
+    assert_eq!(dta("login request").ok(), east.sh("cat request").ok());
+    dta("customer accept request --yes --out answer").ok();
+    let begin = format!(
+        "login start answer --single-dta --self-signed --yes --admin kim --keep-invitation --json \
+         --console http://localhost:{}",
+        super::free_port()
+    );
+    dta(&begin).failed(WAITING);
+    let _login = start(&east.root, "shop", ["verifier", "portal", "console"]);
+    super::wait_for("the login", || dta("status shop").code == 0);
+
+    // A script that runs twice keeps its invitation.
+    let first = json(dta(&begin));
+    assert!(json(dta(&begin))["invitation"].is_null());
+    east.sh(&format!(
+        "echo {} >invitation
+         dta device enroll --invitation invitation --device kim --pin-file ../pin --ca-file etc/dta/shop/ca.pem",
+        first["invitation"]
+    ))
+    .ok();
+
+    // Beside a login, the only D-TA is the default.
+    says(dta("status").ok(), "state unlocked");
+    says(dta("backup").ok(), "var/backups/dta/east");
+    says(dta("backup shop").ok(), "var/backups/dta-login/shop");
+    dta("backup shop --out shop.db").ok();
+    says(east.sh("head -c 15 shop.db").ok(), "SQLite format 3");
+    for line in [
+        "user list",
+        "user --site shop list",
+        "user list --site shop",
+    ] {
+        says(dta(line).ok(), "kim");
+    }
+    for line in ["login acknowledge", "user acknowledge"] {
+        says(dta(line).stderr, "no unknown request");
+    }
+    says(dta("audit verify").ok(), "verified");
+    says(dta("audit show --event customer-added").ok(), "localhost");
+    says(dta("lock shop").failed(2), "no D-TA here is called shop");
+    says(dta("status eats").failed(2), "--site east or --site shop");
+    says(
+        dta("user list --site east").failed(2),
+        "no login here is called east",
+    );
+
+    // DTA_SOCKET names east in every script here. It loses against the command line.
+    dta("setup west --public-authority localhost:1 --softhsm --self-signed").ok();
+    for line in ["status", "lock", "customer list"] {
+        says(dta(line).failed(1), "several D-TAs: east, west");
+    }
+    for line in ["audit verify", "ceremony admin status", "hsm check"] {
+        says(dta(line).failed(2), "--site east or --site west");
+    }
+    says(dta("lock west").failed(1), "run/dta/west/operator.sock");
+    says(east.sh("dta backup").ok(), "var/backups/dta/east");
+    says(
+        dta("lock east --site west").failed(2),
+        "cannot be used with",
+    );
+    says(
+        east.sh("dta lock west --socket x").failed(2),
+        "cannot be used with",
+    );
+
+    dta("lock east").ok();
+    says(
+        dta("status --site east").failed(3),
+        "run `dta unlock east --root",
+    );
+    dta(&format!(
+        "unlock east {} --share ../east-shares/*.share",
+        east.holder()
+    ))
+    .ok();
+    dta("status east").ok();
+
+    // Without any D-TA, the only login is the default.
+    east.sh("mv etc/dta/east etc/dta/west .").ok();
+    says(dta("backup").ok(), "var/backups/dta-login/shop");
+    assert_eq!(json(dta("status --json"))["users"], 1);
+}
