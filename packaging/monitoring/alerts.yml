@@ -161,6 +161,14 @@ groups:
           summary: "No backup has left the machine for two days."
           remedy: "Run dta doctor, and read the journal of dta-copy."
 
+      - alert: DtaBackupOutdated
+        expr: dta_backup_outdated == 1
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          summary: "The backup {{ $labels.what }} lacks the last change of keys, customers or holders."
+          remedy: "Run dta backup, and then dta doctor."
+
       - alert: DtaDrillOverdue
         expr: dta_drill_overdue == 1
         labels: {severity: ticket}

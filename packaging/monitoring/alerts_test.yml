@@ -24,6 +24,10 @@ tests:
       - {series: 'dta_backup_age_seconds', values: '80000x39 200000x80'}
       - {series: 'dta_backup_folder_age_seconds', values: '80000x39 200000x80'}
       - {series: 'dta_backup_copy_age_seconds', values: '80000x39 200000x80'}
+      - {series: 'dta_backup_outdated{what="folder"}', values: '0x39 1x80'}
+      - {series: 'dta_backup_outdated{what="copy"}', values: '0x39 1x80'}
+      # A copy that has been under way for ten minutes pages nobody.
+      - {series: 'dta_backup_outdated{what="copy", instance="other"}', values: '0x104 1x15'}
       - {series: 'dta_drill_overdue', values: '0x39 1x80'}
       - {series: 'dta_seal_keys_owed', values: '0x39 1x80'}
       - {series: 'dta_issuing{role="portal"}', values: '1x39 0x80'}
@@ -67,6 +71,7 @@ tests:
           - {labels: '{alertname="DtaBackupOld"}', value: 1}
           - {labels: '{alertname="DtaBackupFolderOld"}', value: 1}
           - {labels: '{alertname="DtaBackupNotCopied"}', value: 1}
+          - {labels: '{alertname="DtaBackupOutdated"}', value: 2}
           - {labels: '{alertname="DtaDrillOverdue"}', value: 1}
           - {labels: '{alertname="DtaSealKeyOwed"}', value: 1}
           - {labels: '{alertname="DtaLoginDown"}', value: 1}

@@ -231,6 +231,7 @@ mod tests {
             owed: Vec::new(),
             clock_difference: None,
             last_backup: None,
+            fingerprint: None,
             binary: None,
             version: "0.1.0".into(),
         }

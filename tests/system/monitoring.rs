@@ -102,8 +102,9 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
             "{text}"
         );
     }
-    // Only a D-TA that `dta found` has laid out has a backup folder. `second_day` reads those two.
-    let of_the_folder = " dta_backup_folder_age_seconds dta_backup_copy_age_seconds";
+    // Only a D-TA that `dta found` has laid out has a backup folder. `second_day` reads those three.
+    let of_the_folder =
+        " dta_backup_folder_age_seconds dta_backup_copy_age_seconds dta_backup_outdated";
     let served = words(&(texts.concat() + of_the_folder), "dta_");
     assert_eq!(served, words_in("docs/monitoring.md", "dta_"));
     // Another test checks docs/login/watching.md against what the login service serves.

@@ -7,6 +7,7 @@ use base::{Error, Exit, Result};
 use control::operator::{BackupReply, Op};
 use quorum::canonical_json;
 use serde_json::Value;
+use site::console::print_wrapped;
 use site::socket::SocketArgs;
 use state::backup::{Backup, BackupError, LONGEST_BACKUP};
 
@@ -59,6 +60,15 @@ pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are
 pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first backup in a drill (`dta ceremony drill \
  --domain`). Only a drill proves to its holders that the escrow key is theirs.";
 
-/// The next step after any change that invalidates earlier backups.
-pub(crate) const BACKUP_NEXT: &str =
-    "run `dta backup` or `dta backup --out FILE` now; earlier backups can no longer be restored.";
+/// Follows any change that voids earlier backups. A D-TA that has a backup folder gets its backup when the command ends.
+pub(crate) fn say_that_backups_are_void() {
+    const VOID: &str = "earlier backups can no longer be restored.";
+    if site::socket::touched().is_some() {
+        print_wrapped("note: ", VOID);
+    } else {
+        print_wrapped(
+            "Next: ",
+            &format!("run `dta backup` or `dta backup --out FILE` now; {VOID}"),
+        );
+    }
+}

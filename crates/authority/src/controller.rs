@@ -99,6 +99,7 @@ pub(crate) struct ControllerState {
 impl Controller {
     /// A controller for a sealed authority. `recovered` has the changes that are not logged yet.
     pub(crate) fn new(shared: Shared, state: StateDir, recovered: Option<Unlogged>) -> Self {
+        shared.status.note_state(&state);
         let phase = Phase::Sealed(Sealed);
         Self {
             shared,
@@ -232,8 +233,11 @@ impl Controller {
             | Op::SplitAbort { .. }) => self.manage_splits(&mut controller, op, uid),
             op => self.manage_customers(&mut controller, op, uid),
         };
-        // Record the files' new lengths.
-        let _ = self.check_files(&mut controller);
+
+        // The check also records the files' new lengths.
+        if self.check_files(&mut controller).is_ok() {
+            self.shared.status.note_state(&controller.state);
+        }
         answer
     }
 

@@ -17,6 +17,7 @@ use control::operator::{
 use control::session::QuorumSession;
 use quorum::ManifestChain;
 use service::link::{ClockReport, Health};
+use state::StateDir;
 use wire::signature::SKEW_SECONDS;
 
 use crate::change::owed::KeyBook;
@@ -51,6 +52,7 @@ pub(crate) struct StatusSource {
     state_displaced: AtomicBool,
     /// Unix seconds.
     last_backup: Mutex<Option<u64>>,
+    fingerprint: Mutex<Option<base::Hash>>,
     /// How far a clock of this D-TA is ahead of the customers' clocks, and when a proxy reported it.
     clock_difference: Mutex<Option<(i64, Instant)>>,
 }
@@ -108,6 +110,7 @@ impl StatusSource {
             hsm: Probe::new(token),
             state_displaced: AtomicBool::new(false),
             last_backup: Mutex::default(),
+            fingerprint: Mutex::default(),
             clock_difference: Mutex::default(),
             log,
             max_unsigned: Mutex::new(max_unsigned),
@@ -207,6 +210,12 @@ impl StatusSource {
         *lock(&self.last_backup) = time;
     }
 
+    /// Records the state's fingerprint. A state that cannot be read has none, so that no backup passes for current.
+    pub(crate) fn note_state(&self, state: &StateDir) {
+        let fingerprint = state.fingerprint().ok();
+        *lock(&self.fingerprint) = fingerprint;
+    }
+
     /// Records the largest clock error among this host and the proxies.
     pub(crate) fn note_clocks(&self, report: ClockReport) {
         let [own, proxy] = [unix_seconds().cast_signed(), report.proxy]
@@ -274,6 +283,7 @@ impl StatusSource {
                 .clock_difference()
                 .filter(|ahead| ahead.unsigned_abs() > SKEW_SECONDS),
             last_backup: *lock(&self.last_backup),
+            fingerprint: *lock(&self.fingerprint),
             drills: lock(&self.drills).report(&chain, unix_seconds()),
             drilling: drilling.map(|(accepted, session)| OpenDrill { session, accepted }),
             owed: lock(&self.keys).report(&chain),

@@ -1,17 +1,41 @@
-//! When a site's backup folder was last completed, and when it was last copied off the machine.
+//! When a site's backup folder was last completed and last copied off the machine, and with which backup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Hash;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use crate::monitor::Scrape;
 
 /// If the folder's disk takes longer to answer, the metrics are omitted.
 const DISK_PATIENCE: Duration = Duration::from_secs(1);
+pub const LONGEST_STAMP: u64 = 4_096;
 
-/// An empty file in the folder, whose time of modification says when something was last done.
+/// What a [`Stamp`] holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamped {
+    /// The name of the state's file in the folder.
+    pub backup: String,
+    /// The fingerprint of the keys, customers and holders in that backup.
+    pub fingerprint: Hash,
+}
+
+impl Stamped {
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let stamped: Self = serde_json::from_str(&base::text::decode(bytes).ok()?).ok()?;
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-.".contains(it);
+        stamped.backup.chars().all(is_plain).then_some(stamped)
+    }
+
+    pub fn to_line(&self) -> String {
+        serde_json::to_string(self).expect("it has only texts") + "\n"
+    }
+}
+
+/// A file in the folder, whose time of modification says when something was last done.
 #[derive(Clone, Copy, Debug)]
 pub enum Stamp {
     Made,
@@ -26,10 +50,16 @@ impl Stamp {
         })
     }
 
-    /// `None` if it was never done.
+    /// `None` if it was never done. A stamp from a clock that was ahead must not stay fresh, so its distance counts.
     pub fn age(self, folder: &Path) -> Option<Duration> {
         let time = self.path(folder).metadata().ok()?.modified().ok()?;
-        Some(time.elapsed().unwrap_or_default())
+        Some(time.elapsed().unwrap_or_else(|ahead| ahead.duration()))
+    }
+
+    /// `None` if the stamp is missing or damaged, or empty as release 0.5.0 wrote it.
+    pub fn read(self, folder: &Path) -> Option<Stamped> {
+        let bytes = base::files::raw::read_regular(&self.path(folder), LONGEST_STAMP);
+        Stamped::parse(&bytes.ok()?)
     }
 }
 
@@ -45,14 +75,14 @@ pub fn folder_of(state_dir: &Path) -> Option<PathBuf> {
     )
 }
 
-/// Reports the ages as metrics.
-pub struct Ages {
+/// Reports the stamps as metrics.
+pub struct FolderMetrics {
     folder: Option<PathBuf>,
     /// One permit, so that a hanging disk blocks one thread and not one for each scrape.
     turn: Arc<Semaphore>,
 }
 
-impl Ages {
+impl FolderMetrics {
     pub fn of(state_dir: &Path) -> Self {
         Self {
             folder: folder_of(state_dir),
@@ -60,7 +90,12 @@ impl Ages {
         }
     }
 
-    pub async fn measure(&self, scrape: &mut Scrape) {
+    /// `fingerprint` returns the site's present fingerprint, and may wait for a disk.
+    pub async fn measure(
+        &self,
+        scrape: &mut Scrape,
+        fingerprint: impl FnOnce() -> Option<Hash> + Send + 'static,
+    ) {
         let Some(folder) = self.folder.clone() else {
             return;
         };
@@ -68,13 +103,32 @@ impl Ages {
             let turn = Arc::clone(&self.turn).acquire_owned().await;
             tokio::task::spawn_blocking(move || {
                 let _turn = turn;
-                [Stamp::Made, Stamp::Copied].map(|stamp| stamp.age(&folder))
+                let present = fingerprint();
+                let is_outdated = |stamp: Stamp| {
+                    let both = stamp.read(&folder).zip(present);
+                    both.is_some_and(|(stamped, present)| stamped.fingerprint != present)
+                };
+                let stamps = [Stamp::Made, Stamp::Copied];
+                (
+                    stamps.map(|stamp| stamp.age(&folder)),
+                    stamps.map(is_outdated),
+                )
             })
             .await
         };
-        let Ok(Ok(ages)) = tokio::time::timeout(DISK_PATIENCE, look).await else {
+        let Ok(Ok((ages, outdated))) = tokio::time::timeout(DISK_PATIENCE, look).await else {
             return;
         };
+
+        for (what, is_outdated) in ["folder", "copy"].into_iter().zip(outdated) {
+            scrape.labelled(
+                "dta_backup_outdated",
+                "Whether the backup folder or its copy lacks the last change of keys, customers or holders.",
+                &[("what", what)],
+                is_outdated,
+            );
+        }
+
         let [made, copied] = ages.map(|age| age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
         scrape.gauge(
             "dta_backup_folder_age_seconds",
@@ -86,5 +140,30 @@ impl Ages {
             "Time since the backup folder was last copied off the machine.",
             copied,
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stamp_is_pinned_and_a_damaged_one_names_no_backup() {
+        let hash = "07".repeat(32);
+        let line =
+            format!("{{\"backup\":\"nightly-2027-03-02T091407.db\",\"fingerprint\":\"{hash}\"}}\n");
+        let read = |text: &str| Stamped::parse(text.as_bytes()).map(|it| it.to_line());
+        assert_eq!(read(&line).as_ref(), Some(&line));
+
+        let elsewhere = line.replace("nightly", "../nightly");
+        for damaged in [
+            "",
+            "{}",
+            &line[..60],
+            &elsewhere,
+            &line.replace("0707", "7"),
+        ] {
+            assert_eq!(read(damaged), None, "{damaged}");
+        }
     }
 }

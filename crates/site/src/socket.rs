@@ -3,8 +3,10 @@
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use base::sync::lock;
 use base::{Error, Exit, Result};
 use control::operator::{MAX_REPLY, ManifestChainReply, Op, Reply, Request, StatusReport};
 use quorum::{ManifestChain, SignedManifest};
@@ -25,6 +27,38 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Status must return within 3 seconds. The authority's own HSM timeout is shorter than this.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
+
+static TOUCHED: Mutex<Option<Touched>> = Mutex::new(None);
+
+/// A D-TA whose backup folder may be outdated when this command ends.
+#[derive(Clone, Debug)]
+pub struct Touched {
+    pub site: Site,
+    /// Whether the authority has confirmed a change. A change that got no answer may have been made too.
+    pub is_changed: bool,
+}
+
+/// The D-TA that this command has tried to change or to unlock, if that D-TA has a backup folder.
+pub fn touched() -> Option<Touched> {
+    lock(&TOUCHED).clone()
+}
+
+/// Whether `op` changes keys, customers or holders.
+fn is_a_change(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::ReshareCommit {}
+            | Op::HsmCommit {}
+            | Op::CustomerAdd { .. }
+            | Op::CustomerSuspend { .. }
+            | Op::CustomerResume { .. }
+            | Op::CustomerRotate { .. }
+            | Op::CustomerRetire { .. }
+            | Op::PolicySet { .. }
+            | Op::KeyAdd { .. }
+            | Op::KeyRevoke { .. }
+    )
+}
 
 // How a command finds a running authority. A doc comment would become that command's help.
 #[derive(Debug, clap::Args)]
@@ -97,13 +131,13 @@ impl SocketArgs {
 
     /// Like [`SocketArgs::call`], but returns the authority's refusal for the caller to inspect.
     pub fn ask<T: DeserializeOwned>(&self, op: Op) -> Result<Result<T, Problem>> {
-        Ok(exchange(&self.path()?, op, TIMEOUT)?.result)
+        Ok(self.send(&self.path()?, op)?.result)
     }
 
     /// Like [`SocketArgs::call`], for an operation that changes which shares or HSMs are valid. If the authority exits
     /// before answering, `unsure` tells the operator how to check the outcome and what to keep until then.
     pub fn commit<T: DeserializeOwned>(&self, op: Op, unsure: String) -> Result<T> {
-        match exchange(&self.path()?, op, TIMEOUT) {
+        match self.send(&self.path()?, op) {
             Ok(reply) => reply.result.map_err(problem_error),
             Err(error @ SocketError::Connect { .. }) => Err(error.into()),
             Err(_) => {
@@ -112,6 +146,26 @@ impl SocketArgs {
                 Err(Error::new(Exit::Failed, message).remedy_is(unsure))
             }
         }
+    }
+
+    /// Sends `op`, and notes for [`touched`] what it may have done.
+    fn send<T: DeserializeOwned>(&self, path: &Path, op: Op) -> Result<Reply<T>, SocketError> {
+        let changes = is_a_change(&op);
+        // What a ceremony has changed while the authority was stopped can be backed up only after an unlock.
+        let unlocks = matches!(op, Op::ShareSubmit { .. });
+        let reply = exchange(path, op, TIMEOUT);
+
+        if (changes || unlocks)
+            && let Ok(Some(site)) = self.laid_out()
+        {
+            let mut touched = lock(&TOUCHED);
+            let touched = touched.get_or_insert(Touched {
+                site,
+                is_changed: false,
+            });
+            touched.is_changed |= changes && reply.as_ref().is_ok_and(|it| it.result.is_ok());
+        }
+        reply
     }
 }
 

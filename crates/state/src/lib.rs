@@ -25,6 +25,7 @@ mod dir;
 mod error;
 mod escrow;
 mod files;
+mod fingerprint;
 mod in_place;
 mod khsm;
 #[cfg(test)]

@@ -13,7 +13,7 @@ use site::output::{is_json, print_json};
 use super::command::{ChangeArgs, HsmChange};
 use crate::change::completion::Completion;
 use crate::change::outputs::remember;
-use crate::cli::backup::BACKUP_NEXT;
+use crate::cli::backup::say_that_backups_are_void;
 use crate::terminal::screens;
 
 /// Checks that the papers can be written, has the authority commit, verifies its reply, and writes the papers. Records
@@ -42,7 +42,7 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
     if let Some(why) = &done.unfinished {
         print_wrapped("note: ", &format!("not everything is done: {why}."));
     }
-    print_wrapped("Next: ", BACKUP_NEXT);
+    say_that_backups_are_void();
     screens::read_out([
         ("manifest  ", hash.as_bytes()),
         ("transcript", transcript.hash().as_bytes()),

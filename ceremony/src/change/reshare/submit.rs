@@ -17,7 +17,7 @@ use site::socket::SocketArgs;
 
 use crate::change::completion::Done;
 use crate::change::outputs;
-use crate::cli::backup::{BACKUP_NEXT, DRILL_NEXT};
+use crate::cli::backup::{DRILL_NEXT, say_that_backups_are_void};
 use crate::keys::paper;
 use crate::terminal::screens;
 
@@ -143,7 +143,7 @@ pub(super) fn announce(
         );
         print_wrapped("note: ", &text);
     }
-    print_wrapped("Next: ", BACKUP_NEXT);
+    say_that_backups_are_void();
     if chain.current().domain != request.chain.current().domain {
         print_wrapped("Then: ", DRILL_NEXT);
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base::time::unix_seconds;
 use control::logbook::AUDIT_DIR;
 use control::operator::StatusReport;
-use service::backups::Ages;
+use service::backups::FolderMetrics;
 use service::certificates::Renewed;
 use service::link::Health;
 use service::monitor::{Monitored, Scrape};
@@ -36,7 +36,7 @@ pub(crate) struct Metrics {
     /// Each disk has one permit, so that a hanging disk blocks one thread and not one per scrape.
     disks: [(&'static str, PathBuf, Arc<Semaphore>); 3],
     link: Option<Arc<Renewed<TlsAcceptor>>>,
-    backups: Ages,
+    backups: FolderMetrics,
     lacks_memory: bool,
     reload_failed: Arc<AtomicBool>,
 }
@@ -69,7 +69,7 @@ impl Metrics {
                 .collect(),
             disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
             link,
-            backups: Ages::of(&config.state_dir),
+            backups: FolderMetrics::of(&config.state_dir),
             lacks_memory: memory.is_err(),
             reload_failed,
         }
@@ -158,7 +158,8 @@ impl Monitored for Metrics {
             "Time since the last checkpoint.",
             log.checkpoint_age.as_secs_f64(),
         );
-        measure_duties(scrape, &status.with_hsm(None));
+        let report = status.with_hsm(None);
+        measure_duties(scrape, &report);
         // A sealed authority has not checked its registry.
         if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_part) {
             scrape.gauge(
@@ -177,7 +178,9 @@ impl Monitored for Metrics {
         }
         self.measure_hsms(scrape).await;
         self.measure_disks(scrape).await;
-        self.backups.measure(scrape).await;
+        self.backups
+            .measure(scrape, move || report.fingerprint)
+            .await;
     }
 }
 

@@ -47,11 +47,16 @@ impl Controller {
         let controller = &mut *self.occupy_for(&call.signed, deadline)?;
         self.expire(controller);
         match &call.wanted {
-            Wanted::Round(request) => Ok(Unsigned {
-                split: request.order.hash(),
-                says: self.take_round(controller, call, request)?,
-                recalled: None,
-            }),
+            Wanted::Round(request) => {
+                // A round may fail after it has stored a part.
+                let says = self.take_round(controller, call, request);
+                self.shared.status.note_state(&controller.state);
+                Ok(Unsigned {
+                    split: request.order.hash(),
+                    says: says?,
+                    recalled: None,
+                })
+            }
             Wanted::Recall(key) => self.recall(controller, &call.customer, *key),
         }
     }

@@ -44,6 +44,10 @@ pub struct StatusReport {
     /// When the last backup was made, in Unix seconds, if that was within the last month.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<u64>,
+    /// The fingerprint of the keys, customers and holders, which shows whether a backup has them all. Releases up to
+    /// 0.5.0 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<base::Hash>,
     /// The version of the running authority.
     pub version: String,
     /// The SHA-256 of its program. Releases up to 0.4.0 do not say.

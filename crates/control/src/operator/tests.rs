@@ -168,6 +168,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         owed: Vec::new(),
         clock_difference: None,
         last_backup: None,
+        fingerprint: None,
         binary: None,
         version: "0.1.0".into(),
     };
@@ -226,6 +227,7 @@ fn the_status_report_has_the_documented_members() {
         owed: Vec::new(),
         clock_difference: None,
         last_backup: None,
+        fingerprint: None,
         binary: None,
         version: "0.1.0".into(),
     };

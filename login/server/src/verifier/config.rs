@@ -308,6 +308,38 @@ impl Config {
             .chain(self.database.iter().flat_map(|it| &it.password_file))
     }
 
+    /// The files that hold the login's keys, or pin those of its D-TAs.
+    pub fn key_files(&self) -> Result<Vec<PathBuf>> {
+        let previous = self
+            .previous
+            .iter()
+            .map(|old| (&old.customer, &old.server_share));
+        let masters = std::iter::once((&self.customer, &self.server_share))
+            .chain(self.stock_files())
+            .chain(previous);
+
+        let mut all = self.id_token_keys.clone();
+        for (customer, share) in masters.filter(|(customer, _)| customer.exists()) {
+            let settings: toml::Table = load(customer)?;
+            let signing_key = settings.get(SIGNING_KEY).and_then(toml::Value::as_str);
+            all.extend([customer.clone(), share.clone()]);
+            all.extend(signing_key.map(|key| files::raw::directory(customer).join(key)));
+        }
+
+        // The files of a previous key may be gone after its last day.
+        all.retain(|file| file.exists());
+        Ok(all)
+    }
+
+    /// The fingerprint of the [key files](Self::key_files) as they are on disk. It shows whether a backup has them all.
+    pub fn fingerprint(&self) -> Result<base::Hash> {
+        let mut hashes = b"dta login fingerprint v1\n".to_vec();
+        for file in self.key_files()? {
+            hashes.extend(base::sha256(&files::read(&file, base::text::LONGEST_FILE)?).0);
+        }
+        Ok(base::sha256(&hashes))
+    }
+
     /// OpenID Connect itself requires RS256. Another algorithm is required only if an application uses it.
     pub fn id_tokens(&self) -> Result<IdTokenKeys> {
         let remedy = Some("create one with `dta app new-key --out FILE`; add --es256 for ES256");

@@ -18,7 +18,7 @@ use login::settings::Settings;
 use login::{Database, Durability, Login, Refusal, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
-use service::backups::Ages;
+use service::backups::FolderMetrics;
 use service::certificates::measure_reload;
 use service::fair::{Fair, Limits};
 use service::link::Health;
@@ -81,7 +81,7 @@ pub(super) struct Verifier {
     pub(super) post: watch::Sender<()>,
     pub(super) logins: IntCounterVec,
     pub(super) mails: IntCounterVec,
-    backups: Ages,
+    backups: FolderMetrics,
 }
 
 /// The verifier as one request or one chore sees it.
@@ -157,7 +157,7 @@ impl Verifier {
         let settings = Arc::new(loaded.settings.clone());
         let verifier = Arc::new(Self {
             path,
-            backups: Ages::of(&loaded.config.state_dir),
+            backups: FolderMetrics::of(&loaded.config.state_dir),
             current: Mutex::new((Arc::new(loaded), settings)),
             standing: Mutex::new(Standing::new(apps)),
             looked: Mutex::new(Instant::now()),
@@ -471,7 +471,9 @@ impl Monitored for Verifier {
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
         scrape.add(&self.logins);
         scrape.add(&self.mails);
-        self.backups.measure(scrape).await;
+        let path = self.path.clone();
+        let fingerprint = move || super::Config::read(&path).ok()?.fingerprint().ok();
+        self.backups.measure(scrape, fingerprint).await;
         measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
         let Ok(Status {
             counts,

@@ -1,0 +1,49 @@
+//! The fingerprint of a D-TA's keys, customers and holders. A backup that has the state's fingerprint lacks none of them.
+//!
+//! It leaves out the revocations, which customers make all day and can repeat after a restore. It needs no secret, so
+//! a sealed authority knows it too.
+
+use std::collections::BTreeMap;
+
+use base::{Hash, Hex};
+use quorum::ManifestChain;
+use sha2::{Digest, Sha256};
+
+use crate::backup::Backup;
+use crate::dir::StateDir;
+use crate::error::StateError;
+use crate::mac::{Carried, Table};
+
+impl StateDir {
+    /// The fingerprint of the keys, customers and holders on disk.
+    pub fn fingerprint(&self) -> Result<Hash, StateError> {
+        let admin_records = self.admin_chain()?.map_or(0, |it| it.records().len());
+        let tables = Carried::read(&self.db)?.tables;
+        Ok(fingerprint(self.chain(), admin_records, &tables))
+    }
+}
+
+impl Backup {
+    /// The fingerprint of the keys, customers and holders in this backup.
+    pub fn fingerprint(&self) -> Hash {
+        let admin_records = self.admin_records().len();
+        fingerprint(self.chain(), admin_records, &self.stored().tables)
+    }
+}
+
+fn fingerprint(
+    chain: &ManifestChain,
+    admin_records: usize,
+    tables: &BTreeMap<Table, (i64, [u8; 32])>,
+) -> Hash {
+    let mut hash = Sha256::new()
+        .chain_update(b"dta fingerprint v1\n")
+        .chain_update(chain.current().hash().as_bytes())
+        .chain_update((admin_records as u64).to_be_bytes());
+    for (table, (_, mac)) in tables {
+        if *table != Table::Revocation {
+            hash.update(mac);
+        }
+    }
+    Hex(hash.finalize().into())
+}
