@@ -52,6 +52,12 @@ enum BackupCommand {
         file: PathBuf,
     },
     Copied(install::backup::CopiedArgs),
+    /// For the package's timer: start the backup or the copy if it lacks the last change.
+    #[command(hide = true, after_help = "Example: dta backup catch-up --site east")]
+    CatchUp {
+        #[command(flatten)]
+        site: SiteArgs,
+    },
     /// The earlier spelling of `dta backup`.
     #[command(hide = true, after_help = "Example: dta backup folder east", arg = name_argument(EITHER))]
     Folder {
@@ -139,6 +145,7 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
         },
         (Some(BackupCommand::Inspect { file }), _) => operator_cli::inspect(file),
         (Some(BackupCommand::Copied(args)), _) => install::backup::copied(args),
+        (Some(BackupCommand::CatchUp { site }), _) => install::backup::catch_up(site),
         (Some(BackupCommand::Folder { site, recovery_key }), _) => {
             install::backup::folder(site, recovery_key.as_deref())
         }

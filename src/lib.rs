@@ -193,7 +193,9 @@ pub fn main() -> ExitCode {
         }
         code.into()
     } else {
-        term::finish_for_a_reader(|| run(cli.command))
+        let code = term::finish_for_a_reader(|| run(cli.command));
+        install::backup::after_a_command();
+        code
     }
 }
 

@@ -117,7 +117,14 @@ pub(crate) fn read<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
 
 /// Shows the doctor's findings of these levels, and fails if a check has failed.
 pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
-    let findings = doctor::examine(site);
+    let mut findings = doctor::examine(site);
+    // An outdated backup keeps no site from starting, and a later step may be the one that renews it.
+    for finding in &mut findings {
+        if finding.level == Level::Fail && ["backup", "copy"].contains(&finding.topic) {
+            finding.level = Level::Warn;
+        }
+    }
+
     for finding in findings.iter().filter(|it| levels.contains(&it.level)) {
         let label = if finding.level == Level::Fail {
             "error: "

@@ -22,7 +22,7 @@ const FIXTURES: [(&str, &str, usize); 13] = [
     ("d784589", "", 11),
     ("d784589", "-login", 26),
     ("d784589", "-group", 34),
-    ("d784589", "-folders", 15),
+    ("d784589", "-folders", 11),
 ];
 
 /// Runs a script of `tests/compat` on the program and on files beside it, and returns what it printed. With `moves`,

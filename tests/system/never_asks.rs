@@ -48,7 +48,7 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
         &dta.path("device"),
         &format!(r#"{{"version":1,"mpin_id":"61","suite":"RO","token":"{token}"}}"#),
     );
-    let server = dta.public_authority();
+    let server = dta.public_authority().replace("localhost", "127.0.0.1");
     names_the_flag(
         &dta,
         &[

@@ -1,20 +1,28 @@
 //! Collects a site's configuration from its machine.
 //!
+//! A login's backup is encrypted, and takes the whole directory. A D-TA's is not, so it takes only the files that a D-TA
+//! is known to need, the certificates that those name, and what the operator has listed.
+//!
 //! A file that the configuration names outside the site's directory is taken as if it lay in `outside/` there, and the
 //! copy of the configuration names it so. A restore therefore writes nowhere else.
 
+use std::collections::BTreeSet;
 use std::fs::Metadata;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
 use base::files::raw::read_regular;
 use base::text::LONGEST_FILE;
-use base::{Hex, Result, sha256};
+use base::{Error, Hex, Result, files, sha256};
+use login_server::verifier::Loaded;
 use login_server::verifier::database::SEEN;
 use quorum::Version1;
-use service::certificates::read_certificates;
+use service::certificates::{Contents, read_certificates};
+use service::config::load;
 use service::tls::Pem;
+use site::console::print_wrapped;
 use site::files::{entries, group_name};
 use site::settings::{document, values};
 use site::{FOUNDING, Kind, RESTORING, Site};
@@ -22,47 +30,66 @@ use toml_edit::{TableLike, Value};
 use zeroize::Zeroizing;
 
 use super::configuration::{Configuration, Content, Entry, UNITS, is_unit_of};
+use super::{COPY_COMMAND, VKEY};
+use crate::certificate::CA_FILE;
+use crate::registration::Request;
+use crate::steps;
 
 /// More files than this are no configuration.
 const MOST_FILES: usize = 10_000;
-/// The endings of the keys that name files.
-const FILE_KEYS: [&str; 8] = [
-    "_file", "_cert", "_key", "_keys", "_ca", "_share", "customer", "logo",
+/// The endings of the keys that name certificates.
+const CERTIFICATE_KEYS: [&str; 2] = ["_cert", "_ca"];
+/// The endings of the keys that name other files. At a D-TA, all of those are secrets.
+const OTHER_FILE_KEYS: [&str; 6] = ["_file", "_key", "_keys", "_share", "customer", "logo"];
+
+/// In a D-TA's directory: the further files there that the operator wants backed up, one name a line.
+pub(super) const ADDED_FILES: &str = "backup-files";
+/// The files of a D-TA whose formats have no place for a secret.
+const PLAIN_FILES: [&str; 7] = [
+    "hsm.toml",
+    "authority.toml",
+    "proxy.toml",
+    "softhsm2.conf",
+    CA_FILE,
+    VKEY,
+    ADDED_FILES,
 ];
+/// The files of a D-TA's units. Like a drop-in, each may hold a password if the operator has closed it to others.
+const UNIT_FILES: [&str; 4] = ["hsm.env", "outbound.env", "follow.env", COPY_COMMAND];
+/// The files that no list brings into a D-TA's backup.
+const SECRET_FILES: [&str; 3] = ["pin", "so-pin", "outbound.password"];
 
 impl Configuration {
-    /// Without its state's hash and time.
+    /// Without its state's hash and time. Fails unless it has all that the site needs in order to start.
     pub(super) fn of(site: &Site, kind: Kind) -> Result<Self> {
-        let mut capture = Capture::new(&site.root, site.directory(), kind == Kind::Dta);
-        capture.add(&site.directory(), None)?;
+        let root = spelled_root(site, kind);
+        let mut capture = Capture::new(&site.root, site.directory());
+        capture.spelled = Site::at(&site.name, &root).directory();
+        capture.is_public = kind == Kind::Dta;
+        match kind {
+            Kind::Dta => capture.add_dta(site)?,
+            Kind::Login => capture.add_tree(&site.directory())?,
+        }
+        capture.expect(&needed_files(site, kind)?)?;
+        capture.leave_out_the_rest(&site.directory());
+
         let mut units = Vec::new();
         for path in entries(&site.root.join(UNITS)) {
             let name = name_of(&path);
             let is_ours = |unit: &str| is_unit_of(unit, &site.name) || is_unit_of(unit, "");
             if name.strip_suffix(".d").is_some_and(is_ours) {
-                capture.add(&path, None)?;
+                capture.add_drop_ins(&path)?;
             } else if name.ends_with(".wants") {
                 let enabled = entries(&path).into_iter().map(|link| name_of(&link));
                 units.extend(enabled.filter(|unit| is_unit_of(unit, &site.name)));
             }
         }
-        // The paths in the files may spell the root otherwise than the caller has.
-        let role = if kind == Kind::Dta {
-            "authority"
-        } else {
-            "verifier"
-        };
-        let state_dir = site.setting(role, "state_dir").pop().map(PathBuf::from);
-        let usual = Path::new("var/lib").join(kind.directory()).join(&site.name);
-        let root = state_dir
-            .as_deref()
-            .filter(|it| it.is_absolute() && it.ends_with(&usual));
-        let root = root.and_then(|it| it.ancestors().nth(4));
+
         Ok(Self {
             v: Version1,
             kind,
             name: site.name.clone(),
-            root: root.unwrap_or(&site.root).to_owned(),
+            root,
             made: 0,
             backup: Hex([0; 32]),
             files: capture.files,
@@ -74,59 +101,253 @@ impl Configuration {
 
     pub(super) fn add_seen(&mut self, state_dir: &Path) -> Result {
         let seen = state_dir.join(SEEN);
-        let mut capture = Capture::new(state_dir, seen.clone(), false);
+        let mut capture = Capture::new(state_dir, seen.clone());
         capture.follows_links = false;
-        capture.add(&seen, None)?;
+        capture.add_tree(&seen)?;
         self.seen = capture.files;
         Ok(())
     }
+}
+
+/// The site's root as the paths in its files spell it, which the caller may have spelled otherwise.
+fn spelled_root(site: &Site, kind: Kind) -> PathBuf {
+    let state_dir = site.path(kind.role(), "state_dir").unwrap_or_default();
+    let mut roots = state_dir.ancestors().filter(|root| root.is_absolute());
+    let root = roots.find(|root| Site::at(&site.name, root).usual_state(kind) == state_dir);
+    root.unwrap_or(&site.root).to_owned()
+}
+
+/// Loads the configuration as the services will after a restore, and returns the files that they cannot do without.
+fn needed_files(site: &Site, kind: Kind) -> Result<Vec<PathBuf>> {
+    let mut needed = vec![site.config(kind.role())];
+    match kind {
+        Kind::Dta => {
+            hsm::Config::read(&site.config("hsm"))?;
+            needed.push(site.config("hsm"));
+        }
+        Kind::Login => {
+            let config = Loaded::read(&site.config("verifier"))?.config;
+            needed.extend(config.key_files()?);
+            needed.extend(config.files().filter(|file| file.exists()).cloned());
+        }
+    }
+    Ok(needed)
+}
+
+/// Whether a D-TA needs this file of its directory.
+fn is_of_a_dta(file: &Path) -> bool {
+    let name = name_of(file);
+    match file.extension().and_then(|it| it.to_str()) {
+        _ if PLAIN_FILES.contains(&&*name) => true,
+        _ if UNIT_FILES.contains(&&*name) => is_open_to_all(file),
+        // A spare HSM's or a second proxy's configuration. Both formats refuse keys that they do not know.
+        Some("toml") => hsm::Config::read(file).is_ok() || load::<proxy::Config>(file).is_ok(),
+        Some("request") => steps::read(file, Request::from_armour).is_ok(),
+        _ => false,
+    }
+}
+
+fn is_open_to_all(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| found.mode() & 0o004 != 0)
+}
+
+/// Whether a command has left the file for the time that it runs.
+fn is_passing(path: &Path) -> bool {
+    let name = name_of(path);
+    name.starts_with('.') || name.ends_with(".new") || [FOUNDING, RESTORING].contains(&&*name)
+}
+
+/// The files in the operator's list. A wrong line must not cost a backup, so it is only a warning.
+fn added_files(site: &Site) -> Result<Vec<PathBuf>> {
+    let list = site.etc(ADDED_FILES);
+    if !list.exists() {
+        return Ok(Vec::new());
+    }
+
+    let directory = site.directory();
+    let mut added = Vec::new();
+    for (number, line) in (1..).zip(
+        files::read_text(&list, LONGEST_FILE)?
+            .lines()
+            .map(str::trim),
+    ) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let file = PathBuf::from_iter(site.etc(line).components());
+        if file.starts_with(&directory) && file.iter().all(|part| part != "..") && file.is_file() {
+            added.push(file);
+        } else {
+            let warning = format!(
+                "line {number} of {} names no file in that directory.",
+                list.display()
+            );
+            print_wrapped("warning: ", &warning);
+        }
+    }
+    Ok(added)
 }
 
 struct Capture<'a> {
     /// What the paths of the entries count from.
     root: &'a Path,
     directory: PathBuf,
-    /// Whether it takes only the roles' configuration, certificates, and what every user of the machine can read.
+    /// The directory as the paths in the site's files spell it.
+    spelled: PathBuf,
+    /// Whether the backup is not encrypted, and so must hold no secret.
     is_public: bool,
     /// Not in a directory that a service can write to.
     follows_links: bool,
     files: Vec<Entry>,
     left_out: Vec<Entry>,
+    /// The real paths of what `files` holds.
+    sources: BTreeSet<PathBuf>,
+    /// The real paths of the secrets that a public backup knows of.
+    secrets: BTreeSet<PathBuf>,
 }
 
 impl<'a> Capture<'a> {
-    fn new(root: &'a Path, directory: PathBuf, is_public: bool) -> Self {
+    fn new(root: &'a Path, directory: PathBuf) -> Self {
         Self {
             root,
+            spelled: directory.clone(),
             directory,
-            is_public,
+            is_public: false,
             follows_links: true,
             files: Vec::new(),
             left_out: Vec::new(),
+            sources: BTreeSet::new(),
+            secrets: BTreeSet::new(),
         }
     }
 
-    /// Adds a file or a directory, as if it lay at `place`. Returns whether the backup holds it.
-    fn add(&mut self, source: &Path, place: Option<&Path>) -> Result<bool> {
-        let name = name_of(source);
-        let is_passing = name.starts_with('.')
-            || name.ends_with(".new")
-            || [FOUNDING, RESTORING].contains(&&*name);
-        let found = source
-            .metadata()
-            .ok()
-            .filter(|found| match source.is_symlink() {
-                true => self.follows_links && found.is_file(),
-                false => found.is_file() || found.is_dir(),
-            });
-        let Some(found) = found.filter(|_| !is_passing || place.is_some()) else {
-            return Ok(false);
+    fn add_dta(&mut self, site: &Site) -> Result {
+        self.secrets
+            .extend(SECRET_FILES.map(|name| real(&site.etc(name))));
+
+        // The operator's list comes last, when the configuration has named all its secrets.
+        let mut wanted = self.add_directory(&site.directory())?;
+        wanted.retain(|file| file.is_file() && !is_passing(file) && is_of_a_dta(file));
+        wanted.extend(added_files(site)?);
+        for file in wanted {
+            self.add_file(&file, &file)?;
+        }
+        Ok(())
+    }
+
+    fn add_drop_ins(&mut self, directory: &Path) -> Result {
+        if !self.is_public {
+            self.add_tree(directory)?;
+        } else if is_open_to_all(directory) {
+            for file in self.add_directory(directory)? {
+                if name_of(&file).ends_with(".conf") && is_open_to_all(&file) {
+                    self.add_file(&file, &file)?;
+                }
+            }
+        }
+        self.leave_out_the_rest(directory);
+        Ok(())
+    }
+
+    /// Adds a directory with all that it holds. The directory may be a link, but a link in it to another directory is
+    /// not followed.
+    fn add_tree(&mut self, directory: &Path) -> Result {
+        for path in self
+            .add_directory(directory)?
+            .iter()
+            .filter(|it| !is_passing(it))
+        {
+            if path.is_dir() && !path.is_symlink() {
+                self.add_tree(path)?;
+            } else {
+                self.add_file(path, path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds only the directory, and returns what it holds.
+    fn add_directory(&mut self, directory: &Path) -> Result<Vec<PathBuf>> {
+        let Some(found) = self.look_at(directory).filter(Metadata::is_dir) else {
+            return Ok(Vec::new());
         };
-        let path = place.unwrap_or(source);
-        let path = path.strip_prefix(self.root).unwrap_or(path).to_owned();
-        if self.files.iter().any(|known| known.path == path) {
+        directory
+            .read_dir()
+            .map_err(|error| unreadable(directory, &error))?;
+        self.push(directory, directory, &found, Content::Directory)?;
+        Ok(entries(directory))
+    }
+
+    /// Adds a file, as if it lay at `place`. Returns whether the backup holds it.
+    fn add_file(&mut self, source: &Path, place: &Path) -> Result<bool> {
+        if self
+            .files
+            .iter()
+            .any(|known| known.path == self.below_root(place))
+        {
             return Ok(true);
         }
+        let Some(found) = self.look_at(source).filter(Metadata::is_file) else {
+            return Ok(false);
+        };
+        if self.secrets.contains(&real(source)) {
+            self.leave_out(source);
+            return Ok(false);
+        }
+
+        let bytes = match read_regular(source, LONGEST_FILE) {
+            Ok(bytes) => Zeroizing::new(bytes),
+            // A verifier removes the checkpoints that it has had proved.
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+            // A D-TA's nightly job is not root's. Only a service's configuration is worth its failure.
+            Err(error)
+                if error.kind() == ErrorKind::PermissionDenied
+                    && self.is_public
+                    && !name_of(source).ends_with(".toml") =>
+            {
+                self.leave_out(source);
+                return Ok(false);
+            }
+            Err(error) => return Err(unreadable(source, &error)),
+        };
+        let text = base::text::decode(&bytes).unwrap_or_default();
+        let has_a_key = || {
+            text.contains("PRIVATE KEY") || Contents::parse(&bytes).is_ok_and(|it| it.has_a_key())
+        };
+        if text.contains("AGE-SECRET-KEY-") || self.is_public && has_a_key() {
+            self.leave_out(source);
+            return Ok(false);
+        }
+
+        // The entry comes first, so that a file which names itself is taken once.
+        let at = self.files.len();
+        self.push(source, place, &found, Content::LeftOut)?;
+        self.files[at].content = match (document(&text), str::from_utf8(&bytes)) {
+            (Ok(mut settings), _) if name_of(source).ends_with(".toml") => {
+                self.follow(
+                    settings.as_table_mut(),
+                    &source.with_file_name(""),
+                    source != place,
+                )?;
+                Content::Text(settings.to_string())
+            }
+            (_, Ok(text)) => Content::Text(text.to_owned()),
+            _ => Content::Hex(hex::encode(&*bytes)),
+        };
+        Ok(true)
+    }
+
+    fn look_at(&self, path: &Path) -> Option<Metadata> {
+        let found = path.metadata().ok();
+        found.filter(|_| self.follows_links || !path.is_symlink())
+    }
+
+    fn below_root<'p>(&self, place: &'p Path) -> &'p Path {
+        place.strip_prefix(self.root).unwrap_or(place)
+    }
+
+    fn push(&mut self, source: &Path, place: &Path, found: &Metadata, content: Content) -> Result {
+        let path = self.below_root(place);
         if self.files.len() >= MOST_FILES
             || path.to_str().is_none_or(|it| it.contains(char::is_control))
         {
@@ -137,79 +358,46 @@ impl<'a> Capture<'a> {
                 failed(what).remedy_is("keep only the site's configuration in its directory")
             );
         }
-        // A role's configuration is public: it names its secrets, but holds none.
-        let is_of_a_role = ["hsm", "authority", "proxy"]
-            .iter()
-            .any(|role| name.starts_with(role))
-            && name.ends_with(".toml");
-        let is_private =
-            found.mode() & 0o004 == 0 && !is_of_a_role || ["pin", "so-pin"].contains(&&*name);
-        // So are certificates, whatever their mode. A file that has a key too is left out below.
-        let has_certificates = || {
-            read_certificates(Pem {
-                key: "",
-                path: source,
-            })
-            .is_ok()
-        };
-        if self.is_public && is_private && source != self.directory && !has_certificates() {
-            self.leave_out(source, &found);
-            return Ok(false);
-        }
-        if found.is_dir() {
-            self.files.push(entry(path, &found, Content::Directory));
-            for inner in entries(source) {
-                self.add(&inner, None)?;
-            }
-            return Ok(true);
-        }
-        let bytes = read_regular(source, LONGEST_FILE);
-        // A verifier removes the checkpoints that it has had proved.
-        if bytes
-            .as_ref()
-            .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
-        {
-            return Ok(false);
-        }
-        let bytes = bytes.map(Zeroizing::new).map_err(|error| {
-            failed(format!("cannot back up {}: {error}", source.display())).remedy_is(
-                "run this as root, and keep only the site's configuration in its directory",
-            )
-        })?;
-        let text = base::text::decode(&bytes).unwrap_or_default();
-        let has_a_key = || {
-            let contents = service::certificates::Contents::parse(&bytes);
-            text.contains("PRIVATE KEY") || contents.is_ok_and(|it| it.has_a_key())
-        };
-        if text.contains("AGE-SECRET-KEY-") || self.is_public && has_a_key() {
-            self.leave_out(source, &found);
-            return Ok(false);
-        }
-        // The entry comes first, so that a file which names itself is taken once.
-        let at = self.files.len();
+
+        self.sources.insert(real(source));
         self.files.push(Entry {
-            from: place.map(|_| source.to_owned()),
-            ..entry(path, &found, Content::LeftOut)
+            from: (source != place).then(|| source.to_owned()),
+            ..entry(path.to_owned(), found, content)
         });
-        self.files[at].content = match (document(&text), str::from_utf8(&bytes)) {
-            (Ok(mut settings), _) if name.ends_with(".toml") => {
-                self.follow(
-                    settings.as_table_mut(),
-                    &source.with_file_name(""),
-                    place.is_some(),
-                )?;
-                Content::Text(settings.to_string())
-            }
-            (_, Ok(text)) => Content::Text(text.to_owned()),
-            _ => Content::Hex(hex::encode(&*bytes)),
-        };
-        Ok(true)
+        Ok(())
     }
 
-    fn leave_out(&mut self, source: &Path, found: &Metadata) {
-        if self.left_out.iter().all(|known| known.path != source) {
-            self.left_out
-                .push(entry(source.to_owned(), found, Content::LeftOut));
+    fn expect(&self, needed: &[PathBuf]) -> Result {
+        match needed
+            .iter()
+            .find(|file| !self.sources.contains(&real(file)))
+        {
+            None => Ok(()),
+            Some(file) => Err(failed(format!(
+                "cannot back up {}, which a restore needs",
+                file.display()
+            ))
+            .remedy_is("make it a plain file, and take out any key that does not belong in it")),
+        }
+    }
+
+    fn leave_out(&mut self, source: &Path) {
+        let path = PathBuf::from(&*source.to_string_lossy());
+        if let Ok(found) = source.metadata()
+            && self.left_out.iter().all(|known| known.path != path)
+        {
+            self.left_out.push(entry(path, &found, Content::LeftOut));
+        }
+    }
+
+    /// Lists all at or below `path` that the backup does not hold.
+    fn leave_out_the_rest(&mut self, path: &Path) {
+        let place = self.below_root(path);
+        if !self.files.iter().any(|known| known.path.starts_with(place)) {
+            return self.leave_out(path);
+        }
+        for inner in entries(path).iter().filter(|it| !is_passing(it)) {
+            self.leave_out_the_rest(inner);
         }
     }
 
@@ -224,12 +412,10 @@ impl<'a> Capture<'a> {
             } else if let Some(table) = item.as_table_like_mut() {
                 self.follow(table, base, has_moved)?;
             } else {
-                let names_files = FILE_KEYS.iter().any(|ending| key.ends_with(ending));
                 for value in values(item) {
                     match value {
                         Value::InlineTable(table) => self.follow(table, base, has_moved)?,
-                        _ if names_files => self.take_in(value, base, has_moved)?,
-                        _ => {}
+                        _ => self.take_in(&key, value, base, has_moved)?,
                     }
                 }
             }
@@ -237,30 +423,57 @@ impl<'a> Capture<'a> {
         Ok(())
     }
 
-    fn take_in(&mut self, value: &mut Value, base: &Path, has_moved: bool) -> Result {
+    /// Adds the file that `value` names, if `key` is one that names files.
+    fn take_in(&mut self, key: &str, value: &mut Value, base: &Path, has_moved: bool) -> Result {
+        let is_one_of = |endings: &[&str]| endings.iter().any(|ending| key.ends_with(ending));
         let named = base.join(value.as_str().unwrap_or_default());
-        let (Ok(parent), Ok(own)) = (
-            named.with_file_name("").canonicalize(),
-            self.directory.canonicalize(),
-        ) else {
-            return Ok(());
-        };
-        if !named.is_file() || parent.starts_with(own) && !has_moved {
+        if !(is_one_of(&CERTIFICATE_KEYS) || is_one_of(&OTHER_FILE_KEYS)) || !named.is_file() {
             return Ok(());
         }
-        let source = parent.join(name_of(&named));
-        let mark = hex::encode(&sha256(source.as_os_str().as_encoded_bytes()).0[..4]);
-        let place = self
-            .directory
-            .join(format!("outside/{mark}-{}", name_of(&source)));
-        if self.add(&source, Some(&place))? {
-            *value = place.display().to_string().into();
+
+        let found = real(&named.with_file_name("")).join(name_of(&named));
+        let (source, inner) = match found.strip_prefix(real(&self.directory)) {
+            Ok(inner) => (self.directory.join(inner), inner.to_owned()),
+            Err(_) => {
+                let mark = hex::encode(&sha256(found.as_os_str().as_encoded_bytes()).0[..4]);
+                (
+                    found.clone(),
+                    format!("outside/{mark}-{}", name_of(&found)).into(),
+                )
+            }
+        };
+        let is_certificate = || {
+            is_one_of(&CERTIFICATE_KEYS)
+                && read_certificates(Pem {
+                    key: "",
+                    path: &source,
+                })
+                .is_ok()
+        };
+        if self.is_public && !is_certificate() {
+            self.secrets.insert(real(&source));
+        }
+
+        // The new machine has none of the links through which the value may lead.
+        let place = self.directory.join(&inner);
+        if self.add_file(&source, &place)? && (has_moved || named != place) {
+            *value = self.spelled.join(inner).display().to_string().into();
         }
         Ok(())
     }
 }
 
-fn name_of(path: &Path) -> String {
+/// The path without links.
+fn real(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> Error {
+    failed(format!("cannot back up {}: {error}", path.display()))
+        .remedy_is("run this as root, and keep only the site's configuration in its directory")
+}
+
+pub(super) fn name_of(path: &Path) -> String {
     path.file_name()
         .unwrap_or_default()
         .to_string_lossy()

@@ -4,24 +4,29 @@
 //! names the state by its hash. So a set that has its configuration is complete.
 
 mod capture;
+mod catch_up;
 mod configuration;
+pub(crate) mod copy;
+pub(crate) mod freshness;
 pub(crate) mod recovery_key;
+mod set;
 
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use audit::VerifierKey;
 use auditor::Mirrored;
-use base::error::{conflict, failed, usage};
+use base::error::{Context, conflict, failed, usage};
 use base::files::{self, Privacy, raw};
-use base::time::{Timestamp, unix_seconds};
+use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
+use ceremony::cli::backup::read_backup;
 use control::logbook::{AUDIT_DIR, verifier_of_all};
 use login_server::verifier;
-use service::backups::Stamp;
+use rustix::process::geteuid;
+use service::backups::{Stamp, Stamped};
 use service::config::load;
 use sha2::{Digest, Sha256};
 use site::console::print_wrapped;
@@ -29,31 +34,27 @@ use site::files::{at, entries};
 use site::output::{is_json, print_json};
 use site::socket::SocketArgs;
 use site::{COPIER, Kind, Site, SiteArgs};
+use zeroize::Zeroizing;
 
+use self::capture::ADDED_FILES;
+pub(crate) use self::catch_up::unit_state;
+pub use self::catch_up::{after_a_command, catch_up};
 pub use self::configuration::Configuration;
 pub(crate) use self::configuration::{Entry, Moves};
+pub(crate) use self::copy::COPY_COMMAND;
+pub use self::copy::{CopiedArgs, copied};
+use self::freshness::{Freshness, Present};
+pub(crate) use self::set::Set;
+use self::set::dated;
 use crate::steps;
 
-/// In a site's directory: the site's own program, which copies the folder off the machine.
-pub(crate) const COPY_COMMAND: &str = "copy-backup";
 /// In the folder, and in a D-TA's directory.
 pub(crate) const VKEY: &str = "authority.vkey";
 /// In a D-TA's folder: the copy of its log. The archive of closed shards is in [`AUDIT_DIR`].
 const LOG: &str = "log";
 /// In a D-TA's folder: the logs that have ended.
 pub(crate) const OLD_LOGS: &str = "old-logs";
-const PREFIX: &str = "nightly-";
-const KEPT_FOR: Duration = Duration::from_secs(30 * 86_400);
-
-/// Record that the backup folder has just been copied off this machine.
-///
-/// The package's unit does this after your `copy-backup`. Run it yourself if you copy the folder in another way.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta backup copied east", arg = site::name_argument(site::EITHER))]
-pub struct CopiedArgs {
-    #[command(flatten)]
-    site: SiteArgs,
-}
+pub(crate) const LONGEST_CONFIGURATION: u64 = 256 << 20;
 
 /// The site that the command line means, if it is one that has a backup folder.
 fn with_folder(args: &SiteArgs) -> Result<(Site, Kind)> {
@@ -89,88 +90,18 @@ pub fn folder(args: &SiteArgs, recovery_key: Option<&Path>) -> Result {
             recovery_key::adopt(&site, file)?;
         }
     }
-    let set = make(&site, kind)?;
+
+    let Made { set, left_out } = make(&site, kind)?;
     if is_json() {
         return print_json(
-            &serde_json::json!({ "folder": site.folder(kind), "backup": set.state() }),
+            &serde_json::json!({ "folder": site.folder(kind), "backup": set.state(), "left_out": left_out }),
         );
     }
+    say_what_is_left_out(&site, kind, &left_out);
     if recovery_key.is_some() {
         say_what_to_keep(&site, kind);
     }
     Ok(())
-}
-
-pub fn copied(args: &CopiedArgs) -> Result {
-    let (site, kind) = with_folder(&args.site)?;
-    let stamp = Stamp::Copied.path(&site.folder(kind));
-    site.as_user(kind.user(), || {
-        Ok(files::replace(&stamp, b"", Privacy::Public)?)
-    })?;
-    match is_json() {
-        true => print_json(&serde_json::json!({ "copied": unix_seconds() })),
-        false => Ok(()),
-    }
-}
-
-/// The two files of one backup.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Set {
-    /// Both files' path, without their endings.
-    stem: PathBuf,
-    pub(crate) kind: Kind,
-}
-
-impl Set {
-    /// The endings of the state and of the configuration.
-    fn endings(kind: Kind) -> [&'static str; 2] {
-        match kind {
-            Kind::Dta => ["backup", "config"],
-            Kind::Login => ["db", "config.age"],
-        }
-    }
-
-    pub(crate) fn state(&self) -> PathBuf {
-        self.stem.with_added_extension(Self::endings(self.kind)[0])
-    }
-
-    pub(crate) fn configuration(&self) -> PathBuf {
-        self.stem.with_added_extension(Self::endings(self.kind)[1])
-    }
-
-    /// The set to which either file belongs.
-    pub(crate) fn of(file: &Path) -> Option<Self> {
-        let name = file.file_name()?.to_str()?;
-        let (stem, ending) = name.split_once('.').filter(|_| name.starts_with(PREFIX))?;
-        let mut kinds = [Kind::Dta, Kind::Login].into_iter();
-        Some(Self {
-            kind: kinds.find(|kind| Self::endings(*kind).contains(&ending))?,
-            stem: file.with_file_name(stem),
-        })
-    }
-
-    /// Each set of which `folder` has a file, the oldest first.
-    pub(crate) fn all_in(folder: &Path) -> Vec<Self> {
-        let mut all = Vec::from_iter(entries(folder).iter().filter_map(|file| Self::of(file)));
-        all.sort();
-        all.dedup();
-        all
-    }
-
-    fn new(folder: &Path, kind: Kind) -> Self {
-        let named = |time| Self {
-            stem: folder.join(format!("{PREFIX}{}", dated(time))),
-            kind,
-        };
-        let mut sets = (unix_seconds()..).map(named);
-        sets.find(|set| !set.state().exists())
-            .expect("some second is free")
-    }
-}
-
-/// `2027-03-02T091407`
-fn dated(seconds: u64) -> String {
-    Timestamp::from_unix_millis(seconds * 1_000).to_string()[..19].replace(':', "")
 }
 
 /// The folder's copy of the log. A kill can leave it under its second name, until the next backup.
@@ -189,62 +120,68 @@ pub(crate) fn hash_of(file: &Path) -> Result<Hash> {
     Ok(Hex(hash.finalize().into()))
 }
 
-/// Adds a backup to the folder. Run by root, it then has the folder copied off the machine.
-pub(crate) fn make(site: &Site, kind: Kind) -> Result<Set> {
-    let folder = site.folder(kind);
-    let is_root = rustix::process::geteuid().is_root();
-    if is_root || !site.is_system {
-        site.own_directory(&folder, kind.user())?;
+/// A backup that has just been made.
+pub(crate) struct Made {
+    set: Set,
+    /// The site's files that the backup does not hold.
+    left_out: Vec<PathBuf>,
+}
+
+/// Adds a backup to the folder. Run by root, it then waits until the folder is copied off the machine.
+pub(crate) fn make(site: &Site, kind: Kind) -> Result<Made> {
+    let made = add_set(site, kind)?;
+
+    // The timer's job is not root's, and its unit starts the copy.
+    if let Some(unit) = copy::unit(site).filter(|_| geteuid().is_root())
+        && steps::systemctl(&["start", &unit]).is_err()
+    {
+        let warning = format!("it was not copied off the machine; see `journalctl -u {unit}`.");
+        print_wrapped("warning: ", &warning);
     }
+    Ok(made)
+}
+
+fn add_set(site: &Site, kind: Kind) -> Result<Made> {
+    site::files::use_usual_umask();
+    let folder = site.folder(kind);
+    // The folder may be a link to another disk.
+    let real_folder = folder.canonicalize().unwrap_or_else(|_| folder.clone());
+    if geteuid().is_root() || !site.is_system {
+        site.own_directory(&real_folder, kind.user())?;
+    }
+
     // Only the caller may be able to read every file. All else is done as the folder's owner.
-    let recipient = match kind {
-        Kind::Dta => None,
-        Kind::Login => recovery_key::recipient(site)?,
-    };
-    let mut configuration = Configuration::of(site, kind)?;
+    let login = (kind == Kind::Login)
+        .then(|| LoginKeys::read(site))
+        .transpose()?;
+    let configuration = Configuration::of(site, kind);
+    let left_out = configuration.iter().flat_map(|it| &it.left_out);
+    let left_out = left_out.map(|entry| entry.path.clone()).collect();
+    // The state is saved even without its configuration, since nobody could write the state anew.
+    let configuration =
+        configuration.context("the state is backed up, but the configuration is not");
+
     let set = site.as_user(kind.user(), || {
         let turn = File::open(&folder).and_then(|turn| turn.lock().map(|()| turn));
         let _turn = turn.map_err(|error| {
             failed(format!("cannot open {}: {error}", folder.display()))
                 .remedy_is(format!("run `dta backup {}` as root", site.name))
         })?;
-        let set = Set::new(&folder, kind);
-        let key = match kind {
-            Kind::Dta => Some(back_up_dta(site, &set)?),
-            Kind::Login => {
-                let config = verifier::Config::read(&site.etc("verifier.toml"))?;
-                verifier::back_up(&config, &set.state())?;
-                configuration.add_seen(&config.state_dir)?;
-                None
-            }
+
+        let set = Set::next(&folder, kind);
+        let written = match login {
+            Some(login) => write_login(login, &set, configuration),
+            None => write_dta(site, &set, configuration),
         };
-        (configuration.backup, configuration.made) = (hash_of(&set.state())?, unix_seconds());
-        let text = match (kind, &recipient) {
-            (Kind::Dta, _) => Some(configuration.to_json().to_vec()),
-            (Kind::Login, Some(to)) => Some(recovery_key::seal(to, &configuration.to_json())?),
-            (Kind::Login, None) => None,
-        };
-        if let Some(text) = &text {
-            files::create(&set.configuration(), text, Privacy::Secret)?;
-        }
-        if let Some((log, key)) = key {
-            copy_log(&log, &key, &folder)?;
-            files::replace(
-                &folder.join(VKEY),
-                key.to_file().as_bytes(),
-                Privacy::Public,
-            )?;
-        }
-        if text.is_some() {
-            files::replace(&Stamp::Made.path(&folder), b"", Privacy::Public)?;
-        }
-        drop_old_sets(&folder);
         if let Some((_, copiers)) = site.account(COPIER).unwrap_or_default() {
-            let_group_read(&folder, copiers);
+            let_group_read(&real_folder, copiers);
         }
+        written?;
+        Set::drop_old(&folder);
         Ok(set)
     })?;
-    if set.configuration().exists() {
+
+    if set.is_whole() {
         print_wrapped("", &format!("The backup is in {}.", folder.display()));
     } else {
         let warning = format!(
@@ -255,38 +192,90 @@ pub(crate) fn make(site: &Site, kind: Kind) -> Result<Set> {
         );
         print_wrapped("warning: ", &warning);
     }
-    // The timer's job is not root's, and its unit starts the copy.
-    if is_root && site.has_systemd() && site.etc(COPY_COMMAND).exists() {
-        let unit = site.unit("copy");
-        if steps::systemctl(&["start", &unit]).is_err() {
-            print_wrapped(
-                "warning: ",
-                &format!("it was not copied off the machine; see `journalctl -u {unit}`."),
-            );
-        }
-    }
-    Ok(set)
+    Ok(Made { set, left_out })
 }
 
-/// Whether a backup with the file `changed` as it is now has left the machine. `None` if nothing copies the folder.
-pub(crate) fn has_left_with(site: &Site, kind: Kind, changed: &Path) -> Option<bool> {
-    let time = |file: &Path| file.metadata().and_then(|it| it.modified()).ok();
-    let (folder, changed) = (site.folder(kind), time(changed));
-    let copied = time(&Stamp::Copied.path(&folder));
-    let mut made = Set::all_in(&folder)
-        .into_iter()
-        .map(|set| time(&set.state()));
-    (copied.is_some() || site.etc(COPY_COMMAND).exists())
-        .then(|| made.any(|made| changed <= made && made <= copied))
-}
+fn write_dta(site: &Site, set: &Set, configuration: Result<Configuration>) -> Result {
+    let config: authority::Config = load(&site.config("authority"))?;
+    ceremony::cli::backup::make(&SocketArgs::at(config.operator_socket), &set.state())?;
+    files::forget_cached(&set.state());
+    let backup = read_backup(&set.state())?;
 
-/// Writes the state. Returns the log's directory and its key.
-fn back_up_dta(site: &Site, set: &Set) -> Result<(PathBuf, VerifierKey)> {
-    let config: authority::Config = load(&site.etc("authority.toml"))?;
-    let socket = SocketArgs::at(config.operator_socket);
-    let backup = ceremony::cli::backup::make(&socket, &set.state())?;
+    let json = checked_json(configuration?, set)?;
+    files::create(&set.configuration(), &json, Privacy::Secret)?;
+
+    let folder = site.folder(Kind::Dta);
     let key = verifier_of_all(backup.chain(), backup.node_key());
-    Ok((config.state_dir.join(AUDIT_DIR), key))
+    copy_log(&config.state_dir.join(AUDIT_DIR), &key, &folder)?;
+    files::replace(
+        &folder.join(VKEY),
+        key.to_file().as_bytes(),
+        Privacy::Public,
+    )?;
+    stamp(set, backup.fingerprint())
+}
+
+/// A login's keys, read before its files are collected. A key that changes meanwhile thus outdates the backup.
+struct LoginKeys {
+    config: verifier::Config,
+    fingerprint: Result<Hash>,
+    /// `None` if the login has no recovery key yet.
+    recipient: Option<age::x25519::Recipient>,
+}
+
+impl LoginKeys {
+    fn read(site: &Site) -> Result<Self> {
+        let config = verifier::Config::read(&site.config("verifier"))?;
+        Ok(Self {
+            fingerprint: config.fingerprint(),
+            recipient: recovery_key::recipient(site)?,
+            config,
+        })
+    }
+}
+
+fn write_login(login: LoginKeys, set: &Set, configuration: Result<Configuration>) -> Result {
+    verifier::back_up(&login.config, &set.state())?;
+    let Some(recipient) = &login.recipient else {
+        return Ok(());
+    };
+
+    let mut configuration = configuration?;
+    configuration.add_seen(&login.config.state_dir)?;
+    let sealed = recovery_key::seal(recipient, &checked_json(configuration, set)?)?;
+    files::create(&set.configuration(), &sealed, Privacy::Secret)?;
+    stamp(set, login.fingerprint?)
+}
+
+/// Binds the configuration to the set's state, and reads it as a restore will.
+fn checked_json(mut configuration: Configuration, set: &Set) -> Result<Zeroizing<Vec<u8>>> {
+    configuration.backup = hash_of(&set.state())?;
+    configuration.made = unix_seconds();
+    let json = configuration.to_json();
+    Configuration::parse(&json).context("a restore would refuse this backup's configuration")?;
+    Ok(json)
+}
+
+/// The last step of a backup.
+fn stamp(set: &Set, fingerprint: Hash) -> Result {
+    let state = set.state();
+    let stamped = Stamped {
+        backup: capture::name_of(&state),
+        fingerprint,
+    };
+    let stamp = Stamp::Made.path(raw::directory(&state));
+    Ok(files::replace(
+        &stamp,
+        stamped.to_line().as_bytes(),
+        Privacy::Public,
+    )?)
+}
+
+/// Whether a backup with the login's present keys has left the machine. `None` if no such backup ever leaves it.
+pub(crate) fn have_keys_left(site: &Site) -> Option<bool> {
+    let can_leave = recovery_key::is_adopted(site) && copy::is_set_up(site, Kind::Login);
+    let copy = Present::of(site, Kind::Login).judge(Stamp::Copied, &site.folder(Kind::Login));
+    can_leave.then_some(copy == Freshness::Current)
 }
 
 /// Brings the folder's copy up to date. The copy of another log is never overwritten: it goes to `old-logs` with its archive.
@@ -332,25 +321,6 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
     remove(&displaced)
 }
 
-/// Only after a new backup has succeeded. The configuration goes first, so that no set seems complete without its state.
-fn drop_old_sets(folder: &Path) {
-    let is_old = |file: &Path| {
-        let age = file
-            .metadata()
-            .and_then(|it| it.modified())
-            .map(|time| time.elapsed());
-        matches!(age, Ok(Ok(age)) if age > KEPT_FOR)
-    };
-    for set in Set::all_in(folder)
-        .iter()
-        .filter(|set| is_old(&set.state()))
-    {
-        // A file that stays is tried again at the next backup.
-        let _ =
-            raw::remove_if_there(&set.configuration()).and_then(|()| fs::remove_file(set.state()));
-    }
-}
-
 /// A file of another owner stays as it is, and the copy then fails with its name.
 fn let_group_read(path: &Path, group: u32) {
     let Some(found) = path.symlink_metadata().ok().filter(|it| !it.is_symlink()) else {
@@ -364,6 +334,27 @@ fn let_group_read(path: &Path, group: u32) {
     entries(path)
         .iter()
         .for_each(|entry| let_group_read(entry, group));
+}
+
+fn say_what_is_left_out(site: &Site, kind: Kind, left_out: &[PathBuf]) {
+    if left_out.is_empty() {
+        return;
+    }
+    let directory = site.directory();
+    let names = left_out
+        .iter()
+        .map(|path| format!("{:?}", path.strip_prefix(&directory).unwrap_or(path)));
+    let mut note = format!(
+        "the backup leaves out {}.",
+        Vec::from_iter(names).join(", ")
+    );
+    if kind == Kind::Dta {
+        note += &format!(
+            " To add a file that is no secret, name it in {}.",
+            site.etc(ADDED_FILES).display()
+        );
+    }
+    print_wrapped("note: ", &note);
 }
 
 /// All that a restore needs, in one place.

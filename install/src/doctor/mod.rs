@@ -407,7 +407,6 @@ impl Visit<'_> {
                     Some(site) => {
                         self.backup_folder(&site, Kind::Dta);
                         if let Ok(chain) = manifest_chain(&socket) {
-                            self.backup_in_force(&site, &chain);
                             self.installed_vkey(&site, &chain);
                         }
                     }

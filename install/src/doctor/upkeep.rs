@@ -1,11 +1,12 @@
 //! What a running site needs for its second day: a backup folder that is enough, a copy elsewhere, and monitoring.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use audit::VerifierKey;
-use ceremony::cli::backup::read_backup;
+use base::files::raw::read_regular;
 use control::logbook::verifier_of_all;
 use quorum::ManifestChain;
 use service::backups::Stamp;
@@ -14,7 +15,11 @@ use service::process::wait;
 use site::{Kind, Site};
 
 use super::{Level, Visit, in_time};
-use crate::backup::{COPY_COMMAND, Set, VKEY, recovery_key};
+use crate::backup::freshness::{Freshness, Present};
+use crate::backup::{
+    COPY_COMMAND, Configuration, LONGEST_CONFIGURATION, Set, VKEY, copy, hash_of, recovery_key,
+    unit_state,
+};
 
 /// A nightly job may miss one night.
 const HOURS_ALLOWED: u64 = 48;
@@ -29,17 +34,12 @@ impl Visit<'_> {
             .cloned()
     }
 
+    /// If both `backup` and `copy` are ok, the copy restores every key, customer and holder that the site has.
     pub(super) fn backup_folder(&mut self, site: &Site, kind: Kind) {
-        let (folder, name) = (site.folder(kind), &site.name);
-        let place = folder.clone();
-        let look = move || {
-            (
-                place.read_dir().map(drop),
-                [Stamp::Made, Stamp::Copied].map(|it| it.age(&place)),
-            )
-        };
-        let shown = folder.display();
-        let Some((opened, ages)) = in_time(look) else {
+        let present = Present::of(site, kind);
+        let path = site.folder(kind);
+        let shown = path.display().to_string();
+        let Some(folder) = in_time(move || Folder::read(&path, present)) else {
             return self.say(
                 Level::Fail,
                 "disk",
@@ -47,7 +47,7 @@ impl Visit<'_> {
                 "check the disk that holds it",
             );
         };
-        if opened.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied) {
+        if folder.is_closed {
             return self.say(
                 Level::Warn,
                 "backup",
@@ -55,71 +55,23 @@ impl Visit<'_> {
                 "run it as root",
             );
         }
-        let [made, copied] = ages.map(|age| age.map(|age| age.as_secs() / 3_600));
-        let make = format!("dta backup {name}{}", site.root_flag());
-        match made {
-            _ if kind == Kind::Login && !recovery_key::is_adopted(site) => {
-                let what = "no backup has the login's secrets, and none opens without them";
-                self.say(Level::Warn, "backup", what, recovery_key::command(site));
-            }
-            None => self.say(
-                Level::Warn,
-                "backup",
-                format!("{shown} has no backup that is enough for a restore"),
-                make,
-            ),
-            Some(_) if !site.is_owner(&folder, kind.user()) => {
-                self.say(
-                    Level::Warn,
-                    "backup",
-                    format!("the nightly job cannot write to {shown}"),
-                    make,
-                );
-            }
-            Some(hours @ ..HOURS_ALLOWED) => {
-                self.ok("backup", format!("the last one is {hours} h old"))
-            }
-            Some(hours) => {
-                let remedy = format!("run `{make}`, and see `systemctl list-timers 'dta-*'`");
-                self.say(
-                    Level::Warn,
-                    "backup",
-                    format!("the last one is {hours} h old"),
-                    remedy,
-                );
-            }
-        }
-        let (command, unit) = (site.etc(COPY_COMMAND), site.unit("copy"));
-        let again = format!("run `systemctl start {unit}`, and read `journalctl -u {unit}`");
-        match copied {
-            Some(hours @ ..HOURS_ALLOWED) => self.ok(
-                "copy",
-                format!("the backups left the machine {hours} h ago"),
-            ),
-            Some(hours) => self.say(
+
+        let (level, what, remedy) = folder.judge_backup(site, kind);
+        self.say(level, "backup", what, remedy);
+        let (level, what, remedy) = folder.judge_copy(site, kind);
+        self.say(level, "copy", what, remedy);
+
+        if copy::destroys(site) {
+            let what = format!(
+                "{} erases from the copy whatever this machine has lost",
+                site.etc(COPY_COMMAND).display()
+            );
+            self.say(
                 Level::Warn,
                 "copy",
-                format!("the backups last left the machine {hours} h ago"),
-                again,
-            ),
-            None if command.exists() => self.say(
-                Level::Warn,
-                "copy",
-                "no backup has left this machine yet",
-                again,
-            ),
-            None => {
-                let remedy = format!(
-                    "write the program {} (docs/operations/backups.md)",
-                    command.display()
-                );
-                self.say(
-                    Level::Next,
-                    "copy",
-                    "nothing copies the backups off this machine",
-                    remedy,
-                );
-            }
+                what,
+                "replace it with the program in docs/operations/backups.md",
+            );
         }
         if let Some(file) = recovery_key::left_behind(site) {
             let what = format!(
@@ -131,25 +83,6 @@ impl Visit<'_> {
                 "recovery key",
                 what,
                 "keep it elsewhere, and delete it here",
-            );
-        }
-    }
-
-    /// A restore refuses a backup from before a reshare or a change of HSMs.
-    pub(super) fn backup_in_force(&mut self, site: &Site, chain: &ManifestChain) {
-        let folder = site.folder(Kind::Dta);
-        let newest = in_time(move || read_backup(&Set::all_in(&folder).pop()?.state()).ok());
-        if newest
-            .flatten()
-            .is_some_and(|it| it.chain().current() != chain.current())
-        {
-            let what =
-                "the last one is from before a reshare or a change of HSMs, and cannot be restored";
-            self.say(
-                Level::Warn,
-                "backup",
-                what,
-                format!("dta backup {}{}", site.name, site.root_flag()),
             );
         }
     }
@@ -199,6 +132,160 @@ impl Visit<'_> {
                 GUIDE,
             ),
         }
+    }
+}
+
+/// A finding's level, its text and its remedy.
+type Verdict = (Level, String, String);
+
+/// What the doctor has read of a backup folder.
+struct Folder {
+    present: Present,
+    is_closed: bool,
+    /// The stamp's age in hours, and whether its backup has the last change.
+    made: Option<(u64, Freshness)>,
+    copied: Option<(u64, Freshness)>,
+    /// Whether the stamped backup is still there, and the newest, which a restore takes, is intact.
+    is_intact: bool,
+}
+
+impl Folder {
+    fn read(path: &Path, present: Present) -> Self {
+        let read = |stamp: Stamp| {
+            Some((
+                stamp.age(path)?.as_secs() / 3_600,
+                present.judge(stamp, path),
+            ))
+        };
+        let has_stamped = Stamp::Made
+            .read(path)
+            .is_none_or(|it| path.join(it.backup).exists());
+        Self {
+            is_closed: path
+                .read_dir()
+                .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied),
+            made: read(Stamp::Made),
+            copied: read(Stamp::Copied),
+            is_intact: has_stamped && Set::all_in(path).last().is_some_and(is_intact),
+            present,
+        }
+    }
+
+    fn judge_backup(&self, site: &Site, kind: Kind) -> Verdict {
+        if kind == Kind::Login && !recovery_key::is_adopted(site) {
+            let what = "no backup has the login's secrets, and none opens without them";
+            return (Level::Warn, what.to_owned(), recovery_key::command(site));
+        }
+
+        let path = site.folder(kind);
+        let shown = path.display();
+        let mut remedy = format!("dta backup {}{}", site.name, site.root_flag());
+        let (level, what) = match self.made {
+            None => (
+                Level::Warn,
+                format!("{shown} has no backup that is enough for a restore"),
+            ),
+            Some((_, Freshness::Outdated)) => {
+                if self.present.is_sealed {
+                    remedy = format!("dta unlock {}{}", site.name, site.root_flag());
+                }
+                (
+                    Level::Fail,
+                    format!("the last one lacks {}", last_change(kind)),
+                )
+            }
+            Some(_) if !self.is_intact => (
+                Level::Warn,
+                "the last one is unfinished, damaged or gone".to_owned(),
+            ),
+            Some(_) if !site.is_owner(&path, kind.user()) => (
+                Level::Warn,
+                format!("the nightly job cannot write to {shown}"),
+            ),
+            Some((hours @ HOURS_ALLOWED.., _)) => {
+                remedy = format!("run `{remedy}`, and see `systemctl list-timers 'dta-*'`");
+                (Level::Warn, format!("the last one is {hours} h old"))
+            }
+            Some((_, Freshness::Unknown)) => return self.unknown(kind, remedy),
+            Some((hours, Freshness::Current)) => {
+                (Level::Ok, format!("the last one is {hours} h old"))
+            }
+        };
+        (level, what, remedy)
+    }
+
+    fn judge_copy(&self, site: &Site, kind: Kind) -> Verdict {
+        if !copy::is_set_up(site, kind) {
+            let what = "nothing copies the backups off this machine";
+            let remedy = format!(
+                "write the program {} (docs/operations/backups.md)",
+                site.etc(COPY_COMMAND).display()
+            );
+            return (Level::Next, what.to_owned(), remedy);
+        }
+
+        let remedy = match self.made {
+            Some((_, Freshness::Current)) => copy::remedy(site, kind),
+            _ => format!("make a backup first. Then {}", copy::remedy(site, kind)),
+        };
+        let is_under_way =
+            || copy::unit(site).is_some_and(|unit| unit_state(&unit) == "activating");
+        let (level, what) = match self.copied {
+            None => (
+                Level::Warn,
+                "no backup has left this machine yet".to_owned(),
+            ),
+            Some((_, Freshness::Outdated)) if is_under_way() => (
+                Level::Warn,
+                format!("{} is still being copied", last_change(kind)),
+            ),
+            Some((_, Freshness::Outdated)) => (
+                Level::Fail,
+                format!("the last one lacks {}", last_change(kind)),
+            ),
+            Some((hours @ HOURS_ALLOWED.., _)) => (
+                Level::Warn,
+                format!("the backups last left the machine {hours} h ago"),
+            ),
+            Some((_, Freshness::Unknown)) => return self.unknown(kind, remedy),
+            Some((hours, Freshness::Current)) => (
+                Level::Ok,
+                format!("the backups left the machine {hours} h ago"),
+            ),
+        };
+        (level, what, remedy)
+    }
+
+    /// `renewal` is the remedy that writes a new stamp.
+    fn unknown(&self, kind: Kind, renewal: String) -> Verdict {
+        let remedy = match (self.present.fingerprint, kind) {
+            (Some(_), _) => renewal,
+            (None, Kind::Dta) => {
+                "have the authority run this release (docs/operations/upgrade.md)".to_owned()
+            }
+            (None, Kind::Login) => "run it as root".to_owned(),
+        };
+        let what = format!("cannot tell whether the last one has {}", last_change(kind));
+        (Level::Warn, what, remedy)
+    }
+}
+
+fn last_change(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Dta => "the latest change of keys, customers or holders",
+        Kind::Login => "the latest change of the login's keys",
+    }
+}
+
+/// Only the recovery key could show more of a login's backup than that its files are there.
+fn is_intact(set: &Set) -> bool {
+    let names_its_state = || {
+        let json = read_regular(&set.configuration(), LONGEST_CONFIGURATION).ok()?;
+        Some(Configuration::parse(&json).ok()?.backup == hash_of(&set.state()).ok()?)
+    };
+    match set.kind {
+        Kind::Dta => names_its_state() == Some(true),
+        Kind::Login => set.is_whole(),
     }
 }
 

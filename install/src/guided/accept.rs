@@ -9,19 +9,19 @@ use base::time::unix_seconds;
 use control::operator::{CustomerListReply, CustomerReport, Op};
 use quorum::Version1;
 use service::certificates::pem_of;
+use site::Site;
 use site::consent::confirm;
 use site::console::{self, print_wrapped};
 use site::output::{is_json, print_json};
 use site::socket::SocketArgs;
 use site::words::print_hash;
-use site::{Kind, Site};
 use state::{CustomerId, Operation, PermitWindow, Policy};
 use wire::api::{CustomerStatus, Role, Suite};
 
 use super::hand_out;
 use crate::certificate::{Listener, is_trusted, read_cas};
 use crate::registration::{Answer, Request};
-use crate::{backup, steps};
+use crate::steps;
 
 const ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
 
@@ -173,15 +173,15 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
         })?;
     }
     console::say(&format!("The customer {name} is registered."));
-    // The answer is due whether or not the copy and the backup succeed.
+    // The answer is due whether or not the copy succeeds.
     if let Some(file) = &copy
         && let Err(error) = files::replace(file, request.to_armour().as_bytes(), Privacy::Public)
     {
         let warning = format!("no copy of the request is kept to compare the next with: {error}");
         print_wrapped("warning: ", &warning);
     }
-    // No earlier backup has the new master key, or the new policy.
-    if changes_policy && site.is_none_or(|site| backup::make(site, Kind::Dta).is_err()) {
+    // No earlier backup has the new master key, or the new policy. A backup folder gets them when the command ends.
+    if changes_policy && site.is_none() {
         print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
     }
     show()

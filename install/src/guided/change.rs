@@ -327,19 +327,20 @@ impl<'a> Change<'a> {
 
     /// A login that came back from an earlier copy would pin keys that the finish has wiped.
     fn expect_a_copy(&self) -> Result {
-        let (site, name) = (self.site, &self.site.name);
-        match backup::has_left_with(site, Kind::Login, &self.config.customer) {
+        match backup::have_keys_left(self.site) {
             Some(true) => {}
             None => print_wrapped(
                 "note: ",
                 "copy the backup folder off this machine now. Earlier copies pin the old keys.",
             ),
             Some(false) => {
-                return Err(conflict("no backup with the new configuration has left this machine").remedy_is(format!(
-                    "run `systemctl start {}`, or copy the folder and run `dta backup copied {name}{}`. Then run the same command again",
-                    site.unit("copy"),
-                    site.root_flag()
-                )));
+                return Err(
+                    conflict("no backup with the new configuration has left this machine")
+                        .remedy_is(format!(
+                            "{}. Then run the same command again",
+                            backup::copy::remedy(self.site, Kind::Login)
+                        )),
+                );
             }
         }
         Ok(())

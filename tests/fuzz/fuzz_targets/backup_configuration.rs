@@ -5,6 +5,11 @@ use install::backup::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
+    if let Some(stamped) = service::backups::Stamped::parse(bytes) {
+        let again = service::backups::Stamped::parse(stamped.to_line().as_bytes());
+        assert_eq!(again, Some(stamped));
+    }
+
     match Configuration::parse(bytes) {
         Ok(read) => {
             let again = Configuration::parse(&read.to_json());

@@ -55,6 +55,7 @@ fn join(login: &Machine, change: &str, members: &[&Machine]) -> String {
         login.sh("dta backup copied --root .").ok();
     }
     let said = login.sh(change).ok();
+    says(login.findings("backup"), "ok: ");
     for one in joining {
         says(
             Ran::from(one.wait_with_output().unwrap()).ok(),

@@ -2,9 +2,11 @@
 //!
 //! Each machine is a directory, and a lost one comes back in another. `tests/package/year.sh` does the same under systemd.
 
+mod backing_up;
 mod certificates;
 mod flags;
 mod growing;
+mod lives;
 mod naming;
 mod restoring;
 
@@ -167,6 +169,39 @@ impl Machine {
         .ok();
         self.servers.clear();
         fs::remove_dir_all(&self.root).unwrap();
+    }
+
+    /// Copies the backup folder to `../away`, as the package's unit would with the manual's program.
+    fn copy(&self) {
+        self.begin_copy();
+        self.end_copy();
+    }
+
+    fn begin_copy(&self) {
+        let name = &self.name;
+        let mut manual = include_str!("../../../docs/operations/backups.md").lines();
+        let install = manual
+            .find_map(|line| line.strip_prefix("# printf"))
+            .unwrap()
+            .replace("/mnt/backups", "../away")
+            .replace("/etc/dta/east", &format!("etc/dta/{name}"));
+        self.sh(&format!(
+            "printf{install}; mkdir -p ../away
+             cp var/backups/*/{name}/last-backup began-with; etc/dta/{name}/copy-backup var/backups/*/{name}"
+        ))
+        .ok();
+    }
+
+    fn end_copy(&self) {
+        self.sh("dta backup copied --root . --began-with began-with")
+            .ok();
+    }
+
+    /// The levels of the doctor's findings on the backup and on the copy.
+    fn upkeep(&self) -> Vec<String> {
+        let levels = r#".findings[] | select(.topic == "backup" or .topic == "copy").level"#;
+        let said = self.sh(&format!("dta doctor --root . --json | jq -r '{levels}'"));
+        said.ok().lines().map(str::to_owned).collect()
     }
 
     /// `how` is `add` or `invite`.

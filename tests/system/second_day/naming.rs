@@ -61,7 +61,7 @@ fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
     // DTA_SOCKET names east in every script here. It loses against the command line.
     dta("setup west --public-authority localhost:1 --softhsm --self-signed").ok();
     for line in ["status", "lock", "customer list"] {
-        says(dta(line).failed(1), "several D-TAs: east, west");
+        says(dta(line).failed(2), "several D-TAs: east, west");
     }
     for line in ["audit verify", "ceremony admin status", "hsm check"] {
         says(dta(line).failed(2), "--site east or --site west");

@@ -499,13 +499,13 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
         ))
         .ok();
     login.start();
-    let age = |name: &str| {
+    let metric = |name: &str| {
         let all = login
             .sh(&format!("curl -s http://127.0.0.1:{port}/metrics"))
             .ok();
         let line = all
             .lines()
-            .find(|line| line.starts_with(&format!("dta_backup_{name}_age_seconds")));
+            .find(|line| line.starts_with(&format!("dta_backup_{name}")));
         line.unwrap()
             .rsplit(' ')
             .next()
@@ -513,6 +513,8 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
             .parse::<f64>()
             .unwrap()
     };
+    let age = |what| metric(&format!("{what}_age_seconds"));
+    let outdated = || ["folder", "copy"].map(|what| metric(&format!("outdated{{what={what:?}")));
     says(login.findings("monitoring"), "next: nothing reads");
     assert_eq!([age("folder"), age("copy")], [f64::INFINITY; 2]);
     says(login.findings("monitoring"), "ok: /metrics was read");
@@ -540,21 +542,27 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
         "keeps the recovery key",
     );
 
-    login.sh("touch -d '3 days ago' var/backups/*/*/last-*; touch -d '31 days ago' var/backups/*/*/nightly-*").ok();
+    login
+        .sh("touch -d '3 days ago' var/backups/*/*/last-*")
+        .ok();
     says(login.findings("backup"), "warn: the last one is 72 h old");
     says(
         login.findings("copy"),
         "warn: the backups last left the machine 72 h ago",
     );
     assert!(age("folder") > 250_000.0 && age("copy") > 250_000.0);
-    assert_eq!(
-        login
-            .sh("dta backup --root . >&2; ls var/backups/*/*/nightly-*")
-            .ok()
-            .lines()
-            .count(),
-        2
+
+    // The directory moves to another volume, and a key there is replaced by hand.
+    assert_eq!(outdated(), [0.0, 0.0]);
+    login.sh(r#"mkdir etc/mnt; mv etc/dta/login etc/mnt; ln -s ../mnt/login etc/dta/login
+                cd etc/mnt/login; dta app new-key --out .next.pem; sed -i "s,id-token-rs256.pem,$PWD/.next.pem," verifier.toml"#).ok();
+    says(
+        login.findings("backup"),
+        "fail: the last one lacks the latest change of the login's keys",
     );
+    assert_eq!(outdated(), [1.0, 1.0]);
+    login.sh("dta backup --root .").ok();
+    assert_eq!(outdated(), [0.0, 1.0]);
 
     login.lose();
     let login = restored_login(&world, "login2");

@@ -320,7 +320,8 @@ impl Config {
 
         let mut all = self.id_token_keys.clone();
         for (customer, share) in masters.filter(|(customer, _)| customer.exists()) {
-            let settings: toml::Table = load(customer)?;
+            let text = files::read_text(customer, base::text::LONGEST_FILE)?;
+            let settings = base::text::parse(&text, str::parse::<toml::Table>).unwrap_or_default();
             let signing_key = settings.get(SIGNING_KEY).and_then(toml::Value::as_str);
             all.extend([customer.clone(), share.clone()]);
             all.extend(signing_key.map(|key| files::raw::directory(customer).join(key)));
