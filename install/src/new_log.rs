@@ -62,6 +62,7 @@ struct Decision {
 
 pub fn accept_log(args: &CustomerLogArgs) -> Result {
     let mut config = Config::load(&args.config).map_err(failure::config)?;
+    login_server::web::use_proxy_beside(&args.config);
     config.seen_dir = args.seen_dir.clone().unwrap_or(config.seen_dir);
     // Root may do this for a service.
     let _owner = GiveBack::part(&config.seen_dir, &config.seen_dir);

@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use login_server::{portal, verifier};
 use service::config::load;
 use site::output::{is_json, print_json};
 use site::socket::SocketArgs;
+use site::{BY_PATH, Site, SiteArgs};
 
 use base::error::failed;
 use service::process::wait;
@@ -21,21 +22,43 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Check that a process on this machine answers, sealed or not.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta ping proxy --config /etc/dta/east/proxy.toml")]
+#[command(after_help = "Example: dta ping proxy --site east")]
 pub struct PingArgs {
     /// The process to check.
     #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal", "console"])]
     role: String,
-    /// Its configuration file; by default the one that the process itself reads.
-    #[arg(long, value_name = "FILE")]
+    #[command(flatten)]
+    site: SiteArgs,
+    /// The process's configuration file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root"], help_heading = BY_PATH)]
     config: Option<PathBuf>,
 }
 
-pub fn ping(PingArgs { role, config }: &PingArgs) -> Result {
-    let path = config.clone().unwrap_or_else(|| match role.as_str() {
-        "verifier" | "portal" | "console" => format!("/etc/dta/login/{role}.toml").into(),
-        _ => format!("/etc/dta/{role}.toml").into(),
-    });
+impl PingArgs {
+    /// Unless a flag says otherwise, the file that the process itself reads by default comes first.
+    fn file(&self) -> Result<PathBuf> {
+        let Self { role, site, config } = self;
+        if let Some(file) = config {
+            return Ok(file.clone());
+        }
+
+        let usual = match role.as_str() {
+            "verifier" | "portal" | "console" => Site::at("login", &site.root),
+            _ => Site::at("", &site.root),
+        };
+        let is_fit = |site: &Site| site.has(role);
+        let is_anywhere = Site::directories(&site.root).iter().any(is_fit);
+        if site.name.is_none() && (is_fit(&usual) || !is_anywhere) {
+            return Ok(usual.config(role));
+        }
+        Ok(site.among("such site", is_fit)?.config(role))
+    }
+}
+
+pub fn ping(args: &PingArgs) -> Result {
+    let role = &args.role;
+    let path = args.file()?;
+
     match role.as_str() {
         "hsm" => drop(
             hsm::Config::read(&path).and_then(|config| hsm::HsmClient::connect(&config.socket))?,
@@ -81,8 +104,16 @@ fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>)
     })
 }
 
-fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+/// Connects to the listener that has bound `address`.
+pub(crate) fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
+    let connect = |address| TcpStream::connect_timeout(&address, PATIENCE);
+    let stream = match connect(address) {
+        // This machine may have no IPv6.
+        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
+            connect((Ipv4Addr::LOCALHOST, address.port()).into())
+        }
+        stream => stream,
+    }?;
     stream.set_read_timeout(Some(PATIENCE))?;
     Ok(stream)
 }

@@ -1,20 +1,24 @@
 //! Collects the inputs of a setup from flags or prompts. Nothing is written until all are known.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use base::error::{conflict, failed, usage};
-use base::{Result, files};
+use base::{Exit, Result, files};
 use ceremony::cli::SERVICE_USER;
 use login::settings::Origin;
+use service::certificates::Certificate;
 use service::config::PublicAuthority;
+use service::process::wait;
 use site::console::{self, Needed};
 use site::settings::expect_copy;
 use site::{RootArgs, Site, name, plain_path};
 use zeroize::Zeroizing;
 
-use crate::certificate::{Handed, Listener, Renewal, Source, brought, is_trusted};
+use crate::certificate::{
+    Handed, Listener, Renewal, Source, brought, expect_under_named_ca, read_cas,
+};
 
 /// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
@@ -98,7 +102,7 @@ pub(crate) struct LoginArgs {
 /// The public listener: a D-TA's proxy, or a login's portal.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListenArgs {
-    /// Where the service listens. By default it uses the public port, on all addresses unless the host is localhost.
+    /// Where the service listens. By default it uses the public port, on all IPv4 and IPv6 addresses unless the host is localhost.
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(crate) listen: Option<SocketAddr>,
     #[command(flatten)]
@@ -230,7 +234,7 @@ impl DtaArgs {
             }
         };
         let certificate = listener.certificate(site, "dta-proxy")?;
-        let listen = listener.listen(public_authority.as_str())?;
+        let listen = listener.listen(site, "proxy", public_authority.as_str())?;
         Ok(Answers {
             public_authority,
             listen,
@@ -370,15 +374,11 @@ impl ListenArgs {
             return Ok(None);
         };
         let read = brought([&chain, &key], ["--tls-cert", "--tls-key"])?.chain;
-        if let Some(file) = &asked.ca_file
-            && !is_trusted(&read, Some(file))?
-        {
-            return Err(usage(format!(
-                "--ca-file lacks the CA of the certificate, {}",
-                read.anchor()
-            ))
-            .remedy_is("name the CA that callers trust, and give --tls-cert the whole chain"));
+        if let Some(file) = &asked.ca_file {
+            expect_under_named_ca(&Certificate::of_server(read, None, &read_cas(file)?))
+                .map_err(|error| error.with_exit(Exit::Usage))?;
         }
+
         let hand = |file: &Path, copy| Handed::new(site, file, (copy, self.is_guided), user);
         Ok(Some([
             hand(&chain, "fullchain.pem"),
@@ -434,8 +434,15 @@ impl ListenArgs {
         }
     }
 
-    pub(crate) fn listen(&self, public: &str) -> Result<SocketAddr> {
-        let address = self.listen.map_or_else(|| usual_address(public), Ok)?;
+    pub(crate) fn listen(&self, site: &Site, role: &str, public: &str) -> Result<SocketAddr> {
+        let mut address = self.listen.map_or_else(|| usual_address(public), Ok)?;
+
+        // Earlier releases chose IPv4 alone, and a repeated setup must agree with their files.
+        let earlier = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
+        if self.listen.is_none() && site.setting(role, "listen") == [earlier.to_string()] {
+            address = earlier;
+        }
+
         if self.is_guided {
             expect_free(
                 address,
@@ -447,7 +454,7 @@ impl ListenArgs {
 }
 
 pub(crate) fn expect_free(address: SocketAddr, remedy: &str) -> Result {
-    match TcpListener::bind(address) {
+    match wait(async { service::listen::bind(address).await.map(drop) })? {
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             Err(conflict(format!("another program listens on {address}")).remedy_is(remedy))
         }
@@ -492,7 +499,8 @@ pub(crate) fn usual_address(public: &str) -> Result<SocketAddr> {
     let address = match host.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() || address.is_ipv6() => address,
         _ if host == "localhost" => [127, 0, 0, 1].into(),
-        _ => [0; 4].into(),
+        Ok(_) => Ipv4Addr::UNSPECIFIED.into(),
+        Err(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     Ok((address, port).into())
 }

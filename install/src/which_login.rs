@@ -23,6 +23,7 @@ impl WhichLogin {
     /// A login that has a verifier on this machine.
     pub(crate) fn set_up(&self) -> Result<Site> {
         self.among(|site| site.has("verifier"))
+            .inspect(use_its_proxy)
     }
 
     /// A login that has made its request, for writing.
@@ -44,7 +45,7 @@ impl WhichLogin {
             None if Site::directories(root).iter().any(&is_fit) => self.among(is_fit)?.name,
             None => USUAL_NAME.to_owned(),
         };
-        Site::new(&name, root, Kind::Login.users())
+        Site::new(&name, root, Kind::Login.users()).inspect(use_its_proxy)
     }
 
     fn among(&self, is_fit: impl Fn(&Site) -> bool) -> Result<Site> {
@@ -55,6 +56,11 @@ impl WhichLogin {
         self.site
             .among("login", |site| site.is_named() && is_fit(site))
     }
+}
+
+/// A command reaches the D-TAs in the way that the verifier does.
+fn use_its_proxy(site: &Site) {
+    client::outbound::follow(&site.directory());
 }
 
 fn issuer_of(site: &Site) -> Option<Origin> {

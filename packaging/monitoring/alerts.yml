@@ -86,10 +86,13 @@ groups:
           remedy: "Run dta doctor, and renew it with dta certificate install."
 
       - alert: DtaCertificateEnding
-        expr: dta_certificate_left_seconds / 86400 < 14
+        # The second line is for processes of earlier releases.
+        expr: >-
+          dta_certificate_left_seconds < dta_certificate_warning_seconds
+          or (dta_certificate_left_seconds < 14 * 86400 unless dta_certificate_warning_seconds)
         labels: {severity: ticket}
         annotations:
-          summary: "A certificate or one of its issuers expires within 14 days."
+          summary: "A certificate or one of its issuers expires soon, and its renewal is late."
           remedy: "Renew it with dta certificate install."
 
       - alert: DtaReloadFailed

@@ -110,3 +110,15 @@ tests:
         exp_samples:
           - {labels: '{alertname="DtaLoginAuthorityAway", severity="ticket"}', value: 3}
           - {labels: '{alertname="DtaLoginTooFewAuthorities", severity="page"}', value: 1}
+
+  # A certificate for six days is late only in its last 36 hours.
+  - interval: 1m
+    input_series:
+      - {series: 'dta_certificate_left_seconds', values: '172800x9 86400x9'}
+      - {series: 'dta_certificate_warning_seconds', values: '129600x19'}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 5m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="DtaCertificateEnding"}', value: 1}

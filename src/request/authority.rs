@@ -33,6 +33,7 @@ pub(super) fn run(args: &KeyArgs) -> Result {
             .iter()
             .map(|dta| (dta.name.clone(), dta.customer.clone(), dta.authority)),
     );
+    login_server::web::use_proxy_beside(&args.target.config);
     let client = &Client::new(config).map_err(failure::client)?;
     let (mut survey, mut proofs) = wait(async {
         let survey = client

@@ -15,6 +15,7 @@ pub(crate) fn open(path: &Path) -> Result<Client> {
 
 /// The client for a configuration that was made from the file at `path`.
 pub(crate) fn connect(config: Config, path: &Path) -> Result<Client> {
+    login_server::web::use_proxy_beside(path);
     let book: Box<dyn Notebook> = match login_of(path) {
         Some(login) => Box::new(login),
         None => Box::new(NoteFiles::of(&config.seen_dir)),

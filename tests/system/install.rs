@@ -51,12 +51,12 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         .lines()
         .filter_map(|line| line.trim().strip_prefix("try: dta "))
         .collect();
-    assert_eq!(steps.len(), 3, "{said}");
+    assert_eq!(steps, [format!("found east --root {}", root.display())]);
+    let keyboard = "--new-holder alice --passphrase-file pass --out ceremony --yes";
+    typed(root, &format!("{} {keyboard}", steps[0])).failed(crate::guided::WAITING);
+    typed(root, "doctor --root .").ok();
     let alice = "--holder-key alice.holder --passphrase-file pass";
-    for (step, keyboard) in steps.iter().zip(["--passphrase-file pass", "", alice]) {
-        typed(root, &format!("{step} {keyboard}")).ok();
-    }
-    let [_hsm, _authority, proxy] = ["hsm", "authority", "proxy"].map(|role| {
+    let [_hsm, mut authority, proxy] = ["hsm", "authority", "proxy"].map(|role| {
         let line = format!("{role} --config etc/dta/east/{role}.toml");
         assert_ne!(typed(root, &format!("ping {line}")).code, 0);
         let mut start = command(root, &line);
@@ -97,6 +97,31 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
     assert!(!misses_the_proxy());
     drop(proxy);
     assert!(misses_the_proxy());
+
+    typed(root, "ping authority --site east --root .").ok();
+    let refused = typed(root, "ping authority --site west --root .").failed(2);
+    assert!(refused.contains("pass --site east"), "{refused}");
+
+    // An authority that was stopped is no failure, unless it could not start again.
+    authority.terminate();
+    typed(root, "doctor --root .").ok();
+    for (disk, why) in [
+        (
+            "dta-anchor/east",
+            "has lost its copy of the last checkpoint",
+        ),
+        ("dta/east/audit", "audit/journal"),
+        ("dta/east", "it has run before"),
+    ] {
+        let disk = root.join("var/lib").join(disk);
+        fs::rename(&disk, root.join("unmounted")).unwrap();
+        fs::create_dir(&disk).unwrap();
+        let doctor = typed(root, "doctor --root .");
+        let is_it = |line: &str| line.contains("FAIL service") && line.contains(why);
+        assert!(doctor.stdout.lines().any(is_it), "{doctor:?}");
+        doctor.failed(1);
+        fs::rename(root.join("unmounted"), &disk).unwrap();
+    }
 }
 
 #[test]

@@ -1,17 +1,18 @@
-//! Opens a TLS stream to a URL. Uses whichever address of the host answers, and the proxy that the environment names.
+//! Opens a TLS stream to a URL. Uses whichever address of the host answers, and the outbound proxy if there is one.
 
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::error::causes;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use http::header::{HOST, PROXY_AUTHORIZATION};
 use http_body_util::Empty;
 use hyper::client::conn::http1;
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -21,6 +22,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::Endpoint;
 use crate::error::DtaError;
+use crate::outbound::Outbound;
 use crate::tls::Roots;
 
 /// How long to wait for one address before also trying the next.
@@ -102,59 +104,19 @@ async fn first_to_answer<T>(
 
 /// A proxy that cannot be used is an error, so that no call bypasses it unnoticed.
 fn proxy_for(endpoint: &Endpoint) -> Result<Option<Intercept>, DtaError> {
-    let variable = |names: [&str; 2]| {
-        names
-            .into_iter()
-            .flat_map(std::env::var)
-            .find(|value| !value.is_empty())
-    };
-    let Some(named) = variable(["https_proxy", "HTTPS_PROXY"]) else {
+    let unusable = |why: String| DtaError::Connect(io::Error::other(why));
+    let proxy = Outbound::in_force().map_err(|error| unusable(causes(&error)))?;
+    let Some(proxy) = proxy.filter(|proxy| proxy.carries(endpoint)) else {
         return Ok(None);
     };
-    let url = format!("https://{}", endpoint.public_authority);
-    let url = url.parse().map_err(|_| DtaError::Request)?;
-    let through = |proxy: &str, exceptions: &str| {
-        Matcher::builder()
-            .https(proxy)
-            .no(exceptions)
-            .build()
-            .intercept(&url)
-    };
-    // `Matcher` knows no ports and brackets in this list, and does not apply `*` to addresses.
-    let port = format!(":{}", endpoint.port);
-    let exempts = |entry: &str| {
-        let bare = entry
-            .strip_suffix(&port)
-            .filter(|_| entry.parse::<Ipv6Addr>().is_err());
-        entry == "*" || through("any", bare.unwrap_or(entry).trim_matches(['[', ']'])).is_none()
-    };
-    let exceptions = variable(["no_proxy", "NO_PROXY"]).unwrap_or_default();
-    if exceptions.split(',').map(str::trim).any(exempts) {
-        return Ok(None);
-    }
-    let is_usable = |proxy: &Intercept| {
-        let (uri, host) = (proxy.uri(), proxy.uri().host().unwrap_or_default());
-        let has_no_port = uri.authority().is_some_and(|all| all.as_str() == host);
-        uri.scheme_str() == Some("http") && (has_no_port || uri.port().is_some())
-    };
-    // The value may hold a password.
-    let unusable = || {
-        DtaError::Connect(io::Error::other(format!(
+
+    // The value may hold a password, so the message does not show it.
+    proxy.intercept().map(Some).ok_or_else(|| {
+        unusable(format!(
             "HTTPS_PROXY: expected http://HOST:PORT; set NO_PROXY={} to bypass it",
             endpoint.host
-        )))
-    };
-    // `Matcher` would cut a password at its first `@`, and refuse `DOMAIN\user`.
-    let named = match named.rsplit_once('@') {
-        Some((before, host)) => {
-            format!("{}@{host}", before.replace('@', "%40").replace('\\', "%5C"))
-        }
-        None => named,
-    };
-    through(&named, "")
-        .filter(is_usable)
-        .map(Some)
-        .ok_or_else(unusable)
+        ))
+    })
 }
 
 /// `CONNECT` (RFC 9110, section 9.3.6). The proxy sees nothing but TLS afterwards.

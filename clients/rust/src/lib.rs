@@ -53,6 +53,8 @@ mod group;
 pub mod mpin_id;
 mod new_log;
 mod notes;
+#[doc(hidden)]
+pub mod outbound;
 mod race;
 mod retry;
 mod revoke;

@@ -33,7 +33,7 @@ use tokio_rustls::server::TlsStream;
 use crate::activity::{Activity, GRACE, Work};
 use crate::eager::eagerly;
 use crate::party::Party;
-use service::certificates::Renewed;
+use service::certificates::{Callers, Renewed};
 use service::config::OTHER_FILES;
 use service::fair::{Fair, Limits, Place};
 use service::listen::Listeners;
@@ -132,7 +132,7 @@ pub fn places(all: u32, each: u32) -> Arc<Fair<Party>> {
 pub fn certificate(
     chain: &Path,
     key: &Path,
-    host: Option<&str>,
+    callers: Callers,
     oldest: Oldest,
 ) -> Result<Arc<Renewed<Arc<PublicServer>>>, TlsError> {
     let files = [("tls_cert", chain), ("tls_key", key)].map(|(key, path)| Pem { key, path });
@@ -140,8 +140,8 @@ pub fn certificate(
         PublicServer::new(identity, oldest).map(Arc::new)
     }
     match oldest {
-        Oldest::Tls12 => Renewed::read(&files, host, |own, _| server(&own, Oldest::Tls12)),
-        Oldest::Tls13 => Renewed::read(&files, host, |own, _| server(&own, Oldest::Tls13)),
+        Oldest::Tls12 => Renewed::read(&files, Some(callers), |own, _| server(&own, Oldest::Tls12)),
+        Oldest::Tls13 => Renewed::read(&files, Some(callers), |own, _| server(&own, Oldest::Tls13)),
     }
 }
 

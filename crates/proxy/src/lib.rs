@@ -28,7 +28,7 @@ use std::time::Duration;
 use base::error::causes;
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use service::config::{Loopback, load};
+use service::config::Loopback;
 use service::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
 use service::listen::Inherited;
 use service::monitor;
@@ -60,7 +60,7 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
-    let settings = Settings::new(load(&file)?)?;
+    let settings = Settings::read(&file)?;
     let reloader = Reloader {
         path: file,
         hangups,
@@ -171,7 +171,7 @@ impl Reloader {
         while self.hangups.changed().await.is_ok() {
             let served = Arc::clone(&self.settings.borrow().tls);
             let read = tokio::task::block_in_place(|| -> Result<_> {
-                let new = Settings::new(load(&self.path)?)?;
+                let new = Settings::read(&self.path)?;
                 new.tls.may_replace(&served)?;
                 Ok(new)
             });

@@ -1,12 +1,14 @@
 //! The proxy's settings, built from its configuration and rebuilt on SIGHUP. A connection keeps the settings it started
 //! with.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use base::Result;
 use listener::Terms;
 use listener::party::Party;
-use service::certificates::{Certificate, Renewed};
+use service::certificates::{Callers, Certificate, Renewed};
+use service::config::load;
 use service::fair::Fair;
 use service::tls::PublicServer;
 
@@ -23,8 +25,9 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Reads the files that `config` names.
-    pub(crate) fn new(config: Config) -> Result<Self> {
+    /// Reads the configuration, and the files that it names.
+    pub(crate) fn read(file: &Path) -> Result<Self> {
+        let config: Config = load(file)?;
         let target = Target {
             way: Way::configured(&config)?,
             public_authority: config.public_authority.as_str().to_owned(),
@@ -32,7 +35,7 @@ impl Settings {
         let tls = listener::certificate(
             &config.tls_cert,
             &config.tls_key,
-            Some(&config.public_authority.host()),
+            Callers::of("proxy", file, Some(config.public_authority.host())),
             service::tls::Oldest::Tls13,
         )?;
         Ok(Self {

@@ -1,11 +1,15 @@
 //! TCP listeners: handed over by systemd, or bound here.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use listenfd::ListenFd;
-use tokio::net::{TcpListener, TcpStream};
+use rustix::io::Errno;
+use rustix::net::sockopt::set_ipv6_v6only;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+const BACKLOG: u32 = 1_024;
 
 /// The listeners of the service's socket unit. They stay open while the process restarts.
 #[derive(Default)]
@@ -42,10 +46,29 @@ impl Inherited {
             all.push(TcpListener::from_std(given)?);
         }
         if let Some(address) = address.filter(|_| all.is_empty()) {
-            all.push(TcpListener::bind(address).await?);
+            all.push(bind(address).await?);
         }
         Ok(Listeners(all))
     }
+}
+
+/// Listens on `address`. `[::]` means every address of the machine, whatever `net.ipv6.bindv6only` says, and also if the
+/// kernel has no IPv6.
+pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    if address.ip() != Ipv6Addr::UNSPECIFIED {
+        return TcpListener::bind(address).await;
+    }
+    let socket = match TcpSocket::new_v6() {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => {
+            return TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await;
+        }
+        socket => socket?,
+    };
+
+    set_ipv6_v6only(&socket, false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// A socket unit may name several addresses for one purpose.

@@ -69,11 +69,14 @@ impl From<TlsError> for Error {
                 format!("set `{key}` to the key for which the certificate was issued")
             }
             TlsError::Worse(Worse::Incomplete(_)) => {
-                "use the file with the whole chain, which certbot calls fullchain.pem".to_owned()
+                "use the file with the whole chain, which certbot calls fullchain.pem; if callers trust that very issuer, name it with --ca-file".to_owned()
             }
             TlsError::Worse(Worse::Faulty(_)) => "get another certificate".to_owned(),
-            TlsError::Worse(_) => {
-                "if you mean this, and all callers trust its CA, run `dta certificate install` with --force".to_owned()
+            TlsError::Worse(Worse::OtherCa { .. }) => {
+                "check that the chain is whole. If all callers trust its CA, run `dta certificate install` with --force, and name a private CA with --ca-file".to_owned()
+            }
+            TlsError::Worse(Worse::EndsSooner(_)) => {
+                "if you mean this, run `dta certificate install` with --force".to_owned()
             }
             TlsError::Exposed { .. } => {
                 "chmod 600 the file; only its owner and group may have access".to_owned()

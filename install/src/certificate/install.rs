@@ -3,17 +3,18 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::error::{failed, refused, usage};
+use base::error::{causes, failed, refused, usage};
 use base::files::{self, Privacy};
-use base::{Error, Exit, Result};
-use service::certificates::{Certificate, Chain, Worse, pem_of, read_certificates};
+use base::{Error, Result};
+use rustls::pki_types::CertificateDer;
+use service::certificates::{Certificate, Chain, Trust, Worse, pem_of, read_certificates};
 use service::tls::{Identity, Pem, TlsError};
 use site::console::print_wrapped;
 use site::files::{at, can_read};
 use site::output::{is_json, print_json};
 use site::{Site, SiteArgs};
 
-use super::{CA_FILE, Listener, brought, is_trusted, own, read_cas};
+use super::{Listener, brought, expect_under_named_ca, own, read_cas, refusal};
 use crate::questions::existing;
 use crate::steps;
 
@@ -29,8 +30,8 @@ pub enum CertificateCommand {
 
 /// Give a new certificate to each proxy, portal and console on this machine whose host name it has.
 ///
-/// It refuses a certificate that is worse than the one being served. No D-TA is sealed, and only the console may restart.
-/// As certbot's --deploy-hook it needs no flags.
+/// A service keeps its certificate if its callers would refuse the new one, and the others are renewed all the same. No
+/// D-TA is sealed, and only the console may restart. As certbot's --deploy-hook it needs no flags.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta certificate install --tls-cert fullchain.pem --tls-key privkey.pem\n  \
@@ -51,6 +52,9 @@ pub struct InstallArgs {
     /// Install it even if it is from another CA, or ends sooner than the old one.
     #[arg(long)]
     force: bool,
+    /// Give it only to this service, although it has the host names of others too.
+    #[arg(long, value_name = "ROLE", value_parser = ["proxy", "portal", "console"])]
+    only: Option<String>,
     #[command(flatten)]
     site: SiteArgs,
 }
@@ -86,8 +90,11 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
     let mut hosts = Vec::new();
     for site in &sites {
         for listener in Listener::all_in(&site.directory()) {
-            hosts.extend(listener.host.clone());
-            let is_meant = match (&chain, &listener.host) {
+            if args.only.as_ref().is_some_and(|role| role != listener.role) {
+                continue;
+            }
+            hosts.extend(listener.callers.host.clone());
+            let is_meant = match (&chain, listener.host()) {
                 (None, _) => listener.role != "console",
                 (Some(chain), Some(host)) => has_the_name(chain, host)?,
                 (Some(_), None) => args.site.name.is_some(),
@@ -116,28 +123,75 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         // certbot calls its hooks for every certificate of the machine.
         print_wrapped("note: ", &error.to_string());
     }
-    // All are checked before the first is changed.
-    let mut checked = Vec::new();
-    for (site, listener) in &chosen {
-        let renewal = Renewal {
-            source: chain.as_deref().map_or(Source::SelfSigned, |chain| {
-                Source::Files(chain, key.as_deref())
-            }),
-            ca_file: args.ca_file.as_deref(),
-            force: args.force,
-        };
-        checked.push(renewal.check(site, listener)?);
-    }
+
+    let renewal = Renewal {
+        source: chain.as_deref().map_or(Source::SelfSigned, |chain| {
+            Source::Files(chain, key.as_deref())
+        }),
+        ca_file: args.ca_file.as_deref(),
+        force: args.force,
+    };
+    let is_certbot = args.tls_cert.is_none() && !args.self_signed;
+    renew_each(&renewal, &chosen, is_certbot)
+}
+
+/// One service's refusal or failure keeps no other from its renewal.
+fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bool) -> Result {
+    // All are checked first, because services may share their files.
+    let checked = Vec::from_iter(
+        chosen
+            .iter()
+            .map(|(site, listener)| renewal.check(site, listener)),
+    );
+
     let mut done = Vec::new();
-    for one in checked {
-        let days_left = one.new.days_left();
-        done.push(serde_json::json!({ "name": one.site.name, "role": one.listener.role, "days_left": days_left }));
-        one.install()?;
+    let mut failures = Vec::new();
+    for ((site, listener), checked) in chosen.iter().zip(checked) {
+        match checked.and_then(|one| one.install().map(|()| one.new.days_left())) {
+            Ok(days) => done.push(
+                serde_json::json!({ "name": site.name, "role": listener.role, "days_left": days }),
+            ),
+            Err(error) => failures.push((
+                is_of_another_ca(&error),
+                error.context(not_renewed(site, listener)),
+            )),
+        }
     }
-    match is_json() {
-        true => print_json(&serde_json::json!({ "installed": done })),
-        false => Ok(()),
+
+    // A wildcard also covers a service that has its certificate from elsewhere. certbot's renewal has not failed then.
+    let is_meant_for_others = is_certbot && !done.is_empty();
+    let fatal = failures
+        .iter()
+        .position(|(is_of_another_ca, _)| !(*is_of_another_ca && is_meant_for_others));
+    let fatal = fatal.map(|at| failures.remove(at));
+    for (_, error) in &failures {
+        print_wrapped("note: ", &causes(error));
     }
+    if is_json() && (fatal.is_none() || !done.is_empty()) {
+        print_json(&serde_json::json!({ "installed": done }))?;
+    }
+
+    match fatal {
+        Some((true, error)) if !done.is_empty() => Err(error.remedy_is(
+            "if that service is to keep its CA, name the other with --only; if not, pass --force",
+        )),
+        Some((_, error)) => Err(error),
+        None => Ok(()),
+    }
+}
+
+fn is_of_another_ca(error: &Error) -> bool {
+    matches!(
+        error.downcast_ref(),
+        Some(TlsError::Worse(Worse::OtherCa { .. }))
+    )
+}
+
+fn not_renewed(site: &Site, listener: &Listener) -> String {
+    format!(
+        "the {} of {} keeps its certificate",
+        listener.role, site.name
+    )
 }
 
 fn has_the_name(path: &Path, host: &str) -> Result<bool> {
@@ -188,14 +242,17 @@ impl Renewal<'_> {
                 .identity(listener)
                 .is_ok_and(|new| (old.chain.certificates()).starts_with(&new.chain.certificates())),
         });
-        let has_the_ca = self.ca_file.is_none_or(|file| {
-            let recorded = super::recorded_ca(site).and_then(|file| read_cas(&file).ok());
-            read_cas(file).ok() == recorded
-        });
-        match is_there && has_the_ca {
-            true => Ok(()),
-            false => self.check(site, listener)?.install(),
+        let has_the_ca = self
+            .ca_file
+            .is_none_or(|file| read_cas(file).ok() == listener.callers.cas().ok());
+        if is_there && has_the_ca {
+            return Ok(());
         }
+
+        let checked = self.check(site, listener);
+        checked
+            .map_err(|error| error.context(not_renewed(site, listener)))?
+            .install()
     }
 
     fn identity(&self, listener: &Listener) -> Result<Identity> {
@@ -210,7 +267,7 @@ impl Renewal<'_> {
     fn check<'a>(&self, site: &'a Site, listener: &'a Listener) -> Result<Checked<'a>> {
         if let Source::SelfSigned = self.source {
             let directory = tempfile::tempdir_in(site.directory()).map_err(failed)?;
-            let host = listener.host.as_deref().unwrap_or("localhost");
+            let host = listener.host().unwrap_or("localhost");
             let [chain, key, ca] = super::certify(site, host, listener.user, directory.path())?;
             let made = Renewal {
                 source: Source::Files(&chain, Some(&key)),
@@ -219,53 +276,29 @@ impl Renewal<'_> {
             };
             return made.check(site, listener);
         }
-        let refuse = |worse| {
-            let what = format!(
-                "the {} of {} keeps its certificate",
-                listener.role, site.name
-            );
-            Error::from(TlsError::Worse(worse))
-                .with_exit(Exit::Refused)
-                .context(what)
-        };
+
         let identity = self.identity(listener)?;
         let cas = self.ca_file.map(read_cas).transpose()?;
         let is_in_place = matches!(self.source, Source::Files(chain, key)
             if [chain, key.unwrap_or(&listener.files[1])] == listener.files
                 && listener.files.iter().all(|file| !site.is_system || can_read(listener.user, file)));
-        let mut chain = identity.chain.clone();
-        if let Some(cas) = &cas {
-            if !chain.is_under(Some(cas)) && listener.judge(chain.clone()).fault().is_none() {
-                let what = format!(
-                    "--ca-file lacks the CA of the new certificate, {}",
-                    chain.anchor()
-                );
-                return Err(refused(what).remedy_is(
-                    "name the CA that callers trust, and give --tls-cert the whole chain",
-                ));
-            }
-            // With its issuer, a running service can tell it from a chain that was cut short.
-            if chain.is_bare() && !is_in_place {
-                chain =
-                    Chain::as_sent(&[chain.certificates(), cas.clone()].concat()).unwrap_or(chain);
-            }
-        }
-        let new = listener.judge(chain);
+
+        // First: do the callers of tomorrow accept it? No flag overrules that.
+        let trusted = cas.clone().map_or_else(|| listener.callers.cas(), Ok)?;
+        let new = Certificate::of_server(identity.chain.clone(), listener.host(), &trusted);
         if let Some(fault) = new.fault() {
-            return Err(refuse(Worse::Faulty(fault)));
+            return Err(refusal(Worse::Faulty(fault)));
         }
+        if cas.is_some() {
+            expect_under_named_ca(&new)?;
+        }
+
+        // Second: do those of today?
         let served = listener.served().and_then(Result::ok);
         let was_served = served.is_some();
         let old = served.or_else(|| listener.configured_chain());
-        let mut worse = old.and_then(|old| new.worse_than(&old));
-        if let Some(file) = super::recorded_ca(site).filter(|_| listener.role != "console")
-            && !is_trusted(&new.chain, Some(&file))?
-        {
-            let (new, old) = (new.chain.anchor().to_owned(), file.display().to_string());
-            worse = worse.or(Some(Worse::OtherCa { new, old }));
-        }
-        match worse {
-            Some(worse) if worse.is_a_fault() || !self.force => Err(refuse(worse)),
+        match worse_for_today(listener, &new, old.as_ref(), &trusted) {
+            Some(worse) if worse.is_a_fault() || !self.force => Err(refusal(worse)),
             worse => Ok(Checked {
                 site,
                 listener,
@@ -280,12 +313,41 @@ impl Renewal<'_> {
     }
 }
 
+/// Why today's callers might refuse `new`, which was judged under the CAs that they are to trust.
+fn worse_for_today(
+    listener: &Listener,
+    new: &Certificate,
+    old: Option<&Certificate>,
+    trusted: &[CertificateDer<'static>],
+) -> Option<Worse> {
+    let callers = &listener.callers;
+    let other_ca = |old: String| Worse::OtherCa {
+        new: new.chain.anchor().to_owned(),
+        old,
+    };
+    let worse = old.and_then(|old| new.worse_than(old));
+    if callers.ca_file.exists() {
+        let is_refused = callers.judge(&new.chain).trust != Trust::Named;
+        return worse
+            .or_else(|| is_refused.then(|| other_ca(callers.ca_file.display().to_string())));
+    }
+
+    // A CA that is named for the first time is today's if it verifies the old chain too.
+    let is_foreign = |old: &&Certificate| {
+        new.trust == Trust::Named
+            && old.fault().is_none()
+            && old.chain.verified(Some(trusted)).is_none()
+    };
+    worse.or_else(|| Some(other_ca(old.filter(is_foreign)?.chain.anchor().to_owned())))
+}
+
 impl Checked<'_> {
-    fn install(self) -> Result {
+    fn install(&self) -> Result {
         let (site, role) = (self.site, self.listener.role);
-        let has_other_ca = role != "console" && self.follow_the_ca()?;
+        let has_other_ca = self.follow_the_ca()?;
         let has_moved = !self.is_in_place && self.write()?;
-        let (unit, days) = (site.unit(role), self.new.days_left());
+        let unit = site.unit(role);
+        let left = self.new.time_left();
         let mut is_due = self.was_served;
         // A running service finds new files by itself, but reads its configuration only at a reload.
         if has_moved || self.is_forced {
@@ -309,11 +371,11 @@ impl Checked<'_> {
         print_wrapped(
             "",
             &format!(
-                "The {role} of {} {verb} the new certificate, which has {days} days left.",
+                "The {role} of {} {verb} the new certificate, which has {left} left.",
                 site.name
             ),
         );
-        if let Some(surplus) = self.listener.judge(self.identity.chain.clone()).surplus() {
+        if let Some(surplus) = self.new.surplus() {
             print_wrapped("note: ", &format!("the file {surplus}"));
         }
         if self.is_forced && has_other_ca {
@@ -332,13 +394,13 @@ impl Checked<'_> {
 
     /// Records the CA that callers now have to trust. Returns whether that is another than before.
     fn follow_the_ca(&self) -> Result<bool> {
-        let file = self.site.etc(CA_FILE);
+        let file = self.listener.callers.ca_file.clone();
         match &self.ca {
             Some(pem) if fs::read_to_string(&file).is_ok_and(|old| old == *pem) => {
                 return Ok(false);
             }
             Some(pem) => files::replace(&file, pem.as_bytes(), Privacy::Public)?,
-            None if !file.exists() || is_trusted(&self.new.chain, Some(&file))? => {
+            None if !file.exists() || self.new.trust == Trust::Named => {
                 return Ok(false);
             }
             None => fs::rename(&file, file.with_added_extension("old")).map_err(at(&file))?,

@@ -1,10 +1,9 @@
 //! A proxy, a portal or a console that has a certificate: which one it is configured with, and which one it serves.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use base::Result;
 use login_server::link::Audience;
@@ -13,19 +12,18 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
-use service::certificates::{Certificate, Chain, read_certificates};
+use service::certificates::{Callers, Certificate, Chain, read_certificates};
 use service::config::load;
 use service::tls::{Identity, Pem};
 
-const PATIENCE: Duration = Duration::from_secs(3);
+use crate::ping::connect_tcp;
 
 pub(crate) struct Listener {
     /// `proxy`, `portal` or `console`
     pub(crate) role: &'static str,
     pub(crate) user: &'static str,
-    /// `None` for a portal whose verifier is configured elsewhere.
-    pub(crate) host: Option<String>,
-    listen: SocketAddr,
+    pub(crate) callers: Callers,
+    pub(crate) listen: SocketAddr,
     /// The chain and the key.
     pub(crate) files: [PathBuf; 2],
 }
@@ -33,12 +31,13 @@ pub(crate) struct Listener {
 impl Listener {
     /// Those that the files in `directory` configure. The doctor reports a file that cannot be read.
     pub(crate) fn all_in(directory: &Path) -> Vec<Self> {
+        let callers = |role, host| Callers::of(role, &directory.join(format!("{role}.toml")), host);
         let proxy = || {
             let config: proxy::Config = load(&directory.join("proxy.toml")).ok()?;
             Some(Self {
                 role: "proxy",
                 user: "dta-proxy",
-                host: Some(config.public_authority.host()),
+                callers: callers("proxy", Some(config.public_authority.host())),
                 listen: config.listen,
                 files: [config.tls_cert, config.tls_key],
             })
@@ -46,13 +45,17 @@ impl Listener {
         let portal = || {
             let config = portal::Config::read(&directory.join("portal.toml")).ok()?;
             let verifier = verifier::Config::read(&directory.join("verifier.toml")).ok();
+            let host = verifier.map(|verifier| {
+                if config.serves.contains(&Audience::People) {
+                    verifier.page().host()
+                } else {
+                    verifier.issuer.host()
+                }
+            });
             Some(Self {
                 role: "portal",
                 user: "dta-portal",
-                host: verifier.map(|verifier| match config.serves.contains(&Audience::People) {
-                    true => verifier.page().host(),
-                    false => verifier.issuer.host(),
-                }),
+                callers: callers("portal", host),
                 listen: config.listen,
                 files: [config.tls_cert?, config.tls_key?],
             })
@@ -62,7 +65,7 @@ impl Listener {
             Some(Self {
                 role: "console",
                 user: "dta-console",
-                host: Some(config.url.host()),
+                callers: callers("console", Some(config.url.host())),
                 listen: config.listen,
                 files: [config.tls_cert?, config.tls_key?],
             })
@@ -77,8 +80,8 @@ impl Listener {
         (Self::all_in(directory).into_iter()).find(|one| one.role == role)
     }
 
-    pub(crate) fn judge(&self, chain: Chain) -> Certificate {
-        Certificate::new(Certificate::PUBLIC, chain, self.host.as_deref())
+    pub(crate) fn host(&self) -> Option<&str> {
+        self.callers.host.as_deref()
     }
 
     /// What its next start would serve.
@@ -86,36 +89,31 @@ impl Listener {
         let pem = |key, path| Pem { key, path };
         let [chain, key] = &self.files;
         let identity = Identity::read(pem("tls_cert", chain), pem("tls_key", key))?;
-        Ok(self.judge(identity.chain))
+        Ok(self.callers.judge(&identity.chain))
     }
 
     /// The chain in its file, also without the key, which no backup holds.
     pub(crate) fn configured_chain(&self) -> Option<Certificate> {
         let without_key = || {
             let (key, path) = ("tls_cert", &self.files[0]);
-            Some(self.judge(Chain::as_sent(&read_certificates(Pem { key, path }).ok()?)?))
+            Some(self.callers.judge(&Chain::as_sent(
+                &read_certificates(Pem { key, path }).ok()?,
+            )?))
         };
         self.configured().ok().or_else(without_key)
     }
 
     /// What it serves in a handshake. `None` if it is not running.
     pub(crate) fn served(&self) -> Option<io::Result<Certificate>> {
-        let mut address = self.listen;
-        match address {
-            _ if !address.ip().is_unspecified() => {}
-            SocketAddr::V4(_) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
-            SocketAddr::V6(_) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
-        }
-        let chain = served_at(address, self.host.as_deref().unwrap_or("localhost"))?;
-        Some(chain.map(|chain| self.judge(chain)))
+        let chain = served_at(self.listen, self.host().unwrap_or("localhost"))?;
+        Some(chain.map(|chain| self.callers.judge(&chain)))
     }
 }
 
 /// Makes a handshake as our client does, and returns the server's chain. `None` if nothing listens there.
 pub(crate) fn served_at(address: SocketAddr, host: &str) -> Option<io::Result<Chain>> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
+    let mut stream = connect_tcp(address).ok()?;
     let mut shake = || -> Result<Chain, Box<dyn std::error::Error + Send + Sync>> {
-        stream.set_read_timeout(Some(PATIENCE))?;
         let provider = Arc::new(aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&rustls::version::TLS13])?

@@ -7,12 +7,13 @@ mod own;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::Result;
+use base::error::refused;
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
+use base::{Error, Exit, Result};
 use rustls::pki_types::CertificateDer;
-use service::certificates::{Chain, pem_of, read_certificates};
-use service::tls::{Identity, Pem};
+use service::certificates::{CA_FILE, Certificate, Chain, Trust, Worse, pem_of, read_certificates};
+use service::tls::{Identity, Pem, TlsError};
 use site::Site;
 use site::console::print_wrapped;
 use site::files::{at, can_read};
@@ -21,9 +22,6 @@ pub use self::install::{CertificateCommand, run_certificate};
 pub(crate) use self::install::{Renewal, Source};
 pub(crate) use self::listener::{Listener, served_at};
 pub(crate) use self::own::certify;
-
-/// In a site's directory: the private CA that the callers of its proxy or portal trust.
-pub(crate) const CA_FILE: &str = "ca.pem";
 
 /// A file for a service, and where that service will find it.
 pub(crate) struct Handed {
@@ -87,9 +85,27 @@ pub(crate) fn read_cas(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     Ok(read_certificates(Pem { key, path })?)
 }
 
-/// Whether a caller who trusts the CAs of this file, or else the public ones, knows the chain's issuer.
+/// Whether a caller who trusts the CAs of this file, or else the public ones, can verify the chain.
 pub(crate) fn is_trusted(chain: &Chain, ca_file: Option<&Path>) -> Result<bool> {
-    Ok(chain.is_under(ca_file.map(read_cas).transpose()?.as_deref()))
+    let cas = ca_file.map(read_cas).transpose()?;
+    Ok(chain.verified(cas.as_deref()).is_some())
+}
+
+/// Refuses a certificate that was judged under the CAs of `--ca-file`, and did not verify.
+pub(crate) fn expect_under_named_ca(new: &Certificate) -> Result {
+    match new.fault() {
+        _ if new.trust == Trust::Named => Ok(()),
+        Some(fault) => Err(refusal(Worse::Faulty(fault))),
+        None => Err(refused(format!(
+            "--ca-file lacks the CA of the certificate, {}",
+            new.chain.anchor()
+        ))
+        .remedy_is("name the CA that callers trust, and give --tls-cert the whole chain")),
+    }
+}
+
+fn refusal(worse: Worse) -> Error {
+    Error::from(TlsError::Worse(worse)).with_exit(Exit::Refused)
 }
 
 pub(crate) fn recorded_ca(site: &Site) -> Option<PathBuf> {

@@ -3,11 +3,12 @@
 use std::net::ToSocketAddrs;
 
 use base::Result;
+use base::error::causes;
 use login::settings::Origin;
-use service::certificates::Certificate;
+use service::certificates::{CA_FILE, Certificate, Trust};
 
 use super::{Level, Visit, in_time};
-use crate::certificate::{CA_FILE, Listener, is_trusted, served_at};
+use crate::certificate::{Listener, is_trusted, served_at};
 
 const TOPIC: &str = "certificate";
 const RENEW: &str = "get a new one, and run `dta certificate install --tls-cert FILE --tls-key FILE`; no restart is needed";
@@ -18,10 +19,7 @@ impl Visit<'_> {
         for one in self.attempt(TOPIC, read).unwrap_or_default() {
             let remedy = "replace it with a new one; no restart is needed";
             if self.is_sound(&one, &format!("`{}`", one.key), remedy) {
-                self.ok(
-                    TOPIC,
-                    format!("`{}` has {} days left", one.key, one.days_left()),
-                );
+                self.ok(TOPIC, format!("`{}` has {} left", one.key, one.time_left()));
             }
         }
     }
@@ -36,6 +34,8 @@ impl Visit<'_> {
             .iter()
             .for_each(|file| self.readable(role, file));
         self.secret_file(&listener.files[1], Level::Warn);
+        self.address_family(&listener);
+
         let configured = self.attempt(TOPIC, listener.configured());
         let served = listener.served().and_then(|served| {
             let say = |error| {
@@ -59,11 +59,11 @@ impl Visit<'_> {
         let is_served = (served.as_ref())
             .is_some_and(|it| it.chain.certificates() == configured.chain.certificates());
         if let Some(served) = served.filter(|_| !is_served) {
-            let days = served.days_left();
+            let left = served.time_left();
             let (why, remedy) = match configured.worse_than(&served) {
                 Some(worse) => (
                     format!("the new one {worse}"),
-                    "run `dta certificate install` with the right files, or with --force",
+                    "run `dta certificate install` with the right files",
                 ),
                 None => (
                     "it has not loaded the new one".to_owned(),
@@ -71,10 +71,10 @@ impl Visit<'_> {
                 ),
             };
             let what =
-                format!("the {role} still serves an old certificate, with {days} days left: {why}");
+                format!("the {role} still serves an old certificate, with {left} left: {why}");
             self.say(Level::Warn, TOPIC, what, remedy);
         }
-        self.judge(&configured, name, role, is_served);
+        self.judge(&configured, name, &listener, is_served);
     }
 
     /// That of a reverse proxy in front of the portal, at the address that browsers call.
@@ -92,7 +92,7 @@ impl Visit<'_> {
         };
         match in_time(shake).flatten() {
             Some(Ok(chain)) => {
-                let served = Certificate::new(Certificate::PUBLIC, chain, Some(&host));
+                let served = Certificate::of_server(chain, Some(&host), &[]);
                 if let Some(concern) = served.concern() {
                     let what = format!("the certificate at {} {concern}", origin.as_str());
                     return self.say(Level::Warn, TOPIC, what, "renew it at your reverse proxy");
@@ -100,9 +100,9 @@ impl Visit<'_> {
                 self.ok(
                     TOPIC,
                     format!(
-                        "{} serves one with {} days left",
+                        "{} serves one with {} left",
                         origin.as_str(),
-                        served.days_left()
+                        served.time_left()
                     ),
                 );
             }
@@ -121,7 +121,7 @@ impl Visit<'_> {
         }
     }
 
-    fn judge(&mut self, one: &Certificate, name: &str, role: &str, is_served: bool) {
+    fn judge(&mut self, one: &Certificate, name: &str, listener: &Listener, is_served: bool) {
         if let Some(fault) = one.fault_for_apple() {
             let what = format!("{name} {fault}, so Apple's devices refuse it");
             self.say(Level::Warn, TOPIC, what, RENEW);
@@ -129,20 +129,32 @@ impl Visit<'_> {
         if !self.is_sound(one, name, RENEW) {
             return;
         }
-        let (chain, anchor) = (&one.chain, one.chain.anchor());
-        let recorded = Some(self.directory.join(CA_FILE)).filter(|file| file.exists());
-        let is_under = |file: &std::path::Path| is_trusted(chain, Some(file)).unwrap_or(false);
-        let trusted = match &recorded {
-            Some(file) if is_under(file) => format!("callers who trust {CA_FILE} accept it"),
-            Some(file) if role != "console" => {
+        if let Err(error) = listener.callers.cas() {
+            let remedy = "put the certificate of the CA that callers trust into that file";
+            return self.say(Level::Warn, TOPIC, causes(&error), remedy);
+        }
+
+        let chain = &one.chain;
+        let anchor = chain.anchor();
+        let file = &listener.callers.ca_file;
+        let trusted = match one.trust {
+            Trust::Named => format!(
+                "callers who trust {} accept it",
+                file.file_name().unwrap_or_default().display()
+            ),
+            _ if file.exists() => {
                 let what = format!(
                     "{name} is from {anchor}, so callers who trust {} refuse it",
                     file.display()
                 );
-                let remedy = "run `dta certificate install` with the whole chain. If callers trust another CA now, add --force";
+                let remedy = "run `dta certificate install` with the whole chain. If callers trust another CA now, add --ca-file and --force";
                 return self.say(Level::Warn, TOPIC, what, remedy);
             }
-            _ if chain.is_under(None) => "it is from a public CA".to_owned(),
+            Trust::Public => "it is from a public CA".to_owned(),
+            // A console often has the portal's CA.
+            _ if is_trusted(chain, Some(&self.directory.join(CA_FILE))).unwrap_or(false) => {
+                format!("callers who trust {CA_FILE} accept it")
+            }
             _ if chain.is_bare() => {
                 let what = format!(
                     "{name} lacks the certificate of its issuer {anchor}, so only callers who trust that very CA accept it"
@@ -159,11 +171,11 @@ impl Visit<'_> {
         let how = if is_served { "is served, and " } else { "" };
         self.ok(
             TOPIC,
-            format!("{name} {how}has {} days left; {trusted}", one.days_left()),
+            format!("{name} {how}has {} left; {trusted}", one.time_left()),
         );
     }
 
-    /// Reports what is wrong with it, and returns whether callers accept it for two weeks more.
+    /// Reports what is wrong with it, and returns whether it is valid and not yet due for renewal.
     fn is_sound(&mut self, one: &Certificate, name: &str, remedy: &str) -> bool {
         if let Some(surplus) = one.surplus() {
             self.say(

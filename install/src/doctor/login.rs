@@ -1,8 +1,6 @@
 //! The `dta doctor` checks for a login service.
 
-use std::net::TcpStream;
 use std::path::{Path, absolute};
-use std::time::Duration;
 
 use login::mail::moment;
 use login::settings::App;
@@ -153,9 +151,7 @@ impl Visit<'_> {
         {
             self.certificate_in_front(verifier.page());
         }
-        if shares_the_network(verifier)
-            && TcpStream::connect_timeout(&config.listen, Duration::from_secs(2)).is_err()
-        {
+        if shares_the_network(verifier) && ping::connect_tcp(config.listen).is_err() {
             self.say(
                 Level::Fail,
                 "service",
@@ -225,6 +221,9 @@ impl Visit<'_> {
             self.say(Level::Next, "service", "the verifier is not running", start);
         } else if let Some(status) = status.and_then(|status| self.attempt("service", status)) {
             self.logins(&status);
+            if status.dtas.values().any(Option::is_some) {
+                self.proxy_of_shell(config);
+            }
             self.still_open(config);
         }
         if !config.require_proof {
@@ -325,7 +324,7 @@ impl Visit<'_> {
                 Level::Warn,
                 "verifiers",
                 summary::VERIFIERS_DIFFER,
-                "`dta status login` lists them; copy the changed files to every machine, and reload",
+                "`dta status` lists them; copy the changed files to every machine, and reload",
             ),
         }
         for odd in cluster.verifiers.iter().filter_map(summary::oddity) {
@@ -388,7 +387,7 @@ impl Visit<'_> {
                 Level::Warn,
                 "logs",
                 spot,
-                "have its operators upgrade it, or run `dta audit verify`",
+                "have its operators upgrade it, or verify its audit log",
             );
         }
     }

@@ -1,7 +1,10 @@
 //! `dta doctor`: checks an installation, running or not, and suggests a remedy for each finding. It changes nothing.
 
 mod certificates;
+mod hints;
 mod login;
+mod network;
+mod outages;
 mod paths;
 mod upkeep;
 
@@ -53,15 +56,24 @@ pub fn doctor(args: &DoctorArgs) -> Result {
     match &args.config_dir {
         Some(directory) => {
             let name = directory.display().to_string();
-            report([Visit::findings(None, name, directory.clone())])
+            report([Visit::findings(None, name, directory.clone(), Level::Fail)])
         }
-        None => report(chosen(&args.site)?.iter().map(examine)),
+        None => report(
+            chosen(&args.site)?
+                .iter()
+                .map(|site| visit(site, Level::Fail)),
+        ),
     }
 }
 
-/// Runs every check of one site, and prints nothing.
+/// Runs every check of one site for a guided command, and prints nothing. An outage is only a warning here, because the
+/// command may be about to end it.
 pub(crate) fn examine(site: &Site) -> Vec<Finding> {
-    Visit::findings(Some(site), site.name.clone(), site.directory())
+    visit(site, Level::Warn)
+}
+
+fn visit(site: &Site, outage: Level) -> Vec<Finding> {
+    Visit::findings(Some(site), site.name.clone(), site.directory(), outage)
 }
 
 /// Prints the findings of each site, and fails if a check has failed.
@@ -141,15 +153,23 @@ struct Visit<'a> {
     installed: Option<&'a Site>,
     name: String,
     directory: PathBuf,
+    /// The level of a failed unit, and of an authority that cannot start.
+    outage: Level,
     findings: Vec<Finding>,
 }
 
 impl Visit<'_> {
-    fn findings(installed: Option<&Site>, name: String, directory: PathBuf) -> Vec<Finding> {
+    fn findings(
+        installed: Option<&Site>,
+        name: String,
+        directory: PathBuf,
+        outage: Level,
+    ) -> Vec<Finding> {
         let mut visit = Visit {
             installed,
             name,
             directory,
+            outage,
             findings: Vec::new(),
         };
         visit.run();
@@ -182,6 +202,8 @@ impl Visit<'_> {
         if let Some(authority) = &authority {
             self.agreement(hsm.as_ref(), authority, proxy.as_ref());
         }
+        self.failed_units();
+        self.outbound_proxy();
         self.clock();
         if let Some(hsm) = &hsm {
             self.hsm(hsm);
@@ -427,35 +449,26 @@ impl Visit<'_> {
     }
 
     fn not_running(&mut self, config: &authority::Config) {
-        let (name, etc) = (self.name.clone(), self.directory.display().to_string());
+        if self.cannot_start(config) {
+            return;
+        }
+
+        let name = self.name.clone();
+        let etc = self.directory.display().to_string();
         let database = config.state_dir.join("state.db");
         if matches!(in_time(move || database.try_exists()), Some(Ok(false))) {
-            let (hsm, state) = (
-                format!("--hsm-config {etc}/hsm.toml"),
-                config.state_dir.display(),
-            );
-            self.say(
+            let remedy = match self.site() {
+                Some(site) => format!("dta found {name}{}", site.root_flag()),
+                None => "follow docs/ceremony/founding.md".to_owned(),
+            };
+            return self.say(
                 Level::Next,
                 "ceremony",
-                "each holder creates a key",
-                "dta holder new alice",
-            );
-            self.say(
-                Level::Next,
-                "ceremony",
-                "plan who unlocks it, and how many (--m) are needed",
-                format!(
-                    "dta ceremony plan --authority {name} --m 1 --holder-pub alice.holder.pub \
-                 {hsm} >plan.toml"
-                ),
-            );
-            self.say(
-                Level::Next,
-                "ceremony",
-                "found the D-TA",
-                format!("dta ceremony run plan.toml --state-dir {state} {hsm} --out ceremony"),
+                "the D-TA is not founded yet",
+                remedy,
             );
         }
+
         let start = match self.user("authority") {
             Some(_) => format!("systemctl enable --now dta@{name}.target"),
             None => {
@@ -766,7 +779,10 @@ impl Visit<'_> {
         what: impl ToString,
         remedy: impl ToString,
     ) {
-        let remedy = (level != Level::Ok).then(|| remedy.to_string());
+        let remedy = (level != Level::Ok).then(|| match self.site() {
+            Some(site) => hints::naming(&site, &remedy.to_string()),
+            None => remedy.to_string(),
+        });
         self.findings.push(Finding {
             dta: self.name.clone(),
             level,

@@ -11,6 +11,7 @@ use site::{Site, VERIFIER};
 use toml_edit::{Item, Value};
 
 use super::login::{Portal, make_directories, own_keys};
+use super::outbound;
 use crate::questions::SetupArgs;
 
 pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
@@ -25,6 +26,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
         ));
     }
     let portal = Portal::of(site, &args.login, &args.listener, config.page())?;
+    let proxy_of_first = outbound::of_directory(first)?;
     let mut copies = Copies {
         site,
         first,
@@ -55,6 +57,13 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
     if let Some((path, bytes)) = logo {
         files::replace(&path, &bytes, files::Privacy::Public)?;
     }
+
+    // This machine may be in another network than the first, so its shell has the first word.
+    let customer = Config::read(&site.config("verifier"))?.customer;
+    let customer = client::Config::load(&customer).map_err(client::failure::config)?;
+    let proxy = outbound::of_shell(&customer).or(proxy_of_first);
+    outbound::pass_on(site, proxy, &config.issuer)?;
+
     portal.certify(site, &args.listener)?;
     database::set_up(&site.etc("verifier.toml"), true)
 }

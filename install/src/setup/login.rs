@@ -15,6 +15,7 @@ use toml::Value;
 use zeroize::Zeroizing;
 
 use super::console::{Console, expect_trust_in};
+use super::outbound;
 use crate::certificate::Handed;
 use crate::questions::{ListenArgs, LoginArgs};
 use client::failure;
@@ -89,6 +90,8 @@ pub(crate) fn set_up(
         }
     }
     login_server::verifier::Config::expect_people(&config)?;
+    client::outbound::follow(&site.directory());
+    let proxy = outbound::of_shell(&config);
     let client = Client::new(config).map_err(failure::client)?;
     // This login may be running already.
     if let Some(login) = ThroughVerifier::of(&site.etc("verifier.toml"), &site.etc("customer.toml"))
@@ -101,6 +104,7 @@ pub(crate) fn set_up(
 
     make_directories(site)?;
     site.write_missing(&texts)?;
+    outbound::pass_on(site, proxy, issuer)?;
     site.secret("customer.key", key.as_bytes(), VERIFIER)?;
     site.secret(
         "server-share",
@@ -232,11 +236,15 @@ impl Portal {
             None
         };
         let url = issuer.url();
-        let listen = listener.listen(&format!(
-            "{}:{}",
-            url.host_str().unwrap_or_default(),
-            url.port_or_known_default().unwrap_or_default()
-        ))?;
+        let listen = listener.listen(
+            site,
+            "portal",
+            &format!(
+                "{}:{}",
+                url.host_str().unwrap_or_default(),
+                url.port_or_known_default().unwrap_or_default()
+            ),
+        )?;
         if !has_tls && !listen.ip().is_loopback() {
             return Err(Error::new(
                 Exit::Usage,
@@ -262,11 +270,10 @@ impl Portal {
                 ("behind.header", "X-Forwarded-For".into()),
             ]);
         }
-        let socket = format!("[Socket]\nListenStream=\nListenStream={listen}\n");
         Ok(Self {
             texts: [
                 site.configuration("portal", &keys),
-                site.drop_in("portal", "socket", socket),
+                super::socket_unit(site, "portal", listen),
             ],
             host: has_tls.then(|| issuer.host()),
             given,

@@ -3,8 +3,10 @@
 pub(crate) mod console;
 mod join;
 pub(crate) mod login;
+pub(crate) mod outbound;
 
 use std::fs;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -112,11 +114,7 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
                 ("monitor_listen", proxy_monitor.into()),
             ],
         ),
-        site.drop_in(
-            "proxy",
-            "socket",
-            format!("[Socket]\nListenStream=\nListenStream={}\n", answers.listen),
-        ),
+        socket_unit(site, "proxy", answers.listen),
         site.drop_in(
             "authority",
             "socket",
@@ -143,6 +141,22 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
         ));
     }
     texts
+}
+
+/// The drop-in that has a socket unit listen on `address`.
+fn socket_unit(site: &Site, role: &str, address: SocketAddr) -> (PathBuf, String) {
+    let listening = |on: String| format!("[Socket]\nListenStream=\nListenStream={on}\n");
+    let (file, text) = site.drop_in(role, "socket", listening(address.to_string()));
+    let is_written = fs::read_to_string(&file).is_ok_and(|found| found == text);
+    if is_written || address.ip() != Ipv6Addr::UNSPECIFIED {
+        return (file, text);
+    }
+
+    // On a host without IPv6, systemd refuses `[::]`, and takes a bare port to mean IPv4.
+    (
+        file,
+        listening(address.port().to_string()) + "BindIPv6Only=both\n",
+    )
 }
 
 /// Where a listener finds its chain and its key.

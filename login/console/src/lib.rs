@@ -27,7 +27,7 @@ use listener::Terms;
 use login::settings::{HelpDesk, Origin};
 use login_server::verifier::help_desk::socket_beside;
 use serde::Deserialize;
-use service::certificates::Renewed;
+use service::certificates::{Callers, Renewed};
 use service::config::Loopback;
 use service::link::Health;
 use service::listen::Inherited;
@@ -106,18 +106,19 @@ pub fn run(file: &Path) -> Result {
     let inherited = Inherited::take();
     process::begin(process::carry_on)?;
     let config = Config::read(file)?;
+    login_server::web::use_proxy_beside(file);
     process::runtime()
         .map_err(failed)?
-        .block_on(serve(config, inherited))
+        .block_on(serve(file, config, inherited))
 }
 
-async fn serve(config: Config, inherited: Inherited) -> Result {
+async fn serve(file: &Path, config: Config, inherited: Inherited) -> Result {
     let (shutdown, listen) = (Shutdown::on_signals().map_err(failed)?, config.listen);
     let tls = match (&config.tls_cert, &config.tls_key) {
         (Some(chain), Some(key)) => Some(listener::certificate(
             chain,
             key,
-            Some(&config.url.host()),
+            Callers::of("console", file, Some(config.url.host())),
             Oldest::Tls13,
         )?),
         (None, None) if listen.ip().is_loopback() => None,

@@ -25,6 +25,11 @@ const REPLY_WITHIN: Duration = Duration::from_secs(45);
 const LONGEST_REPLY: usize = 8 << 20;
 const MOST_REDIRECTS: usize = 10;
 
+/// Has this process call out through the proxy of the site that has this configuration file.
+pub fn use_proxy_beside(config: &Path) {
+    client::outbound::follow(&config.with_file_name(""));
+}
+
 #[derive(Clone)]
 pub struct Agent {
     ca: Option<String>,

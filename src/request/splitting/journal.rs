@@ -143,6 +143,7 @@ impl Files {
     /// Locks the directory, because both files are replaced while the lock is held.
     pub(super) fn lock(config: &Path) -> Result<Self> {
         Config::load(config).map_err(failure::config)?;
+        login_server::web::use_proxy_beside(config);
         let lock = File::open(directory_of(config).join(".")).map_err(failed)?;
         lock.try_lock().map_err(|_| {
             conflict(format!(

@@ -1,8 +1,9 @@
-//! Parsing D-TA addresses and `mpin_id`s never panics.
+//! Parsing D-TA addresses, `outbound.env` and `mpin_id`s never panics.
 #![no_main]
 
 use client::config::Endpoint;
 use client::mpin_id::MpinId;
+use client::outbound::Outbound;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|text: &str| {
@@ -13,6 +14,9 @@ fuzz_target!(|text: &str| {
             assert_eq!(again, Ok(endpoint));
         }
         Err(reason) => assert!(!reason.is_empty()),
+    }
+    if let Ok(proxy) = Outbound::parse(text) {
+        assert!(proxy.url().is_some() && proxy.password.is_none());
     }
     match MpinId::parse(text) {
         Ok(id) => assert_eq!(id.as_str(), text),

@@ -15,7 +15,7 @@ fuzz_target!(|bytes: &[u8]| {
             again.expect("what was written can be read").certificates,
             all
         );
-        let judged = Certificate::new(Certificate::PUBLIC, chain, Some("localhost"));
+        let judged = Certificate::of_server(chain, Some("localhost"), &all[all.len() - 1..]);
         drop((
             judged.concern(),
             judged.surplus(),

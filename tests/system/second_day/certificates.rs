@@ -91,6 +91,25 @@ fn a_running_proxy_keeps_its_certificate_for_a_worse_one_and_the_doctor_says_why
     );
     wait_for("the renewal", || is_ok(80));
     is_served(&east);
+
+    // Customers trust the root, and never look at what an older root has said of it.
+    for (days, chain) in [
+        (
+            70,
+            "certify older older 800 $ca; openssl req -new -key root.key -subj /CN=root | openssl x509 -req -CA older.crt -CAkey older.key -days -1 -extfile ca.ext",
+        ),
+        (6, "cat root.crt"),
+    ] {
+        at_the_ca(
+            &east,
+            &format!(
+                "certify tls issuing {days} $server; {{ cat tls.crt issuing.crt; {chain}; }} >new.pem; mv new.pem tls.pem"
+            ),
+        );
+        wait_for("the renewal", || is_ok(days));
+        is_served(&east);
+    }
+    assert!(!east.servers[2].log().contains("expires within"));
 }
 
 #[test]
@@ -128,6 +147,8 @@ fn one_command_renews_and_certbot_can_call_it() {
     at_the_ca(
         &east,
         "certify other other 800 $ca; certify foreign other 90 $server; certify elsewhere issuing 90 subjectAltName=DNS:a.example
+         certify odd root 400 \"$ca\npolicyConstraints=critical,inhibitPolicyMapping:0\"; certify under odd 90 $server; cat under.* odd.crt >odd.pem
+         certify narrow root 400 \"$ca\nnameConstraints=critical,permitted;DNS:a.example\"; certify under narrow 90 $server; cat under.* narrow.crt >narrow.pem
          cat foreign.crt other.crt >foreign.pem
          openssl pkcs12 -export -in new.crt -inkey new.key -certfile issuing.crt -passout pass: -out new.p12
          openssl crl2pkcs7 -nocrl -certfile live/fullchain.pem -out new.p7b; openssl pkcs7 -in new.p7b -outform DER -out der.p7b
@@ -156,6 +177,16 @@ fn one_command_renews_and_certbot_can_call_it() {
             "--tls-cert ../foreign.pem --tls-key ../foreign.key --ca-file ../root.crt --force",
             4,
             "--ca-file lacks the CA",
+        ),
+        (
+            "--tls-cert ../odd.pem --force",
+            4,
+            "UnsupportedCriticalExtension",
+        ),
+        (
+            "--tls-cert ../narrow.pem --ca-file ../root.crt --force",
+            4,
+            "NameConstraintViolation",
         ),
         ("east --self-signed", 4, "callers trust another CA"),
         ("--tls-cert ../new.p12", 1, "openssl pkcs12 -in"),
@@ -220,9 +251,28 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
         "certify console issuing 1 $server; cat issuing.crt >>console.crt",
     );
     login.sh("printf 'tls_cert = \"%s\"\\ntls_key = \"%s\"\\n' $PWD/../console.crt $PWD/../console.key >>etc/dta/login/console.toml").ok();
+    let found = login.findings("certificate");
+    says(&found, "ok: the console's `tls_cert` has 2");
+    says(&found, "hours left");
+
+    // The portal and the console have one name and two CAs. Neither keeps the other from its renewal.
+    at_the_ca(
+        &east,
+        "mkdir live; certify console issuing 50 $server; cat console.crt issuing.crt >live/fullchain.pem; cp console.key live/privkey.pem; cp live/fullchain.pem console.crt",
+    );
+    let install = "dta certificate install --root .";
+    let files = "--tls-cert ../live/fullchain.pem --tls-key ../live/privkey.pem";
+    let ran = login.sh(&format!("{install} {files}"));
+    says(&ran.stdout, "The console of login has the new certificate");
+    says(ran.failed(4), "the portal of login keeps its certificate");
+    says(
+        login.sh(&format!("RENEWED_LINEAGE=../live {install}")).ok(),
+        "note: the portal of login keeps",
+    );
+    login.sh(&format!("{install} {files} --only console --ca-file ../root.crt; cmp ../login-ca.pem etc/dta/login/ca.pem")).ok();
     says(
         login.findings("certificate"),
-        "warn: the console's `tls_cert` expires within",
+        "callers who trust console-tls-ca.pem",
     );
 
     west.sh("dta certificate install west --root . --self-signed --force")
@@ -235,7 +285,7 @@ fn the_doctor_checks_the_consoles_certificate_and_a_new_ca_reaches_the_login_in_
     wait_for("the refusal", || {
         login
             .findings("D-TA")
-            .contains("pass that to `dta login change`")
+            .contains("pass that to `dta login change --site login")
     });
     west.answer();
     says(

@@ -8,6 +8,7 @@ mod flags;
 mod growing;
 mod lives;
 mod naming;
+mod network;
 mod restoring;
 
 use std::fs;

@@ -80,7 +80,7 @@ impl Setup {
             address: self.listen,
             source,
         };
-        let listener = TcpListener::bind(self.listen).await.map_err(listen)?;
+        let listener = service::listen::bind(self.listen).await.map_err(listen)?;
         let address = listener.local_addr().map_err(listen)?;
         tracing::info!(%address, "listening for proxies on other hosts");
         Ok(RemoteProxies {

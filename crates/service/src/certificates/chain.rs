@@ -1,6 +1,5 @@
-//! A certificate chain: its order, its faults, its end, and whether a renewal is worse than what is being served.
+//! A certificate chain: its order, its end, and what our client says of it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use base::time::unix_seconds;
@@ -11,17 +10,13 @@ use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate, X509Name, X509Version};
 
-const DAY: i64 = 86_400;
-const WARNING_DAYS: i64 = 14;
-/// Apple's rules (support.apple.com/103769) hold for certificates that begin after 1 July 2019.
-const APPLE_SINCE: i64 = 1_561_939_200;
-const APPLE_MOST_DAYS: i64 = 825;
+const UNSIGNED: &str = "has a chain whose CA has not signed the certificate below it";
 
 /// The subject or the issuer of a certificate.
 #[derive(Clone, Debug)]
-struct Party {
+pub(super) struct Party {
     /// For people.
-    name: String,
+    pub(super) name: String,
     der: Vec<u8>,
     /// A CA may keep its name when it changes its key.
     key_id: Option<Vec<u8>>,
@@ -44,17 +39,17 @@ impl Party {
 
 /// One certificate of a chain.
 #[derive(Clone, Debug)]
-struct Link {
-    der: CertificateDer<'static>,
-    subject: Party,
+pub(super) struct Link {
+    pub(super) der: CertificateDer<'static>,
+    pub(super) subject: Party,
     issuer: Party,
     public_key: Vec<u8>,
-    begins: i64,
-    ends: i64,
+    pub(super) begins: i64,
+    pub(super) ends: i64,
     /// `None` for version 1, which cannot say so. Some old roots are of that version.
     is_ca: Option<bool>,
     /// `None` if it names no purposes, and so serves any.
-    is_for_servers: Option<bool>,
+    pub(super) is_for_servers: Option<bool>,
 }
 
 impl Link {
@@ -86,6 +81,11 @@ impl Link {
         })
     }
 
+    /// In seconds.
+    pub(super) fn life(&self) -> i64 {
+        self.ends - self.begins
+    }
+
     fn is_self_signed(&self) -> bool {
         self.issuer.is(&self.subject)
     }
@@ -100,7 +100,7 @@ impl Link {
 pub struct Chain {
     links: Vec<Link>,
     /// The subjects of the file's other certificates.
-    left_out: Vec<String>,
+    pub(super) left_out: Vec<String>,
 }
 
 impl Chain {
@@ -149,22 +149,21 @@ impl Chain {
         pair.is_some_and(|(leaf, name)| verify_server_name(&leaf, &name).is_ok())
     }
 
-    /// Whether a caller who trusts these CAs, or else the public ones, knows this chain's issuer. Dates do not count.
-    pub fn is_under(&self, cas: Option<&[CertificateDer<'static>]>) -> bool {
-        let mut roots = RootCertStore::empty();
-        match cas {
-            Some(cas) => drop(roots.add_parsable_certificates(cas.iter().cloned())),
-            None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-        }
-        match self.verify(&roots) {
-            Ok(()) => true,
-            // The leaf's own faults show before any issuer is looked for.
-            Err(_) if self.flaw().is_some() => cas.is_some_and(|cas| {
-                let cas = Vec::from_iter(cas.iter().filter_map(Link::of));
-                cas.iter().any(|ca| self.leads_to(&ca.subject))
-            }),
-            Err(_) => false,
-        }
+    /// The part of the chain by which our client verifies it, if the client trusts these CAs or else the public ones.
+    /// Dates do not count.
+    pub fn verified(&self, cas: Option<&[CertificateDer<'static>]>) -> Option<Self> {
+        let roots = roots_of(cas);
+
+        // A caller stops at a CA that it trusts, and never looks at a cross-certificate of that CA.
+        let is_passed_over = |link: &&Link| {
+            let own = roots_of(Some(std::slice::from_ref(&link.der))).roots;
+            let is_named = cas.is_some_and(|cas| cas.contains(&link.der));
+            !is_named && own.iter().any(|ca| roots.roots.contains(ca))
+        };
+        let others = self.links[1..].iter().filter(|link| !is_passed_over(link));
+        let path = Self::from_leaf(self.leaf().clone(), others.cloned().collect());
+
+        path.verify(&roots).is_ok().then_some(path)
     }
 
     /// The name of the CA that a caller must trust.
@@ -177,7 +176,7 @@ impl Chain {
         self.links.len() == 1 && !self.leaf().is_self_signed()
     }
 
-    fn leaf(&self) -> &Link {
+    pub(super) fn leaf(&self) -> &Link {
         &self.links[0]
     }
 
@@ -189,12 +188,25 @@ impl Chain {
             .map(|(_, link)| link)
     }
 
-    fn leads_to(&self, ca: &Party) -> bool {
+    pub(super) fn intermediates(&self) -> impl Iterator<Item = &Link> {
+        self.links[1..].iter().filter(|link| !link.is_self_signed())
+    }
+
+    /// Whether the file seems to have lost an intermediate certificate such as `ca`.
+    pub(super) fn stops_below(&self, ca: &Link) -> bool {
+        self.is_bare() || self.tops().any(|top| top.is_issued_by(ca))
+    }
+
+    pub(super) fn names_the_ca_of(&self, other: &Self) -> bool {
+        other.tops().any(|top| self.names(&top.issuer))
+    }
+
+    fn names(&self, ca: &Party) -> bool {
         self.links.iter().any(|link| link.issuer.is(ca))
     }
 
     /// The certificate whose end is the chain's end. A CA may have several certificates, and a caller needs only one.
-    fn first_to_end(&self) -> &Link {
+    pub(super) fn first_to_end(&self) -> &Link {
         let mut ending = Vec::from_iter(&self.links);
         for (at, link) in self.links.iter().enumerate().rev() {
             let issuers = (at + 1..ending.len()).filter(|it| link.is_issued_by(&self.links[*it]));
@@ -205,7 +217,7 @@ impl Chain {
     }
 
     /// An issuer that is not valid yet, and for which no other certificate of its CA stands in.
-    fn early_issuer(&self) -> Option<&Link> {
+    pub(super) fn early_issuer(&self) -> Option<&Link> {
         let mut early =
             Vec::from_iter((self.links.iter()).map(|link| (link.begins > now()).then_some(link)));
         for (at, link) in self.links.iter().enumerate().rev() {
@@ -222,14 +234,14 @@ impl Chain {
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(&self.leaf().der)?,
             roots,
-            &self.certificates()[1..],
+            &Vec::from_iter(self.intermediates().map(|link| link.der.clone())),
             UnixTime::since_unix_epoch(Duration::from_secs(time.max(0).cast_unsigned())),
             default_provider().signature_verification_algorithms.all,
         )
     }
 
-    /// Why a caller would refuse it from a server, at any time and whatever CA it trusts.
-    fn flaw(&self) -> Option<String> {
+    /// Explains why the chain does not verify under `cas`. `None` if only its dates or an unknown CA are to blame.
+    pub(super) fn flaw(&self, cas: &[CertificateDer<'static>]) -> Option<String> {
         if self.leaf().is_ca == Some(true) {
             return Some("is a CA's certificate (CA:TRUE), which no server may use".to_owned());
         }
@@ -245,163 +257,49 @@ impl Chain {
                 issuer.subject.name
             ));
         }
-        if self.is_bare() {
-            return None;
-        }
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(self.tops().map(|link| link.der.clone()));
-        match self.verify(&roots).err()? {
+
+        // The client checks each certificate on its way up, but signatures only once it has reached a CA that it trusts.
+        let named = cas
+            .iter()
+            .filter_map(Link::of)
+            .filter(|ca| self.names(&ca.subject));
+        let named = Vec::from_iter(named.map(|ca| ca.der));
+        let own = Vec::from_iter(self.tops().map(|link| link.der.clone()));
+        // A CA that has not signed the chain is only a namesake of its issuer.
+        self.refusal_under(&named)
+            .filter(|why| why != UNSIGNED)
+            .or_else(|| self.refusal_under(&own).filter(|_| !self.is_bare()))
+    }
+
+    fn refusal_under(&self, cas: &[CertificateDer<'static>]) -> Option<String> {
+        match self.verify(&roots_of(Some(cas))).err()? {
             rustls::Error::InvalidCertificate(
                 CertificateError::ExpiredContext { .. }
                 | CertificateError::NotValidYetContext { .. }
-                | CertificateError::Expired,
+                | CertificateError::Expired
+                | CertificateError::UnknownIssuer,
             ) => None,
             rustls::Error::InvalidCertificate(CertificateError::BadSignature) => {
-                Some("has a chain whose CA has not signed the certificate below it".to_owned())
+                Some(UNSIGNED.to_owned())
+            }
+            rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {
+                Some(format!("has a chain that callers refuse ({why})"))
             }
             other => Some(format!("has a chain that callers refuse ({other})")),
         }
     }
 }
 
-/// A chain in its place in a configuration.
-#[derive(Clone, Debug)]
-pub struct Certificate {
-    /// The configuration key that names it.
-    pub key: &'static str,
-    pub chain: Arc<Chain>,
-    /// What is wrong with it at any time.
-    flaw: Option<String>,
+/// These CAs, or else the public ones.
+fn roots_of(cas: Option<&[CertificateDer<'static>]>) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    match cas {
+        Some(cas) => drop(roots.add_parsable_certificates(cas.iter().cloned())),
+        None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
+    }
+    roots
 }
 
-/// Why a renewal should not take the place of what is being served. Each message follows "the new certificate".
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Worse {
-    #[error("{0}")]
-    Faulty(String),
-    #[error("lacks the certificate of its issuer {0}")]
-    Incomplete(String),
-    /// This one and the next may be what the operator wants.
-    #[error("is from {new}, but callers trust another CA: {old}")]
-    OtherCa { new: String, old: String },
-    #[error("{0}, which is before the old one does")]
-    EndsSooner(String),
-}
-
-impl Worse {
-    /// Whether no operator can want such a renewal.
-    pub fn is_a_fault(&self) -> bool {
-        matches!(self, Self::Faulty(_) | Self::Incomplete(_))
-    }
-}
-
-impl Certificate {
-    /// The key of a public listener's chain. Only such a chain is judged as a server's.
-    pub const PUBLIC: &str = "tls_cert";
-
-    /// `host` is the name that it should have.
-    pub fn new(key: &'static str, chain: Chain, host: Option<&str>) -> Self {
-        let lacks = host.filter(|host| !chain.covers(host));
-        let lacks = lacks.map(|host| format!("is not valid for the name {host}"));
-        Self {
-            key,
-            flaw: lacks.or_else(|| (key == Self::PUBLIC).then(|| chain.flaw())?),
-            chain: Arc::new(chain),
-        }
-    }
-
-    /// Until the first certificate of the chain ends.
-    pub(super) fn seconds_left(&self) -> i64 {
-        self.chain.first_to_end().ends - now()
-    }
-
-    pub fn days_left(&self) -> i64 {
-        self.seconds_left() / DAY
-    }
-
-    /// Why peers would refuse the certificate.
-    pub fn fault(&self) -> Option<String> {
-        if self.seconds_left() < 0 {
-            Some(self.ending("has expired"))
-        } else if self.chain.leaf().begins > now() {
-            Some("is not valid yet".to_owned())
-        } else if let Some(issuer) = self.chain.early_issuer() {
-            let name = &issuer.subject.name;
-            Some(format!("has an issuer, {name}, that is not valid yet"))
-        } else {
-            self.flaw.clone()
-        }
-    }
-
-    /// Why Apple's devices would refuse it from a server, although other peers accept it.
-    pub fn fault_for_apple(&self) -> Option<String> {
-        let leaf = self.chain.leaf();
-        if leaf.begins < APPLE_SINCE {
-            None
-        } else if leaf.is_for_servers.is_none() {
-            Some("lacks the extended key usage serverAuth".to_owned())
-        } else {
-            (leaf.ends - leaf.begins > APPLE_MOST_DAYS * DAY)
-                .then(|| format!("is valid for more than {APPLE_MOST_DAYS} days"))
-        }
-    }
-
-    /// The certificate's fault, or a warning that it expires soon. The text changes once a day.
-    pub fn concern(&self) -> Option<String> {
-        self.fault().or_else(|| match self.days_left() {
-            0 => Some(self.ending("expires within a day")),
-            days @ ..WARNING_DAYS => {
-                Some(self.ending(&format!("expires within {} days", days + 1)))
-            }
-            _ => None,
-        })
-    }
-
-    /// Names the file's certificates that are not served.
-    pub fn surplus(&self) -> Option<String> {
-        let (first, others) = self.chain.left_out.split_first()?;
-        let more = match others.len() {
-            0 => String::new(),
-            count => format!(" and {count} more"),
-        };
-        Some(format!(
-            "holds what is no part of its chain, and is not served: {first}{more}"
-        ))
-    }
-
-    /// Why callers who accept `served` might refuse this one, or would soon.
-    pub fn worse_than(&self, served: &Self) -> Option<Worse> {
-        if served.fault().is_some() {
-            return None;
-        }
-        if let Some(fault) = self.fault() {
-            return Some(Worse::Faulty(fault));
-        }
-        let (new, old) = (&self.chain, &served.chain);
-        let keeps_the_ca = old.tops().any(|top| new.leads_to(&top.issuer));
-        if !(keeps_the_ca || new.is_under(None) && old.is_under(None)) {
-            let between = || old.links[1..].iter().filter(|link| !link.is_self_signed());
-            let stops_short = between().any(|link| new.leads_to(&link.subject))
-                || new.is_bare() && between().next().is_some();
-            let (new, old) = (new.anchor().to_owned(), old.anchor().to_owned());
-            return Some(match stops_short {
-                true => Worse::Incomplete(new),
-                false => Worse::OtherCa { new, old },
-            });
-        }
-        let is_sooner = self.seconds_left() < served.seconds_left();
-        self.concern().filter(|_| is_sooner).map(Worse::EndsSooner)
-    }
-
-    /// Says `what` of the certificate that ends first.
-    fn ending(&self, what: &str) -> String {
-        match self.chain.first_to_end() {
-            link if link.der == self.chain.leaf().der => what.to_owned(),
-            link => format!("has an issuer, {}, that {what}", link.subject.name),
-        }
-    }
-}
-
-fn now() -> i64 {
+pub(super) fn now() -> i64 {
     unix_seconds().cast_signed()
 }

@@ -2,6 +2,7 @@
 
 mod chain;
 mod files;
+mod judge;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
@@ -14,9 +15,10 @@ use std::time::Duration;
 use base::error::causes;
 use base::sync::lock;
 
-pub use self::chain::{Certificate, Chain, Worse};
+pub use self::chain::Chain;
 pub use self::files::{Contents, Unreadable, pem_of, read_certificates};
 pub(crate) use self::files::{read_key, to_pem};
+pub use self::judge::{CA_FILE, Callers, Certificate, Trust, Worse};
 use crate::monitor::Scrape;
 use crate::tls::{Identity, Pem, TlsError};
 
@@ -29,7 +31,7 @@ type Make<T> = fn(Identity, &[Pem<'_>]) -> Result<T, TlsError>;
 /// for example because certificate and key do not match, or if a public listener's new chain is [`Worse`].
 pub struct Renewed<T> {
     files: Vec<(&'static str, PathBuf)>,
-    host: Option<String>,
+    callers: Option<Callers>,
     make: Make<T>,
     current: Mutex<Loaded<T>>,
 }
@@ -42,20 +44,20 @@ struct Loaded<T> {
 }
 
 impl<T: Clone + Send + 'static> Renewed<T> {
-    /// The `files` are a chain, its key, and any CAs. The chain should cover `host`.
+    /// The `files` are a chain, its key, and any CAs. Only a public listener has `callers`.
     pub fn read(
         files: &[Pem<'_>],
-        host: Option<&str>,
+        callers: Option<Callers>,
         make: Make<T>,
     ) -> Result<Arc<Self>, TlsError> {
         let mut stamps: Vec<_> = files.iter().map(|pem| stamp(pem.path)).collect();
         let this = Arc::new(Self {
-            current: Mutex::new(Loaded::read(files, host, make)?),
+            current: Mutex::new(Loaded::read(files, callers.as_ref(), make)?),
             files: files
                 .iter()
                 .map(|pem| (pem.key, pem.path.to_owned()))
                 .collect(),
-            host: host.map(str::to_owned),
+            callers,
             make,
         });
         let watched = Arc::downgrade(&this);
@@ -84,10 +86,15 @@ impl<T: Clone + Send + 'static> Renewed<T> {
         let (new, old) = (&self.certificates()[0], &served.certificates()[0]);
         // The reload may bring another host name, and the same chain.
         let is_new = new.chain.certificates() != old.chain.certificates();
-        match new.worse_than(old) {
+        match self.worse(new, old) {
             Some(worse) if is_new && worse.is_a_fault() => Err(TlsError::Worse(worse)),
             _ => Ok(()),
         }
+    }
+
+    /// Judges `served` again, because the operator may have named another CA since it was loaded.
+    fn worse(&self, new: &Certificate, served: &Certificate) -> Option<Worse> {
+        new.worse_than(&self.callers.as_ref()?.judge(&served.chain))
     }
 
     pub fn measure(&self, scrape: &mut Scrape) {
@@ -100,6 +107,12 @@ impl<T: Clone + Send + 'static> Renewed<T> {
                 "Time until the first certificate of the current chain expires.",
                 &file,
                 one.seconds_left() as f64,
+            );
+            scrape.labelled(
+                "dta_certificate_warning_seconds",
+                "The renewal is late once less time than this is left.",
+                &file,
+                one.warning_seconds() as f64,
             );
             scrape.labelled(
                 "dta_certificate_valid",
@@ -123,13 +136,13 @@ impl<T: Clone + Send + 'static> Renewed<T> {
         }
         let file = files[0].key;
         let served = self.certificates().swap_remove(0);
-        let read = Loaded::read(&files, self.host.as_deref(), self.make).and_then(|new| match new
-            .certificates[0]
-            .worse_than(&served)
-        {
-            Some(worse) if file == Certificate::PUBLIC => Err(TlsError::Worse(worse)),
-            _ => Ok(new),
-        });
+        let read =
+            Loaded::read(&files, self.callers.as_ref(), self.make).and_then(|new| {
+                match self.worse(&new.certificates[0], &served) {
+                    Some(worse) => Err(TlsError::Worse(worse)),
+                    None => Ok(new),
+                }
+            });
         match read {
             Ok(new) => {
                 *lock(&self.current) = new;
@@ -162,12 +175,15 @@ impl<T: Clone + Send + 'static> Renewed<T> {
 }
 
 impl<T> Loaded<T> {
-    fn read(files: &[Pem<'_>], host: Option<&str>, make: Make<T>) -> Result<Self, TlsError> {
+    fn read(files: &[Pem<'_>], callers: Option<&Callers>, make: Make<T>) -> Result<Self, TlsError> {
         let identity = Identity::read(files[0], files[1])?;
-        let mut certificates = vec![Certificate::new(files[0].key, identity.chain.clone(), host)];
+        let mut certificates = vec![match callers {
+            Some(callers) => callers.judge(&identity.chain),
+            None => Certificate::of_link(files[0].key, identity.chain.clone()),
+        }];
         for ca in &files[2..] {
             let last = Chain::of_anchors(&read_certificates(*ca)?);
-            certificates.extend(last.map(|chain| Certificate::new(ca.key, chain, None)));
+            certificates.extend(last.map(|chain| Certificate::of_link(ca.key, chain)));
         }
         Ok(Self {
             made: make(identity, &files[2..])?,

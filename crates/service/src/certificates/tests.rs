@@ -73,10 +73,10 @@ fn read_with(chain: &[u8], key: &[u8], mode: u32) -> Result<Certificate, base::E
     fs::set_permissions(&key_file, fs::Permissions::from_mode(mode)).unwrap();
     let pem = |key, path| Pem { key, path };
     let identity = Identity::read(pem("tls_cert", &chain_file), pem("tls_key", &key_file))?;
-    Ok(Certificate::new(
-        Certificate::PUBLIC,
+    Ok(Certificate::of_server(
         identity.chain,
         Some("localhost"),
+        &[],
     ))
 }
 
@@ -294,4 +294,26 @@ fn an_issuer_that_is_not_valid_yet_is_a_fault_unless_its_ca_has_a_current_certif
         Some(Worse::Faulty(fault))
     );
     assert_eq!(served(&[&leaf, &early, &issuing]).fault(), None);
+}
+
+#[test]
+fn a_renewal_is_late_in_the_last_quarter_of_a_life_and_at_most_for_two_weeks() {
+    let [_, issuing, _] = usual();
+    for (life, left, is_late) in [
+        (6, 5, false),
+        (6, 2, false),
+        (6, 1, true),
+        (1, 0, true),
+        (90, 14, false),
+        (90, 13, true),
+    ] {
+        let leaf = make("localhost", left, Some(&issuing), None, |params| {
+            params.not_before = params.not_after - Duration::from_secs(life * 86_400);
+        });
+        assert_eq!(
+            served(&[&leaf, &issuing]).concern().is_some(),
+            is_late,
+            "{left} of {life} days"
+        );
+    }
 }

@@ -1,7 +1,7 @@
 //! The state of a running portal: its settings, and the verifier's latest report.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use http::Request;
 use listener::Terms;
 use listener::party::Party;
 use prometheus::IntCounterVec;
-use service::certificates::{Renewed, measure_reload};
+use service::certificates::{Callers, Renewed, measure_reload};
 use service::config::OTHER_FILES;
 use service::fair::{Fair, Limits};
 use service::link::Health;
@@ -64,12 +64,17 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    fn new(config: Config, site: Option<&Site>) -> Result<Arc<Self>> {
+    fn new(file: &Path, config: Config, site: Option<&Site>) -> Result<Arc<Self>> {
         let host = site.map(|site| site.origin(config.serves[0]).host());
         let files = config.tls_cert.as_ref().zip(config.tls_key.as_ref());
         let tls = files
             .map(|(chain, key)| {
-                listener::certificate(chain, key, host.as_deref(), config.oldest_tls())
+                listener::certificate(
+                    chain,
+                    key,
+                    Callers::of("portal", file, host),
+                    config.oldest_tls(),
+                )
             })
             .transpose()?;
         Ok(Arc::new(Self { config, tls }))
@@ -86,9 +91,9 @@ impl Portal {
             config.max_connections_per_address
         };
         Ok(Self {
-            path,
             connections: listener::places(config.max_connections.get(), each.get()),
-            settings: Mutex::new(Settings::new(config, None)?),
+            settings: Mutex::new(Settings::new(&path, config, None)?),
+            path,
             site: Mutex::default(),
             ready: tokio::sync::Mutex::default(),
             reload_failed: AtomicBool::default(),
@@ -145,7 +150,10 @@ impl Portal {
         let read = tokio::task::block_in_place(|| {
             let config = Config::read(&self.path)?;
             self.suits_the_listeners(&config)?;
-            let (new, old) = (Settings::new(config, site.as_deref())?, self.settings());
+            let (new, old) = (
+                Settings::new(&self.path, config, site.as_deref())?,
+                self.settings(),
+            );
             if let Some((new, served)) = new.tls.as_ref().zip(old.tls.as_ref()) {
                 new.may_replace(served)?;
             }

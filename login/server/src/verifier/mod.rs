@@ -72,6 +72,7 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
+    crate::web::use_proxy_beside(&file);
     let verifier = Verifier::open(file)?;
     // On PostgreSQL it has many busy threads: one for each decision in progress.
     process::allow_huge_pages(verifier.database.is_shared());

@@ -1,0 +1,67 @@
+//! Puts the site's name into the commands that a remedy suggests.
+//!
+//! Many remedies come from a running service, which does not know what its site is called.
+
+use site::Site;
+
+/// These commands take the name as their argument.
+const VERBS: [&str; 4] = ["status", "doctor", "backup", "unlock"];
+/// The commands that begin so take `--site`.
+const WITH_FLAG: [&str; 7] = [
+    "app ",
+    "audit ",
+    "ceremony drill",
+    "certificate ",
+    "clock ",
+    "login ",
+    "user ",
+];
+
+/// A command is the whole remedy, or stands between backticks.
+pub(super) fn naming(site: &Site, remedy: &str) -> String {
+    let parts = remedy.split('`');
+    Vec::from_iter(parts.map(|part| named(site, part).unwrap_or_else(|| part.to_owned()))).join("`")
+}
+
+/// `None` unless the text is a command for this site that lacks the name.
+fn named(site: &Site, text: &str) -> Option<String> {
+    let command = text.strip_prefix("dta ")?;
+    if ["--site", "--root", "--config"]
+        .iter()
+        .any(|flag| command.contains(flag))
+    {
+        return None;
+    }
+    let name = format!("{}{}", site.name, site.root_flag());
+
+    let (words, flags) = command.split_at(command.find(" -").unwrap_or(command.len()));
+    if VERBS.contains(&words) {
+        return Some(format!("dta {words} {name}{flags}"));
+    }
+    let takes_the_flag = WITH_FLAG.iter().any(|start| words.starts_with(start));
+    takes_the_flag.then(|| format!("{text} --site {name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_command_for_this_site_gets_its_name_and_only_once() {
+        let site = Site::at("east", "/".as_ref());
+        for (remedy, wanted) in [
+            ("dta user add alice", "dta user add alice --site east"),
+            (
+                "run `dta backup --out FILE`",
+                "run `dta backup east --out FILE`",
+            ),
+            (
+                "pass that of `dta customer accept` to `dta login change`",
+                "pass that of `dta customer accept` to `dta login change --site east`",
+            ),
+        ] {
+            assert_eq!(naming(&site, remedy), wanted);
+            assert_eq!(naming(&site, wanted), wanted);
+        }
+    }
+}
