@@ -168,7 +168,7 @@ cd ~/containers/dta
 { docker compose down; docker compose up --detach; dta found east; } >"$log" 2>&1
 cd ~/containers/login
 docker compose up --detach >"$log" 2>&1
-await dta user status
+await dta status
 device login --device alice.device --pin-file pin >"$log" 2>&1
 ok "each role stops cleanly, and new containers carry on from the volumes"
 

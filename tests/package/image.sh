@@ -65,6 +65,7 @@ fi
 
 started=$SECONDS
 mapfile -t builds < <(sed -n 's/^# \(.*docker build\)/\1/p' docs/operations/containers.md)
+[ ${#builds[@]} -gt 0 ]
 for build in "${builds[@]}"; do quietly eval "$build"; done
 echo "ok the image builds in $((SECONDS - started)) s, and has $(podman images --format '{{.Size}}' localhost/dta:latest)"
 

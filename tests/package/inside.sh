@@ -5,7 +5,18 @@ cd /root
 exec 3>&1
 trap '{ echo "failed in line $LINENO"; tail -n 25 ./*.log; journalctl --lines 40 --unit "dta*"; } >&3' ERR
 ok() { echo "ok $*"; }
-says() { local said; said=$("${@:2}" 2>&1) || true; grep -q -- "$1" <<<"$said" || { echo "$said"; false; }; }
+# exits CODE PATTERN COMMAND...: the command ends with that code, and prints a line that matches.
+exits() {
+  local said code=0
+  said=$("${@:3}" 2>&1) || code=$?
+  if [ "$code" != "$1" ] || ! grep -q -- "${2:?}" <<<"$said"; then echo "exit code $code: $said"; return 1; fi
+}
+says() { exits 0 "$@"; }
+is_silent() {
+  local said
+  if ! said=$("$@" 2>&1) || [ -n "$said" ]; then echo "$said"; return 1; fi
+}
+await() { for _ in {1..300}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
 
 # Stands in for the holder's keyboard.
 dta() {
@@ -26,9 +37,8 @@ sed -n '/^## A trial/,/^## A real/ s/^# //p' guide.md >commands
 grep -q '^share ' guide.log
 ok "$(wc -l <commands) commands of the guide lead to the first share"
 
-said=$(systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,archive,sync,log,follow}@east.{service,timer} \
-  dta-{hsm,authority,proxy}@east.service dta-{authority,proxy}@east.socket 2>&1) || true
-[ -z "$said" ] || { echo "$said"; false; }
+is_silent systemd-analyze verify --man=no dta@east.target dta-proxy.{service,socket} dta-{backup,verify,archive,sync,log,follow}@east.{service,timer} \
+  dta-{hsm,authority,proxy}@east.service dta-{authority,proxy}@east.socket
 ok "systemd-analyze verify has nothing to say"
 
 says '"issuing":true' curl -sf http://127.0.0.1:9464/health
@@ -37,8 +47,9 @@ ok "both processes answer /health"
 
 # In a container, systemd leaves out what it has no right to set up.
 authority=/proc/$(systemctl show --value --property MainPID dta-authority@east)
-[ "$(readlink "$authority/ns/net")" != "$(readlink /proc/self/ns/net)" ]
-says "Read-only file system" nsenter --mount="$authority/ns/mnt" touch /etc/dta/written
+network=$(readlink "$authority/ns/net")
+[ "$network" != "$(readlink /proc/self/ns/net)" ]
+exits 1 "Read-only file system" nsenter --mount="$authority/ns/mnt" touch /etc/dta/written
 ok "the units' sandboxes are in force"
 
 # Fill a shard of the log, so that there is one to archive.
@@ -47,8 +58,10 @@ systemctl restart dta-authority@east
 dta unlock --share ceremony/*-1-1.share --holder-key alice.holder >unlock.log 2>&1
 seq -f %064g 20000 >identities
 dta request time-permit --from-file identities --out permits.ndjson >permits.log 2>&1
+rm -f /var/backups/dta/east/*.backup
 systemctl start dta-{backup,verify,archive}@east.service
-dta backup inspect /var/backups/dta/east/*.backup >/dev/null
+backups=(/var/backups/dta/east/*.backup)
+says acme dta backup inspect "${backups[-1]}"
 archived=(/var/backups/dta/east/audit/*)
 dta audit verify --log "${archived[0]}" --vkey ceremony/authority.vkey >archive.log 2>&1
 ok "the timers' services back up, verify and archive"
@@ -70,6 +83,30 @@ systemctl start dta-follow@east.service
 dta audit verify --log /var/lib/dta/east/audit --vkey /etc/dta/east/authority.vkey --seen /var/lib/dta-follow/east
 ok "a customer's timer checks the log, and an outsider's follows it"
 
+# This proxy notes what it is asked, and hangs up.
+expect -c 'proc note {caller args} { while {[gets $caller line] > 0} { puts $line }; flush stdout; close $caller }
+  socket -server note -myaddr 127.0.0.1 3128; vwait forever' >asked &
+for job in sync@acme log@nobody follow@east; do
+  site=/etc/dta/${job#*@}
+  echo https_proxy=http://127.0.0.1:3128 >"$site/outbound.env"
+  echo "kim:$job" | install -m600 /dev/stdin "$site/outbound.password"
+  exits 1 "dta-$job.service failed" systemctl start "dta-$job.service"
+  grep -q "Basic $(printf %s "kim:$job" | base64)" asked
+  rm "$site"/outbound.*
+done
+kill $!
+ok "each timer calls out through its site's proxy, with a password that only root can read"
+
+exits 1 'journalctl -u dta-follow@east.service' dta doctor
+systemctl start dta-follow@east.service
+says 'units *none has failed' dta doctor
+mv /etc/dta/east/tls.key .
+exits 1 'dta-proxy@east.service failed' systemctl restart dta-proxy@east
+await exits 1 'FAIL units *dta-proxy@east.service has failed' dta doctor
+mv tls.key /etc/dta/east
+systemctl restart dta-proxy@east
+ok "the doctor fails for a job that has failed, and for a server that restarts for ever"
+
 says "$(sha256sum </usr/bin/dta-authority | cut -d' ' -f1)" dta audit show --log /var/lib/dta/east/audit --event start --json
 ok "the log names the SHA-256 of the packaged program: $(dta-authority --version)"
 
@@ -78,13 +115,13 @@ says "needs no restart" dpkg --install /root/dta_*.deb
 says "runs the installed program" dta doctor
 ok "a package with the same authority says that it needs no restart"
 
-says "runuser -u dta-authority" dta authority --config /etc/dta/east/authority.toml
-[ -z "$(find /var/lib/dta{,-anchor,-hsm}/east -user root)" ]
+exits 2 "runuser -u dta-authority" dta authority --config /etc/dta/east/authority.toml
+is_silent find /var/lib/dta{,-anchor,-hsm}/east -user root
 ok "root left no file in the services' directories"
 
 dta doctor
 chown root /etc/dta/east/tls.key
-says "FAIL.*dta-proxy cannot read /etc/dta/east/tls.key" dta doctor
+exits 1 "FAIL.*dta-proxy cannot read /etc/dta/east/tls.key" dta doctor
 chown dta-proxy /etc/dta/east/tls.key
 ok "the doctor is content, and finds a key that the proxy cannot read"
 
@@ -102,9 +139,8 @@ systemctl start dta-login-backup@login.service
 [ ! -e /var/backups/dta-login/login/nightly-old.db ]
 test -s /var/backups/dta-login/login/nightly-*.db
 dta doctor login
-said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup,login-export,login-import}@login.service \
-  dta-portal@login.socket dta-login-{backup,import}@login.timer 2>&1) || true
-[ -z "$said" ] || { echo "$said"; false; }
+is_silent systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup,login-export,login-import}@login.service \
+  dta-portal@login.socket dta-login-{backup,import}@login.timer
 ok "$(wc -l <commands) more commands lead to the first login, each process as its own user"
 
 import_from() {
@@ -113,17 +149,17 @@ import_from() {
 }
 metrics=http://$(sed -n 's/^monitor_listen = "\(.*\)"/\1/p' /etc/dta/login/verifier.toml)/metrics
 import_from 'echo name; echo alice; echo bob'
-says '^import    done' dta user status
+says '^import    done' dta status login
 # The list is cut off before bob, and only the exit code shows that.
-says 'dta-login-import@login.service failed' import_from 'echo name; echo alice; exit 1'
+exits 1 'dta-login-import@login.service failed' import_from 'echo name; echo alice; exit 1'
 says '"disabled": *false' dta user show bob --json
-says '^import    failed at' dta user status
+says '^import    failed at' dta status login
 says '^dta_login_import_failed.* 1$' curl -sf "$metrics"
-says 'import .*failed at' dta doctor login
+exits 1 'import .*failed at' dta doctor login
 import_from 'echo name; echo alice'
 says '"disabled": *true' dta user show bob --json
 says '^dta_login_import_failed.* 0$' curl -sf "$metrics"
-[ -z "$(ls /var/lib/dta-export/login)" ]
+is_silent ls /var/lib/dta-export/login
 ok "the nightly import follows its export; one that fails disables nobody, and shows"
 
 install -m 600 -o postgres fullchain.pem /var/lib/postgresql/server.pem
@@ -133,16 +169,16 @@ pg_conftool set ssl_cert_file /var/lib/postgresql/server.pem
 pg_conftool set ssl_key_file /var/lib/postgresql/server.key
 systemctl restart 'postgresql@*' postgresql
 openssl rand -hex 24 | install -m 600 -o dta-verifier /dev/stdin /etc/dta/login/database.password
-runuser -u postgres -- psql -q <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat /etc/dta/login/database.password)'; CREATE DATABASE login OWNER verifier"
+runuser -u postgres -- psql -q --set ON_ERROR_STOP=1 <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat /etc/dta/login/database.password)'; CREATE DATABASE login OWNER verifier"
 install -m 644 fullchain.pem /etc/dta/login/database-ca.pem
-dta user backup --out move.db >/dev/null
+dta backup login --out move.db >/dev/null
 systemctl stop dta-login@login.target dta-verifier@login
 sed -i '1a database = { url = "postgres://verifier@login.example/login", password_file = "database.password", ca_file = "database-ca.pem" }' /etc/dta/login/verifier.toml
-dta user restore move.db >/dev/null 2>&1
+dta restore move.db >move.log 2>&1
 systemctl start dta-login@login.target
 dta device login --device alice.device --pin-file pin
 systemctl start dta-login-backup@login.service
-dta user status | grep '^database  PostgreSQL'
+dta status login | grep '^database  PostgreSQL'
 ok "the login moves to PostgreSQL, and its units allow that"
 
 mkdir -p /etc/dta/tunnels
@@ -154,7 +190,7 @@ mkdir -p /etc/dta/tunnels
     read -r name peer from to tls <<<"$end"
     dta request new-key --out "$name.key"
     chown dta-tunnel "$name.key"
-    for _ in {1..50}; do dta machine add "$name" "$name.pub" && break; sleep 0.2; done
+    await dta machine add "$name" "$name.pub"
     printf '%s = "%s"\n' listen "127.0.0.1:$from" to "127.0.0.1:$to" tls "$tls" public "$(dta machine public)" \
       key "$name.key" pass "passes/$name.pass" >"$name.toml"
     echo "allow = [\"$peer\"]" >>"$name.toml"
@@ -169,11 +205,12 @@ ok "two tunnels run as units, and carry a request"
 expect >west.log <<'KEYS'
 set timeout 120
 spawn dta setup west
+expect_after timeout { exit 1 }
 foreach {prompt answer} {"host name" https://localhost "host name" localhost:8444 "library" "" "certificate" ""} { expect $prompt; send "$answer\r" }
 expect eof
 exit [lindex [wait] 3]
 KEYS
-says "several D-TAs: east, west" dta status
+exits 2 "several D-TAs: east, west" dta status
 ok "setup asks at a terminal; with two D-TAs the status names both"
 
 zgrep -q 'self\\-signed' /usr/share/man/man1/dta-setup.1.gz
@@ -182,6 +219,7 @@ bash -c '. /usr/share/bash-completion/completions/dta.bash; complete -p dta' >/d
 ok "manual pages, completions, and the demo as an ordinary user"
 
 dpkg --purge dta >/dev/null
+[ ! -e /usr/bin/dta ]
 [ -e /var/lib/dta/east/state.db ]
 [ -e /etc/dta/east/pin ]
 ok "a purge leaves state and PIN"

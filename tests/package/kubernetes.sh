@@ -14,7 +14,7 @@ install -o postgres ~/tls/fullchain.pem "$work/postgres/server.crt"
 echo "hostssl login verifier all scram-sha-256" >>"$work/postgres/pg_hba.conf"
 as_postgres pg_ctl start --pgdata "$work/postgres" --log "$work/postgres/log" -o "-l -h 192.0.2.10 -k $work/postgres"
 (umask 077; openssl rand -hex 24 >db.password)
-as_postgres psql --host "$work/postgres" <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat db.password)'; CREATE DATABASE login OWNER verifier"
+as_postgres psql --set ON_ERROR_STOP=1 --host "$work/postgres" <<<"CREATE ROLE verifier LOGIN PASSWORD '$(cat db.password)'; CREATE DATABASE login OWNER verifier"
 cp ~/tls/fullchain.pem db-ca.pem
 guide "The login on Kubernetes" 1 's/--out/--customer pods &/'
 (answer)
@@ -68,7 +68,7 @@ in_pod 1 app add shop --redirect https://shop.example/callback
 grep -q "only the database has this change" "$log"
 await says '^shop' podman exec dta-login-0-pod-0-verifier dta app list
 in_pod 0 doctor
-in_pod 0 user backup --out /var/lib/dta-login/login/backup.db
+in_pod 0 backup --out /var/lib/dta-login/login/backup.db
 for port in 9466 9467; do says '^dta_issuing.* 1$' wiki "http://$(address 0):$port/metrics" </dev/null; done
 # This namespace's public address is on neither list.
 stranger() { curl --silent --show-error --max-time 20 --interface 192.0.2.10 "http://$(address 0):$1"; }

@@ -26,6 +26,18 @@ ok() { echo "ok $*"; }
 await() { for _ in {1..300}; do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
 on() { nsenter --all --target "$(<"$work/$1.pid")" env -i PATH=/usr/sbin:/usr/bin HOME=/root TERM=dumb bash -ec "cd; ${*:2}"; }
 export -f on
+# exits CODE COMMAND...: `set -e` ignores a command behind `!`, and `!` would be content with any failure.
+exits() { local code=0; "${@:2}" || code=$?; [ "$code" = "$1" ]; }
+
+# is_content MACHINE [PATTERN]: its doctor has checked a backup, and warns only of what the pattern or these machines excuse.
+is_content() {
+  local excused="^clock: .*NTP${2:+|$2}"
+  on "$1" dta doctor --json | jq -e --arg excused "$excused" '
+    [.findings[] | select(.level != "ok" and .level != "next") | "\(.topic): \(.what)" | select(test($excused) | not)] as $bad
+    | $bad[], (.ok and $bad == [] and any(.findings[]; .topic == "backup" and .level == "ok"))' >"$work/doctor.log"
+}
+# shellcheck disable=SC2034
+OF_A_TRIAL='^disk: .* share a disk'
 
 mkdir -p /run/netns /run/systemd/nspawn
 for directory in /run/netns /run/systemd/nspawn; do mount -t tmpfs tmpfs "$directory"; done
@@ -87,6 +99,7 @@ deliver() {
 
 # typed MACHINE LINE [PROMPT ANSWER]...: runs the line at a terminal. See keyboard.exp.
 typed() {
+  [ -n "$2" ] || { echo "the manual has no such command" >&3; return 1; }
   cp "$source/tests/package/keyboard.exp" "$work/$1/root"
   echo "$1# $2"
   on "$1" expect keyboard.exp "$(printf '%q ' "${@:2}")" 2>&1 | stdbuf -oL tr -d '\r'

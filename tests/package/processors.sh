@@ -45,6 +45,7 @@ for case in Opteron_G1:without Haswell:without Broadwell:with; do
   wait
   # blst has each multiplication twice, and the names of those that use ADX begin with mulx.
   for side in authority customer; do
+    grep -q '^IN: .*mont_384' $side.code
     if grep -q '^IN: _*mulx_mont_384' $side.code; then found=with; else found=without; fi
     [ $found = "$wanted" ] || { echo "the $side ran $found ADX"; false; }
   done

@@ -10,7 +10,7 @@ if [ $# -gt 1 ]; then "${@:2}"; exit; fi
 page=$work/trial.md
 sed '/^## For real users/q' "$source/docs/tutorial.md" >"$page"
 mapfile -t commands < <(grep -E '^(east|west|login)# ' "$page")
-[ ${#commands[@]} -le 8 ]
+((${#commands[@]} > 0 && ${#commands[@]} <= 8))
 for line in "${commands[@]}"; do
   name=${line%%#*}
   typed "$name" "${line#*# }" "unless 443" east.example "of holder 1" alice "first administrator" kim >>"$work/tutorial.log"
@@ -19,7 +19,7 @@ done
 ok "${#commands[@]} commands of the tutorial ran on three machines, and edited no file"
 
 # The page leaves lines out, and puts "..." for whatever differs from run to run.
-awk '/^```/ { inside = $0 == "```console"; next } inside && !/^[a-z]*[#$] /' "$page" | sed 's/\.\.\./\n/g' |
+awk '/^```/ { inside = $0 == "```console"; next } inside && !/^[a-z]*[#$] /' "$page" | sed 's/\.\.\./\n/g' | grep . |
   while read -r part; do grep -qF -- "$part" "$work/tutorial.log" || { echo "nothing printed: $part"; exit 1; }; done
 ok "they print what the tutorial shows"
 
@@ -34,10 +34,28 @@ at kim http://localhost:8444/ Applications
 ok "the user is at the application, and the administrator at the console"
 
 for name in east west; do
-  on "$name" "dta doctor; dta backup inspect \$(ls -t /var/backups/dta/$name/*.backup | head -n 1)" >"$work/backup.log" 2>&1
+  on "$name" "dta backup inspect \$(ls -t /var/backups/dta/$name/*.backup | head -n 1)" >"$work/backup.log" 2>&1
+  await is_content "$name" "$OF_A_TRIAL"
+  exits 1 is_content "$name"
 done
-on login dta doctor >"$work/doctor.log" 2>&1
+await is_content login
 on east systemctl restart dta-authority@east
+exits 3 on east dta status >"$work/status.log" 2>&1
 typed east "dta found east" >"$work/again.log" 2>&1
 on east dta status >"$work/status.log"
 ok "each D-TA has a backup, the doctors are content, and the same command unlocks a D-TA after a restart"
+
+for name in east login; do
+  on "$name" "curl -sS --cacert /etc/dta/$name/ca.pem --resolve '$name.example:443:[::1]' https://$name.example/" >"$work/ipv6.log" 2>&1
+done
+ok "the socket units listen on IPv6 too"
+
+name=west
+keyid=$(on west dta customer show login-example --json | jq -er '.signing_keys[0].keyid')
+ending=$(sed -n "/^# [a-z]/ { s/^# //; s/east/west/g; s/acme/login-example/; s/KEYID/$keyid/; p }" "$source/docs/operations/ending.md")
+while read -r -u 4 line; do
+  typed west "$line" "to retire it" k1 >>"$work/ending.log"
+done 4<<<"$ending"
+left=$(on west "find /etc /var/lib/dta* /var/backups -name '*west*'; systemctl list-units --plain --no-legend --state active 'dta*'")
+[ -z "$left" ]
+ok "the manual's commands end a customer, and then the D-TA"

@@ -54,9 +54,9 @@ for role in verifier portal console; do
   works
 done
 step login dta backup login --recovery-key login.recovery-key
-for name in east west login; do step "$name" dta doctor; done
+for name in east west login; do await is_content "$name" "$OF_A_TRIAL"; done
 says login "application example" dta user sessions bob
-step login 'dta user status >status.txt && ! grep ALARM status.txt'
+await says login "logged no use of the signing key by others" dta doctor
 ok "the login is upgraded one process at a time, keeps its sessions, and every doctor is content"
 
 step east 'echo "drill_days = 90" >>/etc/dta/east/authority.toml; systemctl reload dta-authority@east'

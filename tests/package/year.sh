@@ -12,7 +12,7 @@ lines() {
   awk -v heading="$2" '
     /^```/ { open = !open; next }
     !open && /^#/ { here = substr($0, index($0, " ") + 1) ~ heading }
-    open && here && /^[a-z]*# /' "$source/docs/$1"
+    open && here && /^[a-z]*# /' "$source/docs/$1" | grep .
 }
 # follow MACHINE LINE [PROMPT ANSWER]...: types a command of the manual, with this machine's name in the place of east's.
 follow() {
@@ -39,7 +39,9 @@ visitors=0
 all_is_well() {
   name=login
   visit kim https://login.example/
-  visit "new$((++visitors))" "$(on login dta user add "new$visitors" 2>>"$log")"
+  visitors=$((visitors + 1))
+  invitation=$(on login dta user add "new$visitors" 2>>"$log")
+  visit "new$visitors" "$invitation"
   for name in "${machines[@]}"; do
     # The jobs of the timers that are running. Each fails this script if it fails.
     local timers
@@ -47,9 +49,11 @@ all_is_well() {
     grep -q backup <<<"$timers"
     on "$name" "rm -f /var/backups/dta*/$name/last-copy; systemctl start" $timers
     await on "$name" "test -e /var/backups/dta*/$name/last-copy"
-    on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name; ! systemctl --failed | grep dta" >"$work/copy.log"
-    # These machines have no time service.
-    await on "$name" "dta doctor >doctor; cat doctor; ! grep -E '^(warn|FAIL)' doctor | grep -v '^warn *clock'" >"$work/doctor.log"
+    await on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
+    # The doctor also fails for a failed unit. North is a trial, and nobody holds a drill in this story.
+    local excused="^backup: the domain set's drill is overdue"
+    [ "$name" != north ] || excused=$OF_A_TRIAL
+    await is_content "$name" "$excused"
   done
 }
 
@@ -59,7 +63,7 @@ certify() (
   umask 077
   sign() { # NAME ISSUER DAYS EXTENSION
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" -keyout "$1.key" -out "$1.pem" -days "$3" \
-      ${2:+-CA "$2.pem" -CAkey "$2.key"} ${4:+-addext "$4" -addext basicConstraints=CA:FALSE} 2>/dev/null
+      ${2:+-CA "$2.pem" -CAkey "$2.key"} ${4:+-addext "$4" -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth} 2>/dev/null
   }
   [ -e ca.pem ] || { sign ca '' 3000; sign issuing ca 2000; }
   local names=DNS:$1.example
@@ -89,15 +93,20 @@ found_for_real() {
     umask 077; echo 'a horse that counts to seven' >passphrase
     for who in ann ben cy dee don xena yves; do dta holder new \$who --passphrase-file passphrase; done" >"$work/people.log" 2>&1
   mapfile -t found < <(lines tutorial.md "For real users" | grep ^east)
-  ! typed "$1" "$(sed "s/^east# //; s/east/$1/g" <<<"${found[0]}")" "${answers[@]}" >"$work/group.log" || false
+  exits 1 typed "$1" "$(sed "s/^east# //; s/east/$1/g" <<<"${found[0]}")" "${answers[@]}" >"$work/group.log"
   grep -q usermod "$work/group.log"
   on "$1" usermod -aG softhsm dta-hsm
-  ! follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
-    "domain holder 1*" dee.holder.pub "domain holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub || false
+  exits 4 follow "$1" "${found[0]}" "of holder 1" ann.holder.pub "of holder 2*" ben.holder.pub "of holder 3*" cy.holder.pub \
+    "domain holder 1*" dee.holder.pub "domain holder 2*" don.holder.pub "approver 1*" xena.holder.pub "approver 2*" yves.holder.pub
   on "$1" "for who in xena yves; do dta ceremony approve $1-plan.toml --holder-key \$who.holder --passphrase-file passphrase; done" >"$work/people.log" 2>&1
   follow "$1" "${found[1]}"
 }
-have_backups_copied() { while read -r line; do follow "$1" "$line" </dev/null; done < <(lines operations/backups.md "Copy the folder"); }
+# have_backups_copied MACHINE [FLAGS OF THE CHECK]
+have_backups_copied() {
+  local all line
+  all=$(lines operations/backups.md "Copy the folder")
+  while read -r line; do follow "$1" "${line/--check/--check ${2:-}}" </dev/null; done <<<"$all"
+}
 
 found_for_real east
 found_for_real west
@@ -109,7 +118,8 @@ visit kim "$(grep -o 'https://login.example/.*#code=.*' "$log")"
 mv "$work/login/root/login.recovery-key" "$work/people"
 on login "cp login.request /phone"
 for machine in east west; do have_backups_copied "$machine"; done
-while read -r line; do follow login "$line" </dev/null; done < <(lines operations/backups.md "Copy the folder" | sed 's/--check/& --recovery-key \/phone\/key/' | { cp "$work/people/login.recovery-key" "$work/phone/key"; cat; })
+cp "$work/people/login.recovery-key" "$work/phone/key"
+have_backups_copied login "--recovery-key /phone/key"
 done_in 20 "two D-TAs and a login are set up for real users, and their backups leave the machines"
 
 mapfile -t renew < <(lines operations/certificates.md "Renew one")
@@ -148,7 +158,8 @@ for line in "${third[@]:4}"; do
 done
 for dta in east west north; do read_out "$dta" 'words of your D-TA'; done
 for call in "${calls[@]}"; do wait "$call"; done
-grep -qF "$(sed -n '/^```text/ { n; p }' "$source/docs/login/third-dta.md")" "$work/login.log"
+last_words=$(sed -n '/^```text/ { n; p }' "$source/docs/login/third-dta.md" | grep 'needs any')
+grep -qF "$last_words" "$work/login.log"
 cp "$work/counted" "$work/so-far"
 have_backups_copied north
 mv "$work/so-far" "$work/counted"
