@@ -271,7 +271,9 @@ fn no_help_hint_or_page_names_a_hidden_command() {
         "packaging/build.sh",
         "ceremony/src/recover/command.rs",
         "ceremony/src/restore/command.rs",
+        "ceremony/src/change/hsms/command.rs",
         "install/src/restore/",
+        "systemd/dta-catch-up@.service",
         "docs/by-hand/",
     ];
 

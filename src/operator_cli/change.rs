@@ -7,14 +7,8 @@ use site::output::{is_json, print_json};
 use site::socket::SocketArgs;
 use wire::api::Role;
 
-#[derive(Debug, clap::Args)]
-pub(super) struct Common {
-    #[command(flatten)]
-    pub(super) socket: SocketArgs,
-}
-
-pub(super) fn change(common: &Common, op: Op) -> Result {
-    let report: CustomerReport = common.socket.call(op)?;
+pub(super) fn change(socket: &SocketArgs, op: Op) -> Result {
+    let report: CustomerReport = socket.call(op)?;
     if is_json() {
         return print_json(&report);
     }

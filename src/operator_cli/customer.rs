@@ -6,10 +6,11 @@ use base::{Error, Exit, Result};
 use control::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
 use site::console::{self, Needed};
 use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
 
-use super::change::{Common, change, describe};
+use super::change::{change, describe};
 use super::key::{self, KeyCommand};
 use super::policy::{self, PolicyCommand};
 use crate::customer_keys::read_public_key;
@@ -86,13 +87,13 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -100,7 +101,7 @@ pub(crate) struct NameArgs {
     /// The customer's name.
     name: String,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -114,7 +115,7 @@ pub(crate) struct RotateArgs {
     #[arg(long)]
     accept_milagro_risk: bool,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -131,21 +132,21 @@ pub(crate) struct RetireArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 pub(crate) fn run_customer(command: CustomerCommand) -> Result {
     match command {
         CustomerCommand::Add(args) => add(args),
         CustomerCommand::Accept(args) => accept(&args),
-        CustomerCommand::List(args) => list(&args.common),
+        CustomerCommand::List(args) => list(&args.socket),
         CustomerCommand::Show(args) => on_one(&args, |name| Op::CustomerShow { name }),
         CustomerCommand::Suspend(args) => on_one(&args, |name| Op::CustomerSuspend { name }),
         CustomerCommand::Resume(args) => on_one(&args, |name| Op::CustomerResume { name }),
         CustomerCommand::Rotate(args) => rotate(args),
         CustomerCommand::Retire(args) => retire(args),
         CustomerCommand::Join(args) => install::join(&args),
-        CustomerCommand::Revocations(NameArgs { name, common }) => revocations(&common, &name),
+        CustomerCommand::Revocations(NameArgs { name, socket }) => revocations(&socket, &name),
         CustomerCommand::Policy(command) => policy::run(command),
         CustomerCommand::Key(command) => key::run(command),
     }
@@ -191,7 +192,7 @@ fn add(args: AddArgs) -> Result {
         roles: args.roles,
         lift_key_pem: args.lift_key.as_deref().map(read_key).transpose()?,
     };
-    let mut report: CustomerReport = args.common.socket.call(op)?;
+    let mut report: CustomerReport = args.socket.call(op)?;
     let line = |key, file: Option<String>| {
         file.map(|file| format!("{key} = {}\n", toml::Value::from(file)))
             .unwrap_or_default()
@@ -237,7 +238,7 @@ fn rotate(args: RotateArgs) -> Result {
         name: args.name,
         suite: args.suite,
     };
-    let report: CustomerReport = args.common.socket.call(op)?;
+    let report: CustomerReport = args.socket.call(op)?;
     hand_out(&report)
 }
 
@@ -252,14 +253,14 @@ fn retire(args: RetireArgs) -> Result {
         key: args.key,
         force: args.force,
     };
-    change(&args.common, op)
+    change(&args.socket, op)
 }
 
 /// Shows what will be lost, and asks the operator to retype the key's name.
 fn confirm(args: &RetireArgs) -> Result {
     Needed::NAME_AGAIN.check()?;
     let name = args.name.clone();
-    let report: CustomerReport = args.common.socket.call(Op::CustomerShow { name })?;
+    let report: CustomerReport = args.socket.call(Op::CustomerShow { name })?;
     eprint!("{}", describe(&report));
     console::print_complaint(
         "",
@@ -286,8 +287,8 @@ fn hand_out(report: &CustomerReport) -> Result {
     Ok(())
 }
 
-fn list(common: &Common) -> Result {
-    let reply: CustomerListReply = common.socket.call(Op::CustomerList {})?;
+fn list(socket: &SocketArgs) -> Result {
+    let reply: CustomerListReply = socket.call(Op::CustomerList {})?;
     if is_json() {
         return print_json(&reply);
     }
@@ -317,11 +318,11 @@ fn list(common: &Common) -> Result {
 }
 
 /// Fetches and prints every page of a customer's revocations.
-fn revocations(common: &Common, name: &str) -> Result {
+fn revocations(socket: &SocketArgs, name: &str) -> Result {
     let (mut all, mut after) = (Vec::new(), None);
     let unnamed = loop {
         let name = name.to_owned();
-        let page: RevocationList = common.socket.call(Op::Revocations { name, after })?;
+        let page: RevocationList = socket.call(Op::Revocations { name, after })?;
         all.extend(page.revocations);
         after = page.next;
         if after.is_none() {
@@ -342,7 +343,7 @@ fn revocations(common: &Common, name: &str) -> Result {
 }
 
 fn on_one(args: &NameArgs, op: impl FnOnce(String) -> Op) -> Result {
-    change(&args.common, op(args.name.clone()))
+    change(&args.socket, op(args.name.clone()))
 }
 
 fn read_key(path: &Path) -> Result<String> {

@@ -12,13 +12,13 @@ use ceremony::cli::key_order::{read_order_text, with_dates};
 use ceremony::cli::plan_file::PlanFile;
 use control::operator::{Op, OrderApproval};
 use site::output::{is_json, print_json};
-use site::socket::manifest_chain;
+use site::socket::{SocketArgs, manifest_chain};
 use state::KeyId;
 use thiserror::Error;
 use wire::api::AuthorityIdHex;
 use wire::key_order::{KeyOrder, KeyOrderError, SignedKeyOrder};
 
-use super::change::{Common, change};
+use super::change::change;
 use crate::customer_keys::{Wanted, read_public_key};
 
 /// The maximum size of a transcript, in bytes.
@@ -67,7 +67,7 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -80,7 +80,7 @@ pub(crate) struct OrderArgs {
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -91,7 +91,7 @@ pub(crate) struct RevokeArgs {
     #[arg(allow_hyphen_values = true)]
     keyid: KeyId,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 pub(super) fn run(command: KeyCommand) -> Result {
@@ -99,7 +99,7 @@ pub(super) fn run(command: KeyCommand) -> Result {
         KeyCommand::Add(args) => add(&args),
         KeyCommand::Order(args) => order(&args),
         KeyCommand::Revoke(args) => change(
-            &args.common,
+            &args.socket,
             Op::KeyRevoke {
                 name: args.name,
                 keyid: args.keyid.to_string(),
@@ -137,12 +137,12 @@ fn add(args: &AddArgs) -> Result {
         order: text,
         approved,
     };
-    change(&args.common, op)
+    change(&args.socket, op)
 }
 
 fn order(args: &OrderArgs) -> Result {
     let key = args.wanted.key()?;
-    let chain = manifest_chain(&args.common.socket)?;
+    let chain = manifest_chain(&args.socket)?;
     let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
     let order = args.wanted.order(&key, authority, &args.name)?;
     let text = order.to_text();

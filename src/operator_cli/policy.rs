@@ -7,9 +7,8 @@ use base::{Error, Exit, Result};
 use control::operator::{CustomerReport, Op};
 use service::config;
 use site::output::{is_json, print_json};
+use site::socket::SocketArgs;
 use state::{Operation, Policy};
-
-use super::change::Common;
 
 /// `dta customer policy ...`
 #[derive(Debug, clap::Subcommand)]
@@ -31,7 +30,7 @@ pub(crate) struct ShowArgs {
     /// The customer's name.
     name: String,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -42,20 +41,20 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
-    common: Common,
+    socket: SocketArgs,
 }
 
 pub(super) fn run(command: PolicyCommand) -> Result {
     match command {
-        PolicyCommand::Show(ShowArgs { name, common }) => {
-            let report: CustomerReport = common.socket.call(Op::CustomerShow { name })?;
+        PolicyCommand::Show(ShowArgs { name, socket }) => {
+            let report: CustomerReport = socket.call(Op::CustomerShow { name })?;
             print(&report)
         }
-        PolicyCommand::Set(SetArgs { name, file, common }) => {
+        PolicyCommand::Set(SetArgs { name, file, socket }) => {
             let (policy, written) = read(&file, &name)?;
             let show = Op::CustomerShow { name: name.clone() };
-            let before: CustomerReport = common.socket.call(show)?;
-            let report: CustomerReport = common.socket.call(Op::PolicySet { name, policy })?;
+            let before: CustomerReport = socket.call(show)?;
+            let report: CustomerReport = socket.call(Op::PolicySet { name, policy })?;
             let both = before.policy.as_ref().zip(report.policy.as_ref());
             for (key, how) in both.map_or_else(Vec::new, |(old, new)| loosened(old, new)) {
                 let why = match sets(&written, &key) {

@@ -13,8 +13,7 @@ use mpin::pass::{CUSTOMER_SUFFIX, SUITE};
 use mpin::{ClientShare, Commitment, Identity, ServerShare};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use site::console;
-use site::output::{is_json, print_json};
+use site::{console, output};
 use tunnel::pass::{Name, Pass, today};
 use wire::api::{IdentityHex, MAX_DAYS, PermitDate, Role};
 use wire::keys::Algorithm;
@@ -111,7 +110,7 @@ pub(crate) fn run(args: &MachineCommand) -> Result {
         Command::Public(key) => {
             terms(Role::ServerShare)?;
             let public = hex::encode(*args.fetch_public(&client, key)?.to_compressed());
-            args.tell(&json!({ "public": public }), &public)
+            tell(&json!({ "public": public }), &public)
         }
         Command::Add { name, file, key } => {
             terms(Role::Enrol).and_then(|_| args.add(&client, name, file, key))
@@ -248,7 +247,7 @@ impl MachineCommand {
             commitment: issued.commitment.to_string(),
         });
         self.write(name, &machine)?;
-        self.tell(
+        tell(
             &json!({ "name": name.as_str(), "identity": identity, "keyid": public.keyid() }),
             &format!("added {name}; `dta machine renew` writes its pass"),
         )
@@ -340,7 +339,7 @@ impl MachineCommand {
             );
         }
         let summary = json!({ "renewed": renewed, "last_day": last_day, "revoked": revoked, "failed": troubles });
-        self.tell(
+        tell(
             &summary,
             &format!("passes until {last_day} in {}: {renewed}", out.display()),
         )?;
@@ -430,9 +429,11 @@ impl MachineCommand {
             ))
         })?;
         let day = from.map_or_else(|| "today".to_owned(), |day| day.to_string());
-        self.tell(
+        tell(
             &json!({ "name": name.as_str(), "keys": machine.identities.len(), "in_force_from": from }),
-            &format!("{name} has no pass from {day} on; to stop it now, add it to each tunnel's `deny` and reload"),
+            &format!(
+                "{name} has no pass from {day} on; to stop it now, add it to each tunnel's `deny` and reload"
+            ),
         )
     }
 
@@ -506,12 +507,8 @@ impl MachineCommand {
             Privacy::Public,
         )?)
     }
+}
 
-    fn tell(&self, json: &serde_json::Value, words: &str) -> Result {
-        if is_json() {
-            return print_json(json);
-        }
-        println!("{words}");
-        Ok(())
-    }
+fn tell(json: &serde_json::Value, words: &str) -> Result {
+    output::print(json, |_| println!("{words}"))
 }

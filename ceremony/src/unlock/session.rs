@@ -44,7 +44,7 @@ pub struct OpenArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
     #[command(flatten)]
-    common: CommonArgs,
+    socket: SocketArgs,
 }
 
 /// Give the open session more time.
@@ -57,7 +57,7 @@ pub struct ExtendArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
     #[command(flatten)]
-    common: CommonArgs,
+    socket: SocketArgs,
 }
 
 /// Show the open session, and who has answered.
@@ -69,7 +69,7 @@ pub struct ShowArgs {
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
-    common: CommonArgs,
+    socket: SocketArgs,
 }
 
 /// Write the open session as a request for remote holders.
@@ -97,19 +97,13 @@ pub struct SubmitArgs {
     #[arg(value_name = "FILE")]
     answer: PathBuf,
     #[command(flatten)]
-    common: CommonArgs,
+    socket: SocketArgs,
 }
 
 /// Close the open session and wipe its shares.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session close")]
 pub struct CloseArgs {
-    #[command(flatten)]
-    common: CommonArgs,
-}
-
-#[derive(Debug, clap::Args)]
-struct CommonArgs {
     #[command(flatten)]
     socket: SocketArgs,
 }
@@ -126,7 +120,7 @@ pub fn run_session(command: SessionCommand) -> Result {
 }
 
 fn open(args: &OpenArgs) -> Result {
-    let socket = &args.common.socket;
+    let socket = &args.socket;
     let reply = socket.ask(asking::open(args.minutes))?;
     let reply: SessionReply = reply.map_err(problem_error)?;
     let request = asking::read(socket, reply)?;
@@ -139,7 +133,7 @@ fn open(args: &OpenArgs) -> Result {
 }
 
 fn extend(args: &ExtendArgs) -> Result {
-    let reply: SessionReply = args.common.socket.call(Op::SessionExtend {
+    let reply: SessionReply = args.socket.call(Op::SessionExtend {
         minutes: args.minutes,
     })?;
     if is_json() {
@@ -174,7 +168,7 @@ fn too_late(socket: &SocketArgs, holder: &Name) -> Option<Error> {
 }
 
 fn show(args: &ShowArgs) -> Result {
-    let socket = &args.common.socket;
+    let socket = &args.socket;
     let request = asking::join(socket)?;
     let report: StatusReport = socket.call(Op::Status {})?;
     let names = watch::roster(&request);
@@ -222,7 +216,7 @@ fn request(args: &RequestArgs) -> Result {
 
 fn submit(args: &SubmitArgs) -> Result {
     let envelope = Envelope::from_armour(&read_text(&args.answer)?)?;
-    let CommonArgs { socket } = &args.common;
+    let socket = &args.socket;
     let request = asking::join(socket)
         .map_err(|error| too_late(socket, &envelope.holder).unwrap_or(error))?;
     let reply = asking::give(socket, &request.session, &envelope)?;
@@ -235,7 +229,7 @@ fn submit(args: &SubmitArgs) -> Result {
 }
 
 fn close(args: &CloseArgs) -> Result {
-    let report: StatusReport = args.common.socket.call(Op::SessionClose {})?;
+    let report: StatusReport = args.socket.call(Op::SessionClose {})?;
     if is_json() {
         return print_json(&report);
     }

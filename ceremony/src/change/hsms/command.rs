@@ -41,6 +41,7 @@ pub enum HsmCommand {
     /// Declare that a removed HSM is gone for good, and stop waiting to destroy its keys.
     Gone(super::gone::GoneArgs),
     /// Abort a change that is waiting for its holders.
+    #[command(hide = true)]
     Abort(AbortArgs),
 }
 
@@ -57,7 +58,7 @@ pub struct ListArgs {
 #[command(after_help = "Example: dta hsm abort")]
 pub struct AbortArgs {
     #[command(flatten)]
-    common: ListArgs,
+    socket: SocketArgs,
 }
 
 /// Add another HSM that can unlock the D-TA.
@@ -108,8 +109,6 @@ pub struct RemoveArgs {
 }
 
 #[derive(Debug, clap::Args)]
-// `dta hsm abort` is the visible way to end either kind of change.
-#[command(mut_arg("abort", |flag| flag.hide(true)))]
 pub(crate) struct ChangeArgs {
     /// The plan.
     plan: Option<PathBuf>,
@@ -151,7 +150,7 @@ pub fn run_hsm(command: HsmCommand) -> Result {
         HsmCommand::Remove(args) if args.finish => finish(&args.change),
         HsmCommand::Remove(args) => change(&args.change, PlannedChange::Remove),
         HsmCommand::Gone(args) => super::gone::run(&args),
-        HsmCommand::Abort(args) => driver::abort::<HsmChange<'_>>(&args.common.socket),
+        HsmCommand::Abort(args) => driver::abort::<HsmChange<'_>>(&args.socket),
     }
 }
 

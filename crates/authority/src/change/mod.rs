@@ -129,7 +129,7 @@ impl ControllerState {
             ),
             Some(OpenChange::Hsms(_)) => (
                 "a change of HSMs is already open",
-                "finish it, or end it with `dta hsm abort`",
+                "finish it, or end it with `dta hsm add --abort` or `dta hsm remove --abort`",
             ),
             Some(OpenChange::Split(ref consenting)) => return Err(consenting.is_in_the_way()),
         };

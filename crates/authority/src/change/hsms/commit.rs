@@ -182,6 +182,6 @@ fn prove_to_be(client: &HsmClient, changing: &Changing) -> Result<(), Problem> {
     let detail = "the HSM on that socket is not the one that the holders signed for";
     Err(conflict(
         detail,
-        Some("run `dta hsm abort`, then start again with the right socket"),
+        Some("run `dta hsm add --abort`, then start again with the right socket"),
     ))
 }
