@@ -27,5 +27,5 @@ pub use guided::{
 pub use new_log::{CustomerLogArgs, accept_log};
 pub use ping::{PingArgs, ping};
 pub use questions::SetupArgs;
-pub use restore::{RestoreArgs, restore};
+pub use restore::{RestoreArgs, restore, restore_database};
 pub use setup::setup;

@@ -91,14 +91,9 @@ pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
     let site = args.which.set_up()?;
     site::files::use_usual_umask();
     let config = verifier::Config::read(&site.etc("verifier.toml"))?;
-    let client_with = |seen_dir: Option<PathBuf>| {
-        let mut customer = Config::load(&config.customer).map_err(failure::config)?;
-        customer.seen_dir = seen_dir.unwrap_or(customer.seen_dir);
-        Client::new(customer).map_err(failure::client)
-    };
     let seen = config.state_dir.join(database::SEEN);
     let reviews = site.as_user(VERIFIER, || {
-        args.decision.reviews(&client_with(Some(seen))?)
+        args.decision.reviews(&client_of(&config, Some(seen))?)
     })?;
     let mut accepted = Vec::new();
     for review in reviews {
@@ -106,7 +101,7 @@ pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
         let log = detail.as_ref().map(|_| review.acceptance.clone());
         if let Some(log) = &log {
             // Set-up, splits and `dta request` keep their own memory, beside customer.toml.
-            client_with(None)?
+            client_of(&config, None)?
                 .accept_log(log)
                 .map_err(failure::client)?;
             accepted.push(review.clone());
@@ -115,6 +110,28 @@ pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
         verifier::ask::<Status>(&config, &Order::AcceptLog { dta, log, detail })?;
     }
     report(&accepted)
+}
+
+/// The D-TAs that answer, and whose log is not the one that this login has seen.
+pub(crate) fn refused_by(site: &site::Site) -> Result<Vec<String>> {
+    client::outbound::follow(&site.directory());
+    let config = verifier::Config::read(&site.config("verifier"))?;
+    site.as_user(VERIFIER, || {
+        let client = client_of(&config, Some(config.state_dir.join(database::SEEN)))?;
+        let mut refused = Vec::new();
+        for name in client.names() {
+            if wait(client.review_log(name))?.is_ok_and(|review| review.is_refused) {
+                refused.push(name.to_owned());
+            }
+        }
+        Ok(refused)
+    })
+}
+
+fn client_of(login: &verifier::Config, seen_dir: Option<PathBuf>) -> Result<Client> {
+    let mut customer = Config::load(&login.customer).map_err(failure::config)?;
+    customer.seen_dir = seen_dir.unwrap_or(customer.seen_dir);
+    Client::new(customer).map_err(failure::client)
 }
 
 fn report(accepted: &[LogReview]) -> Result {

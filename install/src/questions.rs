@@ -505,7 +505,7 @@ pub(crate) fn usual_address(public: &str) -> Result<SocketAddr> {
     Ok((address, port).into())
 }
 
-fn label(text: &str) -> Result<String, String> {
+pub(crate) fn label(text: &str) -> Result<String, String> {
     (1..=32)
         .contains(&text.len())
         .then(|| text.to_owned())

@@ -173,11 +173,9 @@ pub(crate) fn put_aside(site: &Site, left: Vec<PathBuf>) -> Result<Option<PathBu
     if left.is_empty() {
         return Ok(None);
     }
-    let aside = PathBuf::from(format!(
-        "{}-stopped-{}",
-        site.name,
-        base::time::unix_seconds()
-    ));
+    let mut names = (base::time::unix_seconds()..)
+        .map(|time| PathBuf::from(format!("{}-stopped-{time}", site.name)));
+    let aside = names.find(|it| !it.exists()).expect("some second is free");
     files::make_directories(&aside)?;
     // The state may be on another disk.
     succeed(
@@ -190,12 +188,32 @@ pub(crate) fn put_aside(site: &Site, left: Vec<PathBuf>) -> Result<Option<PathBu
     Ok(Some(aside))
 }
 
+/// Has `dta ceremony verify` check the records that a ceremony has written to `out`.
+pub(crate) fn verify_records(out: &Path, plan: &Path) -> Result {
+    Dta::new("ceremony verify")?
+        .with("--transcript", [out.join("transcript.json")])
+        .with("--manifest", [out.join("manifest.json")])
+        .with("--vkey", [out.join("authority.vkey")])
+        .with("--plan", [plan])
+        .run()
+}
+
+/// `None` unless the verifier answers.
+pub(crate) fn login_status(site: &Site) -> Option<verifier::Status> {
+    let config = verifier::Config::read(&site.config("verifier")).ok()?;
+    verifier::ask(&config, &Order::Status).ok()
+}
+
 pub(crate) fn lets_people_in(site: &Site) -> bool {
-    let Ok(config) = verifier::Config::read(&site.config("verifier")) else {
-        return false;
-    };
-    verifier::ask::<verifier::Status>(&config, &Order::Status)
-        .is_ok_and(|status| status.health.reason.is_none())
+    login_status(site).is_some_and(|status| status.health.reason.is_none())
+}
+
+pub(crate) fn lets_nobody_in(site: &Site) -> Error {
+    conflict("the login runs, but lets nobody in yet").remedy_is(format!(
+        "mend what `dta status {}{}` says, and run the same command again",
+        site.name,
+        site.root_flag()
+    ))
 }
 
 /// Whether it does, within the time that a service may take.
@@ -251,6 +269,9 @@ pub(crate) fn start(
                 .remedy_is(format!("run `{how}`, and then the same command again")));
         }
     } else if !is_ready() {
+        if roles.contains(&"verifier") && login_status(site).is_some() && !lets_people_in(site) {
+            return Err(lets_nobody_in(site));
+        }
         console::say("systemd does not run these services here. Start them in this order:");
         for role in roles {
             let variables = site.etc(&format!("{role}.env"));

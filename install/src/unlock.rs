@@ -118,11 +118,20 @@ impl Unlock<'_> {
         if status.accepted.iter().any(|share| share.holder == holder) {
             return None;
         }
-        self.shares.iter().find(|path| {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            name.parse().is_ok_and(|name: ShareFileName| {
-                name.set_id.to_string() == status.set.id && usize::from(name.index.get()) == index
-            })
-        })
+        share_among(&self.shares, &status.set.id, index)
     }
+}
+
+/// The file whose name says that it has the share with this number, from 1, of that set.
+pub(crate) fn share_among<'a>(
+    files: &'a [PathBuf],
+    set_id: &str,
+    index: usize,
+) -> Option<&'a PathBuf> {
+    files.iter().find(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.parse().is_ok_and(|name: ShareFileName| {
+            name.set_id.to_string() == set_id && usize::from(name.index.get()) == index
+        })
+    })
 }

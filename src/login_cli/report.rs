@@ -8,7 +8,7 @@ use login::dta_logs::Findings;
 use login::imports::shared_address;
 use login::mail::moment;
 use login::roster::Roster;
-use login::{Event, Restored, State};
+use login::{Event, State};
 use login_server::verifier::Status;
 use login_server::verifier::operator::{Outcome, Owner};
 use login_server::verifier::standing::{KEEPS_OUT, OTHER_KEY, OTHER_KEY_REMEDY, not_in_force};
@@ -429,31 +429,6 @@ pub(super) fn verdict(status: &Status) -> base::Result {
         true => failed(format!("{what}: {OTHER_KEY}")).remedy_is(OTHER_KEY_REMEDY),
         false => failed(what).remedy_is("run `dta doctor` to see what to do"),
     })
-}
-
-pub(super) fn restored(
-    Restored {
-        users,
-        verified,
-        replaced,
-    }: &Restored,
-) {
-    println!("restored {users} users; invitations and sessions have ended");
-    if !verified {
-        eprintln!(
-            "warning: its rows were not checked against MACs; compare `dta user list` with your own records"
-        );
-    }
-    if let Some(path) = replaced {
-        eprintln!(
-            "The database that was there is now {}. Delete it when all is well.",
-            path.display()
-        );
-    }
-    eprintln!(
-        "Start the verifier. Then import your list of users again, since the backup may lack changes."
-    );
-    eprintln!("With a group, also run `dta request revocations --sync` once.");
 }
 
 fn line(device: &DeviceView) -> String {

@@ -9,9 +9,8 @@ use clap::Subcommand as _;
 use login::mail::PhoneNumber;
 use login::roster::Roster;
 use login::users::Person;
-use login::{HOUR, Seconds, Trust, roster};
+use login::{HOUR, Seconds, roster};
 use login_server::verifier::operator::{Delivery, Order, Outcome, Owner, UNKNOWN_ORDER};
-use login_server::verifier::{Loaded, database};
 use site::consent::is_watched;
 use site::console::{self};
 use site::output;
@@ -381,15 +380,7 @@ fn carry_out(common: &Common, command: Command) -> Result {
         Command::Status => upkeep::status(common),
         Command::Backup { out } => upkeep::back_up(common, &out),
         Command::Restore { file, unverified } => {
-            let trust = if unverified {
-                Trust::Operator
-            } else {
-                Trust::Macs
-            };
-            output::print(
-                &database::restore(&Loaded::read(&common.path()?)?, &file, trust)?,
-                report::restored,
-            )
+            install::restore_database(&common.path()?, &file, unverified)
         }
         Command::Upkeep(command) => command.run(common),
     }

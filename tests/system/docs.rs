@@ -164,7 +164,8 @@ fn no_guide_shows_a_block_of_commands_that_is_not_run() {
         assert_eq!(commands_not_run(&guide), Vec::<String>::new(), "{guide}");
     }
     for page in pages_of("operations") {
-        let is_run = OPERATIONS.contains(&page.as_str());
+        // A move takes two machines, so it is among the ceremonies.
+        let is_run = OPERATIONS.contains(&page.as_str()) || page == "operations/move.md";
         assert!(is_run || sh_blocks(&read_guide(&page)).is_empty(), "{page}");
     }
 }

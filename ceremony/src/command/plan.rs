@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 
 use base::seal::SealWay;
 use base::{Error, Exit, Result};
+use control::apart::same_again;
 use control::holder::HolderName;
 use control::operator::{Op, StatusReport};
+use control::plan::template::recovery_template;
 use control::plan::{
     self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, Plan, PlannedChange, Predecessor, SetPlan,
     TemplateInput, TemplateSet, TokenChoice,
@@ -18,6 +20,7 @@ use site::output::{is_json, print_json};
 use site::socket::SocketArgs;
 use site::{SiteArgs, words};
 
+use crate::cli::backup::read_backup;
 use crate::cli::disk_args::hsm_config_of;
 use crate::cli::hsm_check::{self, Trial};
 use crate::cli::last_try;
@@ -39,7 +42,11 @@ pub struct PlanArgs {
     #[arg(long)]
     m: u8,
     /// A holder's public file; once for each holder, in the order of their shares.
-    #[arg(long = "holder-pub", value_name = "FILE", required = true)]
+    #[arg(
+        long = "holder-pub",
+        value_name = "FILE",
+        required_unless_present = "recovers"
+    )]
     holders: Vec<PathBuf>,
     /// How many admin holders are needed to reconstruct the HSM's security officer PIN.
     #[arg(long, value_name = "M", requires = "admin")]
@@ -73,9 +80,12 @@ pub struct PlanArgs {
     /// Try a PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
-    /// For a reshare or a recovery: the current manifest, as a file or a hash.
+    /// For a reshare: the current manifest, as a file or a hash.
     #[arg(long, value_name = "MANIFEST", conflicts_with_all = ["follows", "admin"])]
     succeeds: Option<String>,
+    /// For a recovery: the backup file. The plan keeps its suites, and without --holder-pub its unlock holders.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["succeeds", "admin", "domain"])]
+    recovers: Option<PathBuf>,
     /// For a later admin set: the current admin set, as its id, one of its share files, or the manifest that names it.
     #[arg(long, value_name = "ADMIN-SET", requires = "admin")]
     follows: Option<String>,
@@ -111,7 +121,20 @@ pub(crate) fn run_plan(args: PlanArgs) -> Result {
         approvers: &approvers,
         token: &token,
     };
-    let text = plan::template(input).map_err(|error| {
+
+    let text = match args.recovers.as_deref().map(read_backup).transpose()? {
+        Some(backup) => {
+            let before = backup.chain().current();
+            let staying = if holders.is_empty() {
+                same_again(&before.unlock, 1)?.holders
+            } else {
+                Vec::new()
+            };
+            recovery_template(input, before, &staying)
+        }
+        None => plan::template(input),
+    };
+    let text = text.map_err(|error| {
         let remedy = error.remedy();
         Error::new(Exit::Usage, error).with_remedy(remedy)
     })?;

@@ -174,7 +174,7 @@ fn no_script_is_printed_for_what_the_plan_cannot_do() {
     );
     assert_eq!(error.exit(), Exit::Conflict);
     let remedy = error.remedy().unwrap();
-    assert!(remedy.contains("`dta ceremony recover`"), "{remedy}");
+    assert!(remedy.contains("`dta restore --new-hsm`"), "{remedy}");
     assert!(matches!(
         Script::of_reshare(&founding, in_force),
         Err(ExamineError::NotThePlan("authority"))

@@ -435,7 +435,7 @@ pub(super) fn check_founding(plan: &Plan) -> Result {
     if plan.succeeds.is_some() {
         let message = "the plan has `succeeds`, so it is for an existing D-TA";
         return Err(conflict(message).remedy_is(
-            "run `dta ceremony reshare` or `dta ceremony recover`; only a founding can be rehearsed",
+            "run `dta ceremony reshare` or `dta restore --new-hsm`; only a founding can be rehearsed",
         ));
     }
     if plan.follows.is_some() {

@@ -141,7 +141,8 @@ fn read_note(path: &Path) -> Result<String> {
     )?))
 }
 
-fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
+/// Reads what these customers' files pin of one D-TA.
+pub fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
     let mut pins = Pins::default();
     for path in paths {
         let text = files::read_text(path, LONGEST_PINS)?;
@@ -222,8 +223,8 @@ fn announce(recovered: &Recovered) -> Result {
     print_wrapped("Revoked identities: ", crate::cli::backup::REVOCATIONS_LOST);
     print_wrapped(
         "Next: ",
-        "give every customer the new node key (authority.vkey); their own keys are unchanged. Give the authority a \
-         new anchor_dir: the old one belongs to the old log.",
+        "give every customer the new node key (authority.vkey); their own keys are unchanged. Unless `dta restore` \
+         leads this recovery, give the authority a new anchor_dir: the old one belongs to the old log.",
     );
     screens::read_out([
         ("authority id", authority_id.as_bytes()),

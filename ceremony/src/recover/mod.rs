@@ -52,6 +52,7 @@ use crate::found::{
 };
 use crate::terminal::{self, Prompter};
 
+pub use self::command::read_pins;
 pub use self::lost_log::LONGEST_NOTE;
 pub use self::pins::{BadPins, LONGEST_PINS, Pin, Pins};
 pub use verify::{RecoveryPapers, verify_recovery};
@@ -513,16 +514,18 @@ pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescr
     if keys.any(|key| key.hsm.as_str() == serial) {
         let message = format!("the D-TA in the backup already uses token {serial}");
         return Err(refused(message).remedy_is(
-            "if you still have that token, use `dta restore`; otherwise name another token in the plan. If a \
-             new token's serial number is all zeros, give it its own with `token_serial` in hsm.toml",
+            "if you still have that token, use `dta restore` without --new-hsm; otherwise name another token in the \
+             plan. If a new token's serial number is all zeros, give it its own with `token_serial` in hsm.toml",
         ));
     }
     Ok(domain)
 }
 
-fn no_domain_set() -> Error {
+pub fn no_domain_set() -> Error {
     refused("the D-TA in the backup has no domain set: nobody can recover it without its HSM")
-        .remedy_is("use `dta restore` if you still have the HSM and the unlock set")
+        .remedy_is(
+            "use `dta restore` without --new-hsm if you still have the HSM and the unlock set",
+        )
 }
 
 /// "alice, bob"

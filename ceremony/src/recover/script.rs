@@ -53,13 +53,15 @@ fn roles(plan: &Plan, domain: &SetDescription) -> Section {
 
 fn materials(plan: &Plan) -> Section {
     let own = vec![
-        to_do("a machine that nobody else uses today, with dta, and hsm.toml for the new token"),
+        to_do(
+            "a machine that nobody else uses today, with dta, and the library of the new HSM's vendor",
+        ),
         to_do(format!(
             "the new HSM with token {}, serial {}",
             plan.token.label, plan.token.serial
         )),
         to_do(
-            "the latest backup; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
+            "the backup folder; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
         ),
         to_do(
             "the customer.toml of at least one customer; if there is none, write --without-pins beside this line",
@@ -94,8 +96,8 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
     let sequence = steps::recovery_sequence(plan);
     let approvals = approval_flags(plan.approval.as_ref());
     let mut entries = vec![to_do(format!(
-        "command: dta ceremony recover plan.toml --backup FILE --state-dir DIR --hsm-config hsm.toml --out DIR --pins FILE ... \
-         --checkpoint FILE --audit DIR{approvals}"
+        "command: dta restore FOLDER --new-hsm --plan plan.toml --pins FILE ... --checkpoint FILE{approvals} - the \
+         lines below follow once the operator has agreed to the backup and to the plan"
     ))];
     let collected = sequence
         .iter()
@@ -124,7 +126,7 @@ fn after(plan: &Plan) -> Section {
         to_do(
             "command: dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml --vkey authority.vkey",
         ),
-        to_do("authority.toml names the new state_dir and a different anchor_dir"),
+        to_do("the new holders unlock when the command calls them, and it says that the D-TA is back"),
         to_do(
             "every customer receives the new authority.vkey, and checks it over a channel other than the network",
         ),
@@ -151,13 +153,13 @@ fn exceptions() -> Section {
         ),
         (
             "The command fails",
-            "Write down the error. The command removes what it created, lists anything left and where it is, and \
-             prints the command to run next. Start section 4 again with that command.".to_owned(),
+            "Write down the error. The command removes what it created, and lists anything left and where it is. Start \
+             section 4 again.".to_owned(),
         ),
         (
             "The power fails, or the process is killed",
-            "If state.db exists, the D-TA is recovered: continue with section 5. Otherwise start section 4 again, \
-             with new directories in the command.".to_owned(),
+            "Run the same command again. If it calls the domain holders, start section 4 again. Otherwise the D-TA is \
+             recovered: continue with section 5.".to_owned(),
         ),
     ])
 }

@@ -2,8 +2,8 @@
 //!
 //! It continues the surviving audit log. If that is lost too, it starts a new log whose first entry says so. A
 //! `restored` entry records which generation is valid from now on, and the node key signs a checkpoint over it.
-//! `state.db` is created last, in one step, so no authority can start from an unfinished run. The token, the original
-//! log and the anchor directory are not changed.
+//! `state.db` is created last, in one step, so no authority can start from an unfinished run. The token and the original
+//! log are not changed. An anchor directory is written only if it has no checkpoint of a log that goes on.
 
 pub(crate) mod command;
 mod script;
@@ -12,11 +12,13 @@ pub(crate) mod steps;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use audit::files::anchor_path;
 use audit::{
     AppendError, Checkpoint, CheckpointError, Event, Log, OpenError, Options, TreeHead, VerifierKey,
 };
 use auditor::{Filter, VerifyOptions, anchored_checkpoint, copy_log};
 use base::error::{Context, conflict, failed, refused};
+use base::files::raw::{self, Owner};
 use base::{Error, Hex, Result};
 use control::change::hsms::node_on;
 use control::logbook::{AUDIT_DIR, audit_set, verifier_of_all};
@@ -30,7 +32,8 @@ use crate::failure::{Failure, Leftovers};
 
 const NOT_VERIFIED: &str = "the audit log does not verify";
 const CHECK_TOKEN: &str = "check that hsm.toml points to this D-TA's token";
-const FIND_LOG: &str = "find the newest copy of the log; if it is lost, pass `--log-is-lost`";
+const FIND_LOG: &str = "this machine may have been replaced: if the D-TA now runs on another one, do not restore it \
+    here. Otherwise find the newest copy of the log; if it is lost, pass `--log-is-lost`";
 // A failed restore removes what it created, so the log's advice for an authority's operator does not apply.
 const FIX_HSM: &str = "fix the HSM, then run this command again";
 const FIX_DISK: &str = "fix the disk that holds the state directory, then run this command again";
@@ -228,6 +231,7 @@ impl Run<'_> {
         self.leftovers.log(to, &copied);
         copied.map_err(not_placed)?;
         let mut known = vec![(PathBuf::from("the backup's checkpoint"), at_backup)];
+        let empty_anchor = self.restore.anchor_dir.filter(|_| anchored.is_none());
         if let Some(anchored) = anchored {
             known.push((PathBuf::from("the copy in the anchor directory"), anchored));
         }
@@ -280,6 +284,19 @@ impl Run<'_> {
                 "use a later backup, or accept the loss with `--accept-older` and make the changes again",
             ));
         }
+
+        // An authority refuses an empty anchor directory at a path that its log has used. The checkpoint is the original
+        // log's, so that a restore which stops after this can be repeated.
+        if let Some(directory) = empty_anchor {
+            let path = anchor_path(directory, own.verifier.origin());
+            raw::rewrite(
+                &path,
+                log.last_checkpoint().note().as_bytes(),
+                Owner::OfDirectory,
+            )
+            .map_err(site::files::at(&path))?;
+        }
+
         let before = Before {
             since: Some(since),
             lost: loses.then_some(in_log),
@@ -351,7 +368,7 @@ impl Run<'_> {
 }
 
 /// The log's checkpoint from when the backup was made.
-pub(crate) fn checkpoint_of(backup: &Backup) -> Result<Checkpoint> {
+pub fn checkpoint_of(backup: &Backup) -> Result<Checkpoint> {
     let verifier = verifier_of_all(backup.chain(), backup.node_key());
     Checkpoint::open(backup.checkpoint(), &verifier).map_err(|fault| {
         refused("the backup's checkpoint does not belong to this D-TA's audit log")
@@ -428,7 +445,7 @@ fn refuse_used(directory: &Path) -> Result {
 
 /// The registry changes that a backup lacks, one per line. The backup is at `generation` and was made when the log had
 /// `since` entries.
-fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>> {
+pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>> {
     let (mut changes, mut renumbered) = (Vec::new(), false);
     auditor::show(log, &Filter::default(), |entry| {
         renumbered |= entry.event == "restored" && entry.index >= since;

@@ -44,13 +44,13 @@ fn materials(in_backup: &Manifest) -> Section {
         .map(|key| format!("token {}, serial {}", key.token_label, key.hsm))
         .collect();
     let own = vec![
-        to_do("the authority's machine with a new disk, dta, hsm.toml and authority.toml"),
+        to_do("the authority's machine with a new disk and dta; the HSM's PIN, and the TLS key"),
         to_do(format!(
             "the HSM that the authority uses: {}",
             tokens.join(", or ")
         )),
         to_do(
-            "the latest backup; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
+            "the backup folder; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
         ),
         to_do("the audit log, if it survives: the directory with journal and checkpoint"),
         to_do("the anchor_dir, which is on another disk"),
@@ -75,8 +75,8 @@ fn before() -> Section {
 fn steps(in_backup: &Manifest) -> Section {
     let sequence = steps::sequence(in_backup);
     let mut entries = vec![to_do(
-        "command: dta ceremony restore --backup FILE --state-dir DIR --hsm-config hsm.toml --audit DIR --anchor-dir \
-         DIR (if the log is lost, pass --log-is-lost instead of --audit; step 5 then reports a new log)",
+        "command: dta restore FOLDER --audit DIR - the lines below follow once the operator has agreed (if the log is \
+         lost, pass --log-is-lost instead of --audit; step 5 then reports a new log)",
     )];
     entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
     Section {
@@ -93,14 +93,13 @@ fn after(in_backup: &Manifest) -> Section {
             to_do(
                 "if the log is lost, two minutes have passed, because the record of spent nonces is lost with it",
             ),
-            to_do("the authority is started"),
             to_do(format!(
-                "{m} holders have each run, alone: dta unlock --share FILE --holder-key FILE"
+                "{m} holders have each unlocked, alone, when the command called them"
             )),
             to_do("command: dta status - it says: unlocked"),
             to_do("every change that the screen reported as lost is made again, revocations first"),
             to_do("if the log is lost, the auditors are told"),
-            to_do("command: dta backup --out FILE"),
+            to_do("command: dta doctor - the backup and its copy are ok"),
         ],
     }
 }
@@ -124,8 +123,7 @@ fn exceptions() -> Section {
         ),
         (
             "The command fails, the power fails, or the process is killed",
-            "If state.db does not exist, nothing was restored: remove the directory and start section 4 again. If it \
-             exists, the restore is complete: continue with section 5."
+            "Run the same command again. It goes on where it was."
                 .to_owned(),
         ),
     ])

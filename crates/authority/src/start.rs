@@ -25,7 +25,7 @@ use crate::change::plan_book::PlanBook;
 use crate::config::Config;
 use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::OtherHsms;
-use crate::hsm::token::{Token, TokenError};
+use crate::hsm::token::{MAYBE_REPLACED, Token, TokenError};
 use crate::issue::ledger::Ledger;
 use crate::registry::key_names::KeyNames;
 use crate::registry::restored_revocations::RevocationBook;
@@ -392,12 +392,25 @@ impl From<StartError> for Error {
             StartError::Log(error @ audit::OpenError::Latched { .. }) => {
                 (Exit::AuditBlocked, error.remedy())
             }
+            // Only the checkpoint in `anchor_dir` has an extension, and another machine may have written to that disk.
+            StartError::Log(
+                audit::OpenError::Shorter { path, .. }
+                | audit::OpenError::Differs { path, .. }
+                | audit::OpenError::Checkpoint { path, .. },
+            ) if path.extension().is_some() => (Exit::Conflict, Some(MAYBE_REPLACED)),
+            StartError::Log(audit::OpenError::AnchorMissing { .. }) => (
+                Exit::Conflict,
+                Some(
+                    "mount the disk that holds `anchor_dir`. If that disk has gone to another machine, this one may \
+                     have been replaced: then keep it off, and do not restore it (docs/operations/move.md)",
+                ),
+            ),
             StartError::Log(error) => (Exit::Conflict, error.remedy()),
             StartError::Append(error) => (Exit::AuditBlocked, error.remedy()),
             StartError::Destroyed { .. } | StartError::ManifestMissing { .. } => (
                 Exit::Conflict,
                 Some(
-                    "put the newest state.db back; if it is lost, rebuild it from the latest backup with `dta restore`",
+                    "put the newest state.db back; if it is lost, rebuild it from the latest backup with `dta restore PATH --replace`",
                 ),
             ),
             StartError::RevocationsMissing { .. } => (

@@ -119,7 +119,9 @@ impl StateError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::InUse { .. } => "stop the other process first; only one may use the directory",
-            Self::Missing { .. } => "run `dta found`, or check `state_dir` in authority.toml",
+            Self::Missing { .. } => {
+                "run `dta found`, or check `state_dir` in authority.toml; if the state is lost, run `dta restore PATH`"
+            }
             Self::Exists { .. } => "name another directory; an existing D-TA is never overwritten",
             Self::NotPrivate { .. } => {
                 "chmod 700 the directory and chmod 600 state.db, then investigate who could have read it"
@@ -132,15 +134,15 @@ impl StateError {
                 "fix the disk, then restart the authority; keep both the old and the new shares until it shows which ones unlock it"
             }
             Self::NotState { .. } | Self::Corrupt { .. } | Self::Chain(_) | Self::AdminChain(_) => {
-                "restore state.db from the latest backup"
+                "restore state.db from the latest backup, with `dta restore PATH`"
             }
             Self::TamperedRow { .. } | Self::TamperedTable { .. } => {
-                "do not serve from this directory: restore state.db from the latest backup, and investigate who \
-                 could have written to it"
+                "do not serve from this directory: restore state.db from the latest backup with `dta restore PATH \
+                 --replace`, and investigate who could have written to it"
             }
             Self::OtherThanLog { .. } => {
-                "put back the state.db that this log belongs to; if it is lost, `dta restore` recreates it \
-                 from the latest backup"
+                "put back the state.db that this log belongs to; if it is lost, `dta restore PATH --replace` \
+                 recreates it from the latest backup"
             }
             Self::OlderThanLog { .. } => {
                 "put back the latest copy of the state directory, not an older one"

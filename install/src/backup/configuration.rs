@@ -1,15 +1,12 @@
 //! A site's configuration as a backup holds it, and how it gets onto another machine.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
 use base::error::refused;
 use base::{Hash, Result};
 use quorum::Version1;
 use serde::{Deserialize, Serialize};
-use site::files::at;
-use site::{Kind, PLACES, Site, name, settings};
+use site::{Kind, PLACES, name, settings};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
 pub(super) const UNITS: &str = "etc/systemd/system";
@@ -100,6 +97,22 @@ impl Configuration {
                 "it names {foreign:?}, which is not this site's"
             ))),
             None => Ok(read),
+        }
+    }
+
+    /// Stands in for the configuration of a D-TA's backup that is only a state.
+    pub(crate) fn without_files(name: String, made: u64, backup: Hash) -> Self {
+        Self {
+            v: Version1,
+            kind: Kind::Dta,
+            name,
+            root: "/".into(),
+            made,
+            backup,
+            files: Vec::new(),
+            seen: Vec::new(),
+            left_out: Vec::new(),
+            units: Vec::new(),
         }
     }
 
@@ -196,28 +209,8 @@ impl Entry {
         }
     }
 
-    /// Writes it below `directory`, unless it is there already. `mask` takes bits out of its mode.
-    pub(crate) fn lay_out(
-        &self,
-        site: &Site,
-        directory: &Path,
-        moves: &Moves,
-        mask: u32,
-    ) -> Result {
-        let (path, mode) = (directory.join(&self.path), self.mode & 0o777 & !mask);
-        let owner = (self.user.as_str(), Some(self.group.as_str()));
-        let Some(bytes) = self.bytes(moves) else {
-            fs::create_dir_all(&path).map_err(at(&path))?;
-            let (user, group) = site.ids(owner).unzip();
-            return std::os::unix::fs::lchown(&path, user, group)
-                .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(mode)))
-                .map_err(at(&path));
-        };
-        if path.symlink_metadata().is_ok() {
-            return Ok(());
-        }
-        fs::create_dir_all(path.with_file_name("")).map_err(at(&path))?;
-        site.put(&path, &bytes, owner, mode)
+    pub(crate) fn is_drop_in(&self) -> bool {
+        self.path.starts_with(UNITS)
     }
 }
 

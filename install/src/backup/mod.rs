@@ -79,16 +79,7 @@ pub fn folder(args: &SiteArgs, recovery_key: Option<&Path>) -> Result {
                 "a D-TA needs no --recovery-key: its folder holds no secret in the clear",
             ));
         }
-        // A new key under the old name would take the place of the one that opens the earlier backups.
-        if recovery_key::is_adopted(&site)
-            && !file.exists()
-            && recovery_key::is_in_use(&site, file)?
-        {
-            let note = "the login keeps the recovery key that was written to that file. To replace it, name another file.";
-            print_wrapped("note: ", note);
-        } else {
-            recovery_key::adopt(&site, file)?;
-        }
+        recovery_key::adopt(&site, file)?;
     }
 
     let Made { set, left_out } = make(&site, kind)?;

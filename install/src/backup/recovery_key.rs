@@ -3,14 +3,19 @@
 //! The public half is in a file that only root reads, and is in no folder in the clear. So whoever can write to a copy of
 //! the folder still cannot make a configuration that the key opens.
 
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use age::secrecy::ExposeSecret;
 use age::x25519::{Identity, Recipient};
 use base::Result;
-use base::error::{failed, refused};
+use base::error::{failed, refused, usage};
 use base::files::{self, Privacy};
 use base::text::{self, Text};
+use site::console::{self, Needed, Quiet, print_wrapped};
 use site::{Kind, Site};
 use zeroize::Zeroizing;
 
@@ -21,6 +26,10 @@ const WRITTEN_TO: &str = "# The secret half was written to ";
 const BEGINNING: &str = "AGE-SECRET-KEY-1";
 const LENGTH: usize = 74;
 const LONGEST_FILE: u64 = 64 << 10;
+const RECOVERY_KEY: Needed = Needed {
+    what: "the login's recovery key",
+    instead: "pass --recovery-key with a file, or with - and the key in a pipe",
+};
 
 pub(crate) fn is_adopted(site: &Site) -> bool {
     site.etc(PUBLIC_HALF).exists()
@@ -35,36 +44,44 @@ pub(crate) fn command(site: &Site) -> String {
     )
 }
 
-/// Has later backups encrypted to the key in `file`, which is made unless it exists.
-pub(crate) fn adopt(site: &Site, file: &Path) -> Result {
-    let file = std::path::absolute(file).map_err(failed)?;
-    if [site.directory(), site.folder(Kind::Login)]
-        .iter()
-        .any(|it| file.starts_with(it))
-    {
-        return Err(
-            refused("the recovery key must not lie in what is backed up")
-                .remedy_is("name a file elsewhere, and take it off this machine"),
-        );
-    }
-    if !file.exists() {
-        let remark = format!(
-            "# The recovery key of the login {}, for `dta restore`. Keep it off that machine.\n",
-            site.name
-        );
-        let key = Identity::generate().to_string();
-        let text = Text::new([&remark, key.expose_secret(), "\n"].concat());
-        files::create(&file, text.as_bytes(), Privacy::Secret)?;
-        if is_adopted(site) {
-            let note = "this is a new recovery key. Keep the old one too, because only that opens the earlier backups.";
-            site::console::print_wrapped("note: ", note);
+/// Has later backups encrypted to the key in `source`. A file that does not exist gets a new key.
+pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
+    refuse_as_argument(source)?;
+    let mut remark = String::new();
+    if !is_stream(source) {
+        let file = std::path::absolute(source).map_err(failed)?;
+        if [site.directory(), site.folder(Kind::Login)]
+            .iter()
+            .any(|it| file.starts_with(it))
+        {
+            return Err(
+                refused("the recovery key must not lie in what is backed up")
+                    .remedy_is("name a file elsewhere, and take it off this machine"),
+            );
         }
+        if !file.exists() {
+            // A new key under the old name would take the place of the one that opens the earlier backups.
+            if is_in_use(site, &file)? {
+                let note = "the login keeps the recovery key that was written to that file. To replace it, name another file.";
+                print_wrapped("note: ", note);
+                return Ok(());
+            }
+            generate(site, &file)?;
+        }
+        remark = format!("{WRITTEN_TO}{}\n", file.display());
     }
-    let text = format!(
-        "{WRITTEN_TO}{}\n{}\n",
-        file.display(),
-        read(&file)?.to_public()
-    );
+
+    let public = read(source)?.to_public();
+    match recipient(site).unwrap_or_default() {
+        // The doctor still has to know where this key was written.
+        Some(old) if old == public && remark.is_empty() => return Ok(()),
+        Some(old) if old != public => {
+            let note = "this is a new recovery key. Keep the old one too, because only that opens the earlier backups.";
+            print_wrapped("note: ", note);
+        }
+        _ => {}
+    }
+    let text = format!("{remark}{public}\n");
     Ok(files::replace(
         &site.etc(PUBLIC_HALF),
         text.as_bytes(),
@@ -72,12 +89,23 @@ pub(crate) fn adopt(site: &Site, file: &Path) -> Result {
     )?)
 }
 
-/// Whether `file` is the key in use, or is where that key was written.
-pub(crate) fn is_in_use(site: &Site, file: &Path) -> Result<bool> {
-    match file.exists() {
-        true => Ok(recipient(site)? == Some(read(file)?.to_public())),
-        false => Ok(written_to(site) == std::path::absolute(file).ok()),
+fn generate(site: &Site, file: &Path) -> Result {
+    let remark = format!(
+        "# The recovery key of the login {}, for `dta restore`. Keep it off that machine.\n",
+        site.name
+    );
+    let key = Identity::generate().to_string();
+    let text = Text::new([&remark, key.expose_secret(), "\n"].concat());
+    Ok(files::create(file, text.as_bytes(), Privacy::Secret)?)
+}
+
+/// Whether `source` has the key in use, or is where that key was written.
+pub(crate) fn is_in_use(site: &Site, source: &Path) -> Result<bool> {
+    refuse_as_argument(source)?;
+    if is_stream(source) || source.exists() {
+        return Ok(recipient(site)? == Some(read(source)?.to_public()));
     }
+    Ok(written_to(site) == std::path::absolute(source).ok())
 }
 
 pub(crate) fn written_to(site: &Site) -> Option<PathBuf> {
@@ -105,17 +133,89 @@ pub(super) fn recipient(site: &Site) -> Result<Option<Recipient>> {
     })
 }
 
-/// Reads the key out of a file that may have been through a password manager, a printer or a mail.
-pub(crate) fn read(file: &Path) -> Result<Identity> {
-    parse(&files::read_text(file, LONGEST_FILE)?).ok_or_else(|| {
-        refused(format!(
-            "{} holds no recovery key, or a mistyped one",
-            file.display()
-        ))
-        .remedy_is(format!(
-            "the key has {LENGTH} characters, and begins with {BEGINNING}"
-        ))
-    })
+/// Refuses a key that stands in the place of a path, before any message repeats it or a file gets its name.
+pub(crate) fn refuse_as_argument(path: &Path) -> Result {
+    if text::tidy(&path.to_string_lossy())
+        .to_ascii_uppercase()
+        .contains(BEGINNING)
+    {
+        return Err(usage("the recovery key itself is on the command line, where other users can see it")
+            .remedy_is("clear your shell's history. Then pass `--recovery-key -`, and paste the key or pipe it in"));
+    }
+    Ok(())
+}
+
+fn is_standard_input(source: &Path) -> bool {
+    source == "-" || source == "/dev/stdin"
+}
+
+/// Whether `source` can be read only once.
+fn is_stream(source: &Path) -> bool {
+    is_standard_input(source) || source.metadata().is_ok_and(|it| it.file_type().is_fifo())
+}
+
+/// Reads the key out of a file or a pipe. It may have been through a password manager, a printer or a mail.
+pub(crate) fn read(source: &Path) -> Result<Identity> {
+    refuse_as_argument(source)?;
+    if is_standard_input(source) && io::stdin().is_terminal() {
+        return ask();
+    }
+    if is_stream(source) {
+        let bytes = read_stream(source)
+            .map_err(|error| failed(format!("cannot read the recovery key: {error}")))?;
+        return parse(&files::decode(source, &bytes)?).ok_or_else(|| no_key_in("the pipe"));
+    }
+    if !source.is_file() {
+        // The name is not repeated, because it may be a part of the key.
+        return Err(usage("--recovery-key names no file").remedy_is(RECOVERY_KEY.instead));
+    }
+    parse(&files::read_text(source, LONGEST_FILE)?).ok_or_else(|| no_key_in(source.display()))
+}
+
+/// Leaves no copy of the key in the buffer of standard input, or in a vector that has grown.
+fn read_stream(source: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+    let stream = if is_standard_input(source) {
+        File::from(io::stdin().as_fd().try_clone_to_owned()?)
+    } else {
+        File::open(source)?
+    };
+    let mut bytes = Zeroizing::new(Vec::with_capacity(2 * LONGEST_FILE as usize));
+    stream.take(LONGEST_FILE).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Asks for the key or its file, and shows nothing of what is typed.
+pub(crate) fn ask() -> Result<Identity> {
+    RECOVERY_KEY.check()?;
+    // A pasted file has several lines, so the echo stays off between the prompts.
+    let _quiet = Quiet::begin();
+    loop {
+        let typed = Zeroizing::new(console::ask_secret(
+            "recovery key, or its file (not shown): ",
+            RECOVERY_KEY,
+        )?);
+        let in_home = typed
+            .strip_prefix("~/")
+            .zip(std::env::home_dir())
+            .map(|(name, home)| home.join(name));
+        let file = in_home.as_deref().unwrap_or(Path::new(typed.trim()));
+        let found = match parse(&typed) {
+            Some(key) => Ok(key),
+            None if typed.starts_with('#') => continue,
+            None if file.is_file() => read(file),
+            None => Err(no_key_in("that line names no file, and")),
+        };
+        match found {
+            Ok(key) => return Ok(key),
+            Err(error) => console::complain(&error, error.remedy()),
+        }
+    }
+}
+
+fn no_key_in(what: impl std::fmt::Display) -> base::Error {
+    refused(format!("{what} holds no recovery key, or a mistyped one")).remedy_is(format!(
+        "the key has {LENGTH} characters, and begins with {BEGINNING}"
+    ))
 }
 
 fn parse(text: &str) -> Option<Identity> {
@@ -141,7 +241,7 @@ pub(crate) fn open(key: &Identity, file: &Path, sealed: &[u8]) -> Result<Zeroizi
         let decryptor = age::Decryptor::new_buffered(sealed)?;
         let mut reader = decryptor.decrypt([key as &dyn age::Identity].into_iter())?;
         let mut text = Zeroizing::new(Vec::with_capacity(sealed.len()));
-        std::io::Read::read_to_end(&mut reader, &mut text)?;
+        reader.read_to_end(&mut text)?;
         Ok(text)
     };
     opened().map_err(|error| match error {

@@ -241,6 +241,7 @@ impl<'a> Founding<'a> {
                 .get(holder_keys.len()..)
                 .unwrap_or_default(),
             yes: *yes,
+            recovered: None,
         }
     }
 
@@ -335,12 +336,7 @@ impl<'a> Founding<'a> {
                 marker.display()
             )));
         }
-        Dta::new("ceremony verify")?
-            .with("--transcript", [self.out.join("transcript.json")])
-            .with("--manifest", [self.out.join("manifest.json")])
-            .with("--vkey", [self.out.join("authority.vkey")])
-            .with("--plan", [&self.plan])
-            .run()?;
+        steps::verify_records(&self.out, &self.plan)?;
         // The nightly check then goes by the ceremony's key, and not by what the authority reports.
         if !self.site.etc(VKEY).exists() {
             let key = files::read(&self.out.join(VKEY), LONGEST_FILE)?;

@@ -9,7 +9,7 @@ mod answers;
 mod change;
 mod found;
 mod join;
-mod plan;
+pub(crate) mod plan;
 mod request;
 mod start;
 

@@ -1,4 +1,4 @@
-//! The people of a founding: who unlocks, who can recover, and who approves.
+//! The people of a founding or a recovery: who unlocks, who can recover, and who approves.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,10 @@ use base::error::{conflict, usage};
 use base::files::{self, Privacy};
 use ceremony::cli::plan_file::{PlanFile, read_approvals, read_people};
 use ceremony::keys::public_path;
+use ceremony::recover::check_plan;
 use control::holder::HolderName;
 use control::plan::{Plan, SetPlan};
+use quorum::Manifest;
 use site::Site;
 use site::consent::confirm;
 use site::console::{self, Needed, print_wrapped};
@@ -27,78 +29,115 @@ const QUORUM: Needed = Needed {
 };
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
-pub(super) struct PeopleArgs {
+pub(crate) struct PeopleArgs {
     /// The public file that a holder has made with `dta holder new`; repeat for each holder.
     #[arg(long = "holder-pub", value_name = "FILE")]
-    holders: Vec<PathBuf>,
+    pub(crate) holders: Vec<PathBuf>,
     /// Make this holder's key in the current directory, as for a trial; repeat for several.
     #[arg(long = "new-holder", value_name = "NAME")]
-    pub(super) new_holders: Vec<HolderName>,
+    pub(crate) new_holders: Vec<HolderName>,
     /// How many holders are needed to unlock.
     #[arg(long)]
-    m: Option<u8>,
+    pub(crate) m: Option<u8>,
     /// The public file of a domain holder, who helps to recover the D-TA if its HSM is lost; repeat for each.
     #[arg(long = "domain-pub", value_name = "FILE")]
-    domain: Vec<PathBuf>,
+    pub(crate) domain: Vec<PathBuf>,
     /// How many domain holders are needed for that.
     #[arg(long, value_name = "M", requires = "domain")]
-    domain_m: Option<u8>,
+    pub(crate) domain_m: Option<u8>,
     /// The public file of an approver, who signs the plan before it is carried out; repeat for each, at least twice.
     #[arg(long = "approver-pub", value_name = "FILE")]
-    approvers: Vec<PathBuf>,
+    pub(crate) approvers: Vec<PathBuf>,
     /// For a plan with approvers: an approval, or a directory of them; repeat for several [default: this directory].
     #[arg(long = "approval", value_name = "FILE|DIR")]
-    approvals: Vec<PathBuf>,
+    pub(crate) approvals: Vec<PathBuf>,
 }
 
-pub(super) struct Planning<'a> {
-    pub(super) site: &'a Site,
-    pub(super) args: &'a PeopleArgs,
-    pub(super) file: &'a Path,
+pub(crate) struct Planning<'a> {
+    pub(crate) site: &'a Site,
+    pub(crate) args: &'a PeopleArgs,
+    pub(crate) file: &'a Path,
     /// For each of the new holders, unless they type it.
-    pub(super) passphrases: &'a [PathBuf],
+    pub(crate) passphrases: &'a [PathBuf],
     /// Whether the operator has asked not to be asked.
-    pub(super) yes: bool,
+    pub(crate) yes: bool,
+    /// `None` for a founding.
+    pub(crate) recovered: Option<Recovered<'a>>,
+}
+
+/// The D-TA that a plan recovers.
+#[derive(Clone, Copy)]
+pub(crate) struct Recovered<'a> {
+    pub(crate) backup: &'a Path,
+    pub(crate) manifest: &'a Manifest,
 }
 
 impl Planning<'_> {
     /// Writes the plan unless it exists, shows it, and asks whether to carry it out. Returns its approvals.
-    pub(super) fn agree(&self) -> Result<Vec<PathBuf>> {
-        let (shown, name) = (self.file.display(), &self.site.name);
-        match self.file.exists() {
-            true => drop(self.expect_flags_in_plan(
+    pub(crate) fn agree(&self) -> Result<Vec<PathBuf>> {
+        let shown = self.file.display();
+        if self.file.exists() {
+            self.expect_flags_in_plan(
                 "remove it, or leave out the flags that name people to carry it out",
-            )?),
-            false => files::create(self.file, &self.draft()?, Privacy::Public)?,
+            )?;
+        } else {
+            files::create(self.file, &self.draft()?, Privacy::Public)?;
         }
+        if let Some(recovered) = self.recovered {
+            check_plan(&PlanFile::read(self.file)?.plan(false)?, recovered.manifest).map_err(
+                |error| {
+                    let remedy = format!(
+                        "{}. To have another plan written, remove {shown}",
+                        error.remedy().unwrap_or("mend the plan")
+                    );
+                    error.remedy_is(remedy)
+                },
+            )?;
+        }
+
         let text = fs::read(self.file).ok();
         console::before_a_question(!self.yes);
         Dta::new("ceremony check")?.arg(self.file).run()?;
         let approvals = self.approvals()?;
+
+        let (question, again, for_others) = match self.recovered {
+            None => (
+                "Found the D-TA by this plan?",
+                format!("`dta found {}`", self.site.name),
+                format!(
+                    "For an admin set, say no, and write {shown} anew with `dta ceremony plan`."
+                ),
+            ),
+            Some(_) => (
+                "Recover the D-TA by this plan?",
+                "the same command".to_owned(),
+                format!(
+                    "All of them must be here. For other holders, say no, remove {shown}, and pass --holder-pub for each."
+                ),
+            ),
+        };
         print_wrapped(
             "",
             &format!(
-                "Each holder now checks that the signing key under their name is their own. For an admin set, say no, and \
-                 write {shown} anew with `dta ceremony plan`."
+                "Each holder now checks that the signing key under their name is their own. {for_others}"
             ),
         );
-        let otherwise = format!(
-            "`dta found {name}` asks again; for another plan, edit or remove {shown} first"
-        );
-        confirm(self.yes, "Found the D-TA by this plan?", &otherwise)?;
+        confirm(
+            self.yes,
+            question,
+            &format!("{again} asks again; for another plan, edit or remove {shown} first"),
+        )?;
+
         // The ceremony reads the file again, and the question may have been open for long.
         if fs::read(self.file).ok() != text {
-            return Err(
-                conflict(format!("{shown} has changed since it was shown")).remedy_is(format!(
-                    "run `dta found {name}`, which shows it as it is now"
-                )),
-            );
+            return Err(conflict(format!("{shown} has changed since it was shown"))
+                .remedy_is(format!("run {again}, which shows it as it is now")));
         }
         Ok(approvals)
     }
 
     /// Refuses flags that the plan does not bear out. Returns the plan.
-    pub(super) fn expect_flags_in_plan(&self, remedy: &str) -> Result<Plan> {
+    pub(crate) fn expect_flags_in_plan(&self, remedy: &str) -> Result<Plan> {
         let (plan, args) = (PlanFile::read(self.file)?.plan(false)?, self.args);
         let made = args
             .new_holders
@@ -178,6 +217,38 @@ impl Planning<'_> {
     }
 
     fn draft(&self) -> Result<Vec<u8>> {
+        let plan = match self.recovered {
+            None => self.sets_of_founding()?,
+            Some(recovered) => self.set_of_recovery(recovered)?,
+        };
+        let mut approvers = self.args.approvers.clone();
+        if self.offers() && approvers.is_empty() {
+            print_wrapped(
+                "",
+                "Approvers sign the plan beforehand. Without two or more, everybody must trust you to have named the right holders.",
+            );
+            approvers = self.ask_for("approver", 2, true)?;
+        }
+        plan.with("--approver-pub", approvers)
+            .with("--hsm-config", [self.site.config("hsm")])
+            .output()
+    }
+
+    /// Whether to ask about what a plan can do without.
+    fn offers(&self) -> bool {
+        !self.yes && console::can_ask()
+    }
+
+    fn set_of_recovery(&self, Recovered { backup, manifest }: Recovered<'_>) -> Result<Dta> {
+        let m = self.args.m.unwrap_or(manifest.unlock.threshold().m());
+        Ok(Dta::new("ceremony plan")?
+            .with("--authority", [manifest.authority.as_str()])
+            .with("--recovers", [backup])
+            .with("--m", [m.to_string()])
+            .with("--holder-pub", &self.args.holders))
+    }
+
+    fn sets_of_founding(&self) -> Result<Dta> {
         let args = self.args;
         let (mut holders, mut passphrases) = (args.holders.clone(), self.passphrases.iter());
         for name in &args.new_holders {
@@ -193,9 +264,8 @@ impl Planning<'_> {
             holders = self.ask_for("holder", 1, false)?;
         }
         let m = threshold(args.m, holders.len(), "holders must come to unlock it")?;
-        let offers = !self.yes && console::can_ask();
-        let (mut domain, mut approvers) = (args.domain.clone(), args.approvers.clone());
-        if offers && domain.is_empty() {
+        let mut domain = args.domain.clone();
+        if self.offers() && domain.is_empty() {
             print_wrapped(
                 "",
                 "A domain set is a second group of holders. Without one, the D-TA is lost for good when its HSM breaks.",
@@ -210,22 +280,12 @@ impl Planning<'_> {
             )
         });
         let domain_m = domain_m.transpose()?;
-        if offers && approvers.is_empty() {
-            print_wrapped(
-                "",
-                "Approvers sign the plan beforehand. Without two or more, everybody must trust you to have named the right holders.",
-            );
-            approvers = self.ask_for("approver", 2, true)?;
-        }
-        Dta::new("ceremony plan")?
+        Ok(Dta::new("ceremony plan")?
             .with("--authority", [&self.site.name])
             .with("--m", [m])
             .with("--holder-pub", holders)
             .with("--domain-m", domain_m)
-            .with("--domain-pub", domain)
-            .with("--approver-pub", approvers)
-            .with("--hsm-config", [self.site.etc("hsm.toml")])
-            .output()
+            .with("--domain-pub", domain))
     }
 
     /// Asks for the public files of `fewest` people or more.

@@ -1,329 +1,576 @@
-//! The restore of a D-TA: its machine, then `dta ceremony restore`, then its holders.
+//! The restore of a D-TA: its machine, then a ceremony that writes its state, then its holders.
 
-use std::fs;
-use std::ops::ControlFlow;
+use std::io::ErrorKind;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Event, VerifierKey};
-use auditor::{Filter, VerifyOptions, anchored_checkpoint};
-use base::error::{causes, conflict, failed, refused};
-use base::{Error, Result};
-use ceremony::cli::SERVICE_USER;
+use audit::VerifierKey;
+use audit::files::anchor_path;
+use base::error::{causes, conflict, refused, usage};
+use base::{Error, Hex, Result};
 use ceremony::cli::backup::read_backup;
-use control::logbook::{AUDIT_DIR, verifier_of_all};
-use hsm::PinSource;
+use ceremony::recover::no_domain_set;
+use control::logbook::verifier_of_all;
 use serde_json::json;
-use site::Kind;
 use site::console::{self, print_wrapped};
-use site::files::{at, entries};
+use site::files::entries;
 use site::output::is_json;
-use site::settings::expect_copy;
-use site::socket::SocketArgs;
+use site::socket::{SocketArgs, manifest_chain};
 use site::words::print_hash;
+use site::{Kind, Site, SiteArgs};
 use state::backup::Backup;
+use state::{StateDir, StateError};
 
-use super::{Restore, has_file, say_lost};
-use crate::backup::{COPY_COMMAND, OLD_LOGS, log_in};
-use crate::questions::read_pin;
+use super::old_log::Beginning;
+use super::source::Source;
+use super::staging::{STATE, Staging};
+use super::{Restore, RestoreArgs, layout, say_lost};
+use crate::backup::{Configuration, Set};
 use crate::steps::{self, Dta, heading};
-use crate::unlock::{Unlock, pair_up};
+use crate::unlock::{Scripted, Unlock, pair_up};
 
-const STATE: &str = "state.db";
+const ROLES: [&str; 3] = ["hsm", "authority", "proxy"];
+const BY_HAND: &str = "A D-TA whose files are not in /etc/dta/NAME needs `dta ceremony restore`, or on a new HSM \
+    `dta ceremony recover` (docs/by-hand/restore.md)";
 
-impl Restore<'_> {
-    pub(super) fn dta(&self) -> Result {
-        let (site, flags) = (&self.site, &self.args.dta);
-        let keys = pair_up(
-            flags.holder_keys.clone(),
-            &flags.passphrase_files,
-            "pass one for each --holder-key",
-        )?;
-        let backup = read_backup(&self.set.state())?;
-        let key = verifier_of_all(backup.chain(), backup.node_key());
-        let authority = backup.chain().authority_id();
-        if self.args.check {
-            self.describe(&backup);
-            let (_, entries) = self.verify_copy(&backup, &key, None)?;
+/// A D-TA's backup, and the places that it is restored to.
+pub(super) struct DtaRestore<'a> {
+    pub(super) restore: &'a Restore<'a>,
+    pub(super) site: &'a Site,
+    pub(super) flags: &'a super::args::DtaArgs,
+    pub(super) backup: Backup,
+    /// The key of the log from which the backup was made.
+    pub(super) key: VerifierKey,
+    pub(super) staging: Staging,
+    pub(super) anchor: PathBuf,
+    /// Empty if the holders come to the keyboard.
+    pub(super) holders: Vec<Scripted>,
+    socket: SocketArgs,
+}
+
+pub(super) fn run(args: &RestoreArgs, source: Source) -> Result {
+    let flags = &args.dta;
+    let holders = pair_up(
+        flags.holder_keys.clone(),
+        &flags.passphrase_files,
+        "pass one for each --holder-key",
+    )?;
+    let configuration = source.read_configuration(None)?;
+    let backup = read_backup(&source.state)?;
+    let key = verifier_of_all(backup.chain(), backup.node_key());
+    if flags.new_hsm && backup.chain().current().domain.is_none() {
+        return Err(no_domain_set());
+    }
+
+    let configuration = match configuration {
+        Some(configuration) => configuration,
+        None => {
+            let name = site_of(&args.site, &backup, &key, args.check)?;
+            Configuration::without_files(
+                name,
+                backup.created().unix_seconds(),
+                Hex(backup.sha256()),
+            )
+        }
+    };
+    let restore = Restore::new(args, source, configuration)?;
+    let site = &restore.site;
+    // A backup that is only a state can be checked without any site.
+    let path = |role, key| match restore.source.configuration {
+        None if args.check => Ok(PathBuf::new()),
+        _ => restore.path(role, key),
+    };
+    path("hsm", "module")?;
+
+    let dta = DtaRestore {
+        restore: &restore,
+        site,
+        flags,
+        backup,
+        key,
+        staging: Staging::new(path("authority", "state_dir")?),
+        anchor: path("authority", "anchor_dir")?,
+        holders,
+        socket: SocketArgs::at(path("authority", "operator_socket")?),
+    };
+    if args.check { dta.check() } else { dta.run() }
+}
+
+/// The name of the site for a backup that has no configuration. Except for a check, the site must be set up.
+fn site_of(args: &SiteArgs, backup: &Backup, key: &VerifierKey, is_check: bool) -> Result<String> {
+    let own_name = backup.chain().current().authority.as_str();
+    let is_its_place = |site: &Site| {
+        let anchor = site.path("authority", "anchor_dir");
+        anchor.is_ok_and(|anchor| {
+            site.name == own_name || anchor_path(&anchor, key.origin()).exists()
+        })
+    };
+    let found = args
+        .among("D-TA", is_its_place)
+        .or_else(|_| args.find(Kind::Dta));
+
+    match found {
+        Ok(site) if site.is_named() && (!is_check || is_its_place(&site)) => Ok(site.name),
+        _ if is_check => Ok(args.name.as_deref().unwrap_or(own_name).to_owned()),
+        Ok(site) => Err(usage(format!(
+            "this machine's D-TA has its files in {} itself",
+            site.name
+        ))
+        .remedy_is(BY_HAND)),
+        Err(error) => {
+            let name = site::name(own_name).unwrap_or_else(|_| "NAME".to_owned());
+            let root = Site::at(&name, &args.root).root_flag();
+            Err(refused(format!("this backup of {own_name} has its state, but no configuration")).because(error).remedy_is(format!(
+                "run `dta setup {name}{root}` and then the same command, or name a D-TA that is set up with --site. {BY_HAND}"
+            )))
+        }
+    }
+}
+
+impl DtaRestore<'_> {
+    /// Finds all that the restore would refuse, as far as that shows without the HSM and the holders.
+    fn check(&self) -> Result {
+        self.describe();
+        self.expect_sound_files()?;
+        if !self.flags.new_hsm {
+            self.expect_latest_manifest()?;
+        }
+        self.expect_usable_pins()?;
+
+        let log_entries = self.verify_copy(None)?.map(|(_, entries)| entries);
+        if let Some(entries) = log_entries {
             console::say(&format!(
                 "The copy of its audit log verifies, and has {entries} entries."
             ));
-            self.say_lost_with(None);
-            return self.checked(json!({ "authority_id": authority, "log_entries": entries }));
         }
-        let (state_dir, anchor) = (
-            self.path("authority", "state_dir")?,
-            self.path("authority", "anchor_dir")?,
-        );
-        let has_state = has_file(&state_dir, STATE);
-        let otherwise = "`dta unlock` opens it, and `dta doctor` says what else it lacks";
-        let is_under_way = self.is_under_way(has_state, otherwise)?;
-        let log = (!has_state)
-            .then(|| self.surviving_log(&backup, &key, &anchor))
-            .flatten();
-        if !is_under_way {
-            if !entries(&state_dir).is_empty() {
-                return Err(conflict(format!(
-                    "{} has no {STATE}, but is not empty",
-                    state_dir.display()
-                ))
-                .remedy_is(
-                    "move its files away. If its audit log is among them, name that with --audit",
-                ));
-            }
-            console::before_a_question(!self.args.yes);
-            heading(1, 5, "the backup");
-            self.describe(&backup);
-            self.show_configuration();
-            if let Err(error) = self.verify_copy(&backup, &key, None) {
-                print_wrapped(
-                    "warning: ",
-                    &format!("{}. The restore does not need it.", causes(&error)),
-                );
-            }
-            self.say_lost_with(log.as_deref());
-            self.consent()?;
-        }
-        heading(2, 5, "this machine");
-        let _lock = self.lay_out(has_state)?;
-        let anchor_flag = flags.anchor_dir.as_ref().map(|it| it.display());
-        site.expect_setting("--anchor-dir", anchor_flag, ("authority", "anchor_dir"))?;
-        crate::setup::socket_directory(site)?;
-        // The anchor's disk may be the old machine's, whose users had other ids.
-        if anchored_checkpoint(&anchor, &key).is_ok_and(|found| found.is_some()) {
-            site.give_all(&anchor, Kind::Dta.user())?;
-        }
-        for directory in [&state_dir, &anchor] {
-            site.private_directory(directory, Kind::Dta.user())?;
-        }
-        self.certify("proxy")?;
-        self.reach_the_hsm(has_state)?;
-        if !has_state {
-            heading(3, 5, "the state");
-            self.write_state(&state_dir, &anchor, log.as_deref())?;
-        }
-        let is_new_log = has_begun_anew(&state_dir, &backup);
-        if has_state && (flags.audit.is_some() && is_new_log || flags.log_is_lost && !is_new_log) {
-            return Err(conflict(
-                "the state is restored already, so --audit and --log-is-lost cannot take effect",
-            )
-            .remedy_is("leave the flag out"));
+        self.say_lost_with(self.named_log()?.as_deref())?;
+        if self.restore.source.configuration.is_none() {
+            let note = format!(
+                "this backup has no configuration, so an empty machine needs `dta setup` first. {BY_HAND}."
+            );
+            print_wrapped("note: ", &note);
         }
 
+        let authority = self.backup.chain().authority_id();
+        self.restore
+            .checked(json!({ "authority_id": authority, "log_entries": log_entries }))
+    }
+
+    fn run(&self) -> Result {
+        let Self {
+            restore,
+            site,
+            flags,
+            ..
+        } = *self;
+        let is_back = restore.begun().is_some() && self.staging.is_written();
+        let is_under_way = restore.is_under_way(is_back)?;
+        if restore.was_set_up() || is_under_way {
+            let anchor = flags
+                .anchor_dir
+                .as_ref()
+                .map(|it| it.display())
+                .filter(|_| site.has("authority"));
+            site.expect_setting("--anchor-dir", anchor, ("authority", "anchor_dir"))?;
+        }
+
+        let mut log = None;
+        if !is_back {
+            self.expect_replaceable()?;
+            log = self.surviving_log()?;
+            // An old state may have served again since the last attempt.
+            if !is_under_way || !self.staging.old_files().is_empty() {
+                self.ask(log.as_deref())?;
+            }
+            for directory in [&self.staging.state_dir, &self.staging.incoming] {
+                site.private_directory(directory, Kind::Dta.user())?;
+            }
+            restore.begin()?;
+        }
+
+        heading(2, 5, "this machine");
+        let _lock = restore.lock()?;
+        crate::setup::socket_directory(site)?;
+        if is_back {
+            restore.certify("proxy")?;
+            self.expect_token_in_force()?;
+        } else {
+            self.prepare_machine()?;
+            heading(3, 5, "the state");
+            self.write_state(log.as_deref())?;
+        }
+        let beginning = self.put_state_in_place()?;
+
         heading(4, 5, "the services");
-        let socket = SocketArgs::at(self.path("authority", "operator_socket")?);
-        let roles = ["hsm", "authority", "proxy"].into_iter();
-        let roles = Vec::from_iter(roles.filter(|role| site.etc(&format!("{role}.toml")).exists()));
-        self.start(&roles, || socket.status().is_ok())?;
+        let hsm = self.hsm_site();
+        if hsm.name != site.name && site.has_systemd() {
+            steps::systemctl(&["start", &hsm.unit("hsm")])?;
+        }
+        let roles = Vec::from_iter(ROLES.into_iter().filter(|role| site.has(role)));
+        restore.start(&roles, || self.socket.status().is_ok())?;
+
         heading(5, 5, "the unlock");
-        let shares = flags
-            .shares
-            .iter()
-            .flat_map(|path| [vec![path.clone()], entries(path)].concat());
         let unlock = Unlock {
-            socket: &socket,
-            keys: &keys,
-            shares: shares.collect(),
-            new_log: is_new_log.then_some(authority),
+            socket: &self.socket,
+            keys: &self.holders,
+            shares: [self.shares(), entries(&self.records())].concat(),
+            new_log: (beginning == Beginning::Restore).then(|| self.backup.chain().authority_id()),
         };
         unlock.run()?;
-        self.finish()?;
-        if is_json() {
-            return self.report(json!({ "authority_id": authority, "new_log": is_new_log }));
+        restore.finish()?;
+        self.announce(beginning)
+    }
+
+    /// Refuses to take the place of a D-TA that runs, of another D-TA, or unasked of a state that still opens.
+    fn expect_replaceable(&self) -> Result {
+        let Self {
+            restore,
+            site,
+            flags,
+            ..
+        } = *self;
+        let of_another = || {
+            conflict(format!(
+                "{} on this machine is another D-TA than the backup's; nothing was changed",
+                site.name
+            ))
+            .remedy_is("name its own backup, or restore this one on a site of its own")
+        };
+        let own_anchor = self.anchor_file();
+        let is_checkpoint = |file: &PathBuf| file.extension().is_some_and(|it| it == "checkpoint");
+        if restore.was_set_up()
+            && !own_anchor.exists()
+            && entries(&self.anchor).iter().any(is_checkpoint)
+        {
+            return Err(of_another());
         }
-        console::say(&format!("\nThe D-TA {} is back, and unlocked.", site.name));
-        steps::say_what_is_open(site);
-        if is_new_log {
-            let next = format!(
-                "tell the customers and auditors that there is a new log, from the backup with the SHA-256 {}. Customers \
-                 refuse this D-TA until they run `dta login accept-log` or `dta request accept-log`. Each holder who was \
-                 not here runs `dta holder forget-log --holder-key FILE --authority {authority}`.",
-                self.configuration.backup
-            );
-            print_wrapped("Next: ", &next);
+
+        let state_dir = &self.staging.state_dir;
+        let chain = if let Ok(status) = self.socket.status() {
+            // Only an authority that has lost its HSM is stopped without its operator's hand.
+            if !(flags.new_hsm && site.has_systemd() && status.hsm_reason.is_some()) {
+                return Err(restore.here_already().remedy_is(format!(
+                    "its authority runs: `dta unlock` opens it, and `dta doctor` says what else it lacks. To give that \
+                     state up, run `dta backup` if it is unlocked, stop {}, and run the same command again",
+                    Kind::Dta.target(&site.name)
+                )));
+            }
+            manifest_chain(&self.socket)?
+        } else if state_dir.join(STATE).exists() {
+            let open = || Ok(StateDir::open(state_dir).map(|state| state.chain().clone()));
+            match site.as_user(Kind::Dta.user(), open)? {
+                Ok(chain) => chain,
+                Err(error) if is_damage(&error) => {
+                    print_wrapped(
+                        "note: ",
+                        &format!("the state on this machine is damaged: {error}"),
+                    );
+                    return Ok(());
+                }
+                Err(error) => {
+                    return Err(restore
+                        .here_already()
+                        .with_remedy(error.remedy())
+                        .because(error));
+                }
+            }
+        } else {
+            return Ok(());
+        };
+
+        if chain.authority_id() != self.backup.chain().authority_id() {
+            return Err(of_another());
+        }
+        if flags.replace {
+            return Ok(());
+        }
+        if chain.manifests().len() > self.backup.chain().manifests().len() {
+            return Err(restore.here_already().remedy_is(
+                "that state has had a reshare, a change of HSMs or a recovery since this backup. Start it, take a \
+                 later backup, or give it up with --replace",
+            ));
+        }
+        if flags.new_hsm {
+            return Ok(());
+        }
+        Err(restore.here_already().remedy_is(
+            "this machine may have been replaced: if the D-TA now runs on another one, do not restore it here. \
+             Otherwise start it. If it refuses its state, pass --replace; if its HSM is lost, pass --new-hsm",
+        ))
+    }
+
+    /// Refuses a configuration that cannot be written, or whose settings are no TOML.
+    fn expect_sound_files(&self) -> Result {
+        let (_root, trial) = self.restore.lay_out_for_trial()?;
+        for role in ROLES.into_iter().filter(|role| trial.has(role)) {
+            site::settings::read(&trial.config(role)).map_err(|error| {
+                refused(format!("the backup's {role}.toml is damaged"))
+                    .because(error)
+                    .remedy_is("take another backup with --backup")
+            })?;
         }
         Ok(())
     }
 
-    fn describe(&self, backup: &Backup) {
-        let manifest = backup.chain().current();
+    /// The HSM refuses a backup from before a reshare. The folder's newest backup or a running authority shows one too.
+    fn expect_latest_manifest(&self) -> Result {
+        let newest = self
+            .restore
+            .source
+            .folder
+            .as_deref()
+            .and_then(|folder| Set::all_in(folder).pop());
+        let in_folder =
+            newest.and_then(|set| Some(read_backup(&set.state()).ok()?.chain().clone()));
+        let running = manifest_chain(&SocketArgs::at(self.site.operator_socket())).ok();
+
+        let own = self.backup.chain();
+        let mut known = in_folder.into_iter().chain(running);
+        if known.any(|it| {
+            it.authority_id() == own.authority_id() && it.manifests().len() > own.manifests().len()
+        }) {
+            return Err(refused("this backup was made before a reshare or a change of HSMs, so the D-TA's HSM refuses it")
+                .remedy_is("take a later backup; `dta backup` makes one while the D-TA is unlocked"));
+        }
+        Ok(())
+    }
+
+    fn ask(&self, log: Option<&Path>) -> Result {
+        let restore = self.restore;
+        console::before_a_question(!restore.args.yes);
+        heading(1, 5, "the backup");
+        self.describe();
+        if !restore.was_set_up() {
+            self.expect_sound_files()?;
+        }
+        self.expect_usable_pins()?;
+        if !restore.configuration.files.is_empty() {
+            layout::show(self.site, &restore.configuration, &restore.moves);
+        }
+
+        let warn = |error: Error, end: &str| {
+            print_wrapped("warning: ", &format!("{}. {end}", causes(&error)))
+        };
+        if let Err(error) = self.expect_latest_manifest() {
+            warn(error, "Take a later backup.");
+        }
+        if let Err(error) = self.verify_copy(None) {
+            warn(error, "The restore does not need it.");
+        }
+        self.say_lost_with(log)?;
+
+        if log.is_some() && self.anchored().is_none() {
+            let note = format!(
+                "{} has no checkpoint to show that this log is complete. If the disk of `anchor_dir` has survived, say \
+                 no, and mount it first.",
+                self.anchor.display()
+            );
+            print_wrapped("note: ", &note);
+        }
+        if !self.staging.old_files().is_empty() {
+            let note = format!(
+                "the files in {} are replaced, and kept.",
+                self.staging.state_dir.display()
+            );
+            print_wrapped("note: ", &note);
+        }
+        restore.consent()
+    }
+
+    fn describe(&self) {
+        let manifest = self.backup.chain().current();
+        let needs = match manifest.domain.as_ref().filter(|_| self.flags.new_hsm) {
+            Some(domain) => format!(
+                "a new HSM, {} domain holders, and all who are to unlock it",
+                domain.set.threshold()
+            ),
+            None => format!("its HSM, and {} holders", manifest.unlock.threshold()),
+        };
         let what = format!(
-            "This is the D-TA {}, as it was at {}. It needs its HSM, and {} holders.",
+            "This is the D-TA {}, as it was at {}. It needs {needs}.",
             manifest.authority,
-            self.made(),
-            manifest.unlock.threshold()
+            self.restore.made()
         );
         print_wrapped("", &what);
-        print_hash("authority id", backup.chain().authority_id().as_bytes());
-        let left_out = self.configuration.left_out.iter();
+        print_hash(
+            "authority id",
+            self.backup.chain().authority_id().as_bytes(),
+        );
+
+        let left_out = self.restore.configuration.left_out.iter();
         let left_out = Vec::from_iter(left_out.map(|one| format!("{:?}", one.path)));
         if !left_out.is_empty() {
             print_wrapped(
                 "",
-                &format!(
-                    "No backup holds these secret files: {}.",
-                    left_out.join(", ")
-                ),
+                &format!("No backup holds these files: {}.", left_out.join(", ")),
             );
         }
     }
 
-    /// Nobody has signed the configuration, and it decides what code runs beside the HSM and as root.
-    fn show_configuration(&self) {
-        print_wrapped(
-            "",
-            "\nWhoever could write to this copy could have changed its settings. Check that they are yours:",
-        );
-        for entry in &self.configuration.files {
-            let ending = entry.path.extension().and_then(|it| it.to_str());
-            let is_inert = entry.mode & 0o111 == 0
-                && !entry.path.ends_with(COPY_COMMAND)
-                && matches!(ending, Some("pem" | "request" | "vkey" | "old"));
-            let Some(bytes) = entry.bytes(&self.moves).filter(|_| !is_inert) else {
-                continue;
-            };
-            console::say(&format!("  {}", self.site.root.join(&entry.path).display()));
-            for line in String::from_utf8_lossy(&bytes).lines().map(str::trim) {
-                let is_remark = line.starts_with('#') && !line.starts_with("#!");
-                // Some readers take a carriage return for the end of a remark.
-                if !line.is_empty() && (!is_remark || line.contains(char::is_control)) {
-                    let plain = line.chars().map(|it| match it.is_control() {
-                        true => it.escape_debug().to_string(),
-                        false => it.to_string(),
-                    });
-                    console::say(&format!("      {}", String::from_iter(plain)));
-                }
-            }
-        }
-    }
-
-    /// Verifies the folder's log against the backup, and against a later checkpoint. Returns that log, and its number of
-    /// entries. A backup from before an earlier restore belongs to one of the old logs.
-    fn verify_copy(
-        &self,
-        backup: &Backup,
-        key: &VerifierKey,
-        later: Option<Checkpoint>,
-    ) -> Result<(PathBuf, u64)> {
-        let own = Checkpoint::open(backup.checkpoint(), key).map_err(refused)?;
-        let known = [own].into_iter().chain(later);
-        let known = Vec::from_iter(known.map(|one| (self.set.state(), one)));
-        let verify = |folder: &Path| {
-            let mut shards = entries(&folder.join(AUDIT_DIR));
-            // A restore needs no archived shard, and reading them all can take long.
-            shards.retain(|shard| self.args.check && has_file(shard, "checkpoint"));
-            let options = VerifyOptions {
-                known: known.clone(),
-                shards,
-                ..VerifyOptions::default()
-            };
-            auditor::verify(&log_in(folder), key, options)
-                .map(|report| (log_in(folder), report.size))
-        };
-        verify(&self.args.folder).or_else(|error| {
-            let old = entries(&self.args.folder.join(OLD_LOGS));
-            old.iter()
-                .find_map(|folder| verify(folder).ok())
-                .ok_or_else(|| {
-                    refused("the folder's copy of the audit log does not verify")
-                        .because(error)
-                        .remedy_is("copy the folder again")
-                })
-        })
-    }
-
-    /// The log that can go on. The folder's copy can only if the anchor shows that nothing was signed after it: otherwise
-    /// the D-TA would sign other entries in the place of lost ones.
-    fn surviving_log(&self, backup: &Backup, key: &VerifierKey, anchor: &Path) -> Option<PathBuf> {
-        let flags = &self.args.dta;
-        if flags.audit.is_some() || flags.log_is_lost {
-            return flags.audit.clone();
-        }
-        let last = anchored_checkpoint(anchor, key).ok()??;
-        Some(self.verify_copy(backup, key, Some(last)).ok()?.0)
-    }
-
-    fn say_lost_with(&self, log: Option<&Path>) {
+    /// Says what is lost. Refuses to lose changes that the surviving log shows, unless the operator has accepted that.
+    fn say_lost_with(&self, log: Option<&Path>) -> Result {
         let changes = "every change since the backup: new customers and keys, suspensions, and revoked signing keys";
-        say_lost(&match log {
+        say_lost(&match log.filter(|_| !self.flags.new_hsm) {
             Some(log) => vec![format!("{changes}. The log in {} goes on, and shows whether there were any", log.display())],
             None => vec![
                 changes.to_owned(),
                 "the revocations since the backup, until the customers repeat them. A login does that by itself".to_owned(),
-                "the audit log's entries since the backup. A new log begins, which each holder and each customer must \
-                 accept. The old one stays in the folder, for auditors"
+                "the audit log's entries since the backup. A new log begins, which each customer must accept. What is \
+                 left of the old one is kept for auditors"
                     .to_owned(),
             ],
         });
+        log.map_or(Ok(()), |log| self.expect_no_later_changes(log))
     }
 
-    /// Gets the PIN, and tries the HSM as its service will.
-    fn reach_the_hsm(&self, has_state: bool) -> Result {
-        let (site, given) = (&self.site, self.args.dta.pin_file.as_deref());
-        let file = match hsm::Config::read(&site.etc("hsm.toml"))?.pin_file {
-            PinSource::File(file) => file,
-            PinSource::Credential(name) => site.etc(&name),
-        };
-        if has_state {
-            return expect_copy("--pin-file", given, &file);
+    fn prepare_machine(&self) -> Result {
+        let site = self.site;
+        self.restore.lay_out()?;
+        // The anchor's disk may be the old machine's, whose users had other ids.
+        if self.anchored().is_some() {
+            site.give_all(&self.anchor, Kind::Dta.user())?;
         }
-        if site.etc("softhsm2.conf").exists() {
-            let tokens = site.tokens();
-            if entries(&tokens).is_empty() {
-                fs::create_dir_all(tokens.with_file_name("")).map_err(at(&tokens))?;
-                return Err(failed(format!("this trial's HSM is the directory {}, which is missing or empty", tokens.display()))
-                    .remedy_is("copy that directory back from where you have kept it, and run the same command again"));
-            }
-            site.give_all(&tokens, SERVICE_USER)?;
+        site.private_directory(&self.anchor, Kind::Dta.user())?;
+        self.restore.certify("proxy")?;
+
+        // The authority stops first, because the HSM signs its last entries.
+        let hsm = self.hsm_site().unit("hsm");
+        steps::stop(
+            site,
+            &[&Kind::Dta.target(&site.name), &site.unit("authority")],
+        )?;
+        steps::stop(site, &[&hsm])?;
+
+        // The doctor would take the socket that a killed authority has left for a failure.
+        let socket = self.socket.path()?;
+        if UnixStream::connect(&socket)
+            .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        {
+            std::fs::remove_file(&socket).map_err(site::files::at(&socket))?;
         }
-        steps::stop(site, &[&Kind::Dta.target(&site.name), &site.unit("hsm")])?;
-        let is_typed = given.is_none() && !file.exists();
-        if is_typed || given.is_some() {
-            let mut left_out = self.configuration.left_out.iter();
-            let old = left_out.find(|one| one.path.file_name() == file.file_name());
-            let user = old.map_or(SERVICE_USER, |old| &old.user);
-            fs::create_dir_all(file.with_file_name("")).map_err(at(&file))?;
-            site.put(&file, &read_pin(given)?, (user, None), 0o600)?;
-        }
-        steps::try_hsm(site).map_err(|error| -> Error {
-            // The next run asks again, and spends no try of the token on the same PIN.
-            match is_typed.then(|| fs::remove_file(&file)) {
-                Some(Err(unremoved)) => at(&file)(unremoved),
-                _ => error,
-            }
-        })
+        self.reach_the_hsm()
     }
 
-    fn write_state(&self, state_dir: &Path, anchor: &Path, log: Option<&Path>) -> Result {
-        if let Some(aside) = steps::put_aside(&self.site, entries(state_dir))? {
+    fn write_state(&self, log: Option<&Path>) -> Result {
+        let mut left = entries(&self.staging.incoming);
+        left.extend(
+            Some(self.records()).filter(|it| self.flags.new_hsm && !entries(it).is_empty()),
+        );
+        if let Some(aside) = steps::put_aside(self.site, left)? {
             print_wrapped(
                 "note: ",
                 &format!(
-                    "what an interrupted restore had left is now in {}.",
+                    "what an earlier attempt had left is now in {}.",
                     aside.display()
                 ),
             );
         }
-        let restore = Dta::new(match (log, self.args.dta.accept_older) {
-            (None, _) => "ceremony restore --log-is-lost",
-            (Some(_), true) => "ceremony restore --accept-older",
-            (Some(_), false) => "ceremony restore",
-        });
-        restore?
-            .with("--backup", [self.set.state()])
-            .with("--state-dir", [state_dir])
-            .with("--hsm-config", [self.site.etc("hsm.toml")])
-            .with("--anchor-dir", [anchor])
-            .with("--audit", log)
+
+        let ceremony = if self.flags.new_hsm {
+            self.plan_recovery(log)?
+        } else {
+            let words = match log {
+                None => "ceremony restore --log-is-lost",
+                Some(_) if self.flags.accept_older => "ceremony restore --accept-older",
+                Some(_) => "ceremony restore",
+            };
+            Dta::new(words)?
+                .with("--anchor-dir", [&self.anchor])
+                .with("--audit", log)
+        };
+        ceremony
+            .with("--backup", [&self.restore.source.state])
+            .with("--state-dir", [&self.staging.incoming])
+            .with("--hsm-config", [self.hsm_site().config("hsm")])
             .run()
+            .map_err(|error| self.offer_other_hsms(error))
+    }
+
+    /// Does what is left after the ceremony. Returns how the log in force begins.
+    fn put_state_in_place(&self) -> Result<Beginning> {
+        let Self {
+            site,
+            flags,
+            staging,
+            ..
+        } = self;
+        if staging.incoming.exists() && self.socket.status().is_ok() {
+            return Err(conflict("an authority has started with the old state")
+                .remedy_is("stop it, and run the same command again"));
+        }
+        if self.beginning_in(&staging.incoming) == Beginning::Recovery {
+            self.adopt_new_node()?;
+        }
+        if let Some(old) = site.as_user(Kind::Dta.user(), || staging.exchange())? {
+            let note = format!(
+                "the old state and its log are now in {}. Keep them for the auditors.",
+                old.display()
+            );
+            print_wrapped("note: ", &note);
+        }
+
+        let beginning = self.beginning_in(&staging.state_dir);
+        let is_too_late = match beginning {
+            Beginning::Earlier => flags.new_hsm || flags.log_is_lost,
+            Beginning::Restore => flags.new_hsm || flags.audit.is_some(),
+            Beginning::Recovery => false,
+        };
+        if is_too_late {
+            let what = "the state is restored already, so --audit, --log-is-lost and --new-hsm cannot take effect";
+            return Err(conflict(what).remedy_is("leave the flag out"));
+        }
+        Ok(beginning)
+    }
+
+    /// The files that a script has named with `--share`.
+    pub(super) fn shares(&self) -> Vec<PathBuf> {
+        let with_inner = |path: &PathBuf| [vec![path.clone()], entries(path)].concat();
+        self.flags.shares.iter().flat_map(with_inner).collect()
+    }
+
+    fn announce(&self, beginning: Beginning) -> Result {
+        let authority = self.backup.chain().authority_id();
+        if is_json() {
+            return self.restore.report(json!({
+                "authority_id": authority,
+                "new_log": beginning != Beginning::Earlier,
+                "recovery": (beginning == Beginning::Recovery).then(|| self.records()),
+            }));
+        }
+        console::say(&format!(
+            "\nThe D-TA {} is back, and unlocked.",
+            self.site.name
+        ));
+        steps::say_what_is_open(self.site);
+
+        match beginning {
+            Beginning::Earlier => return Ok(()),
+            Beginning::Restore => print_wrapped(
+                "Next: ",
+                &format!(
+                    "each holder who was not here runs `dta holder forget-log --holder-key FILE --authority {authority}`."
+                ),
+            ),
+            Beginning::Recovery => self.say_what_follows_recovery(),
+        }
+        let next = format!(
+            "tell the customers and auditors that there is a new log, from the backup with the SHA-256 {}. Customers \
+             refuse this D-TA until they run `dta login accept-log` or `dta request accept-log`.",
+            self.restore.configuration.backup
+        );
+        print_wrapped("Next: ", &next);
+        Ok(())
     }
 }
 
-/// Whether the restore of this backup is the log's first entry.
-fn has_begun_anew(state_dir: &Path, backup: &Backup) -> bool {
-    let mut is_first = false;
-    let read = auditor::show(&state_dir.join(AUDIT_DIR), &Filter::default(), |entry| {
-        is_first = matches!(entry.event(), Ok(Event::Restored { backup: hash, .. }) if hash.0 == backup.sha256());
-        ControlFlow::Break(())
-    });
-    read.is_ok() && is_first
+/// Whether the fault lies in the content of `state.db`, and not in its disk, its owner or its release.
+fn is_damage(error: &StateError) -> bool {
+    matches!(
+        error,
+        StateError::NotState { .. }
+            | StateError::Corrupt { .. }
+            | StateError::Database { .. }
+            | StateError::Chain(_)
+            | StateError::AdminChain(_)
+    )
 }

@@ -21,8 +21,8 @@ use crate::questions::{ListenArgs, LoginArgs};
 use client::failure;
 use service::process::wait;
 
-const DATABASE_PASSWORD: &str = "database.password";
-const DATABASE_CA: &str = "database-ca.pem";
+pub(crate) const DATABASE_PASSWORD: &str = "database.password";
+pub(crate) const DATABASE_CA: &str = "database-ca.pem";
 const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
     ("id-token-rs256.pem", Algorithm::Rs256),
     ("id-token-es256.pem", Algorithm::Es256),

@@ -182,7 +182,7 @@ pub(crate) fn socket_directory(site: &Site) -> Result {
 }
 
 /// The service's user owns the PIN file, so that ceremonies run by root load SoftHSM2 as that user too.
-fn software_token(site: &Site) -> Result {
+pub(crate) fn software_token(site: &Site) -> Result {
     site.private_directory(&site.tokens(), "dta-hsm")?;
     for (file, user) in [("pin", "dta-hsm"), ("so-pin", "root")] {
         let mut random = Zeroizing::new([0; 16]);

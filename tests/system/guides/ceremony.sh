@@ -41,8 +41,24 @@ dta ceremony drill --submit carol-drill.txt
 systemctl stop dta@east.target
 mv "$MACHINE/var/lib/dta/east" "$MACHINE/mnt/old"
 mkdir -m 700 "$MACHINE/var/lib/dta/east"
-follow 'ceremony/restore.md#By hand' 1 2
-unlock ceremony
+follow 'by-hand/restore.md#With the same HSM' 1
+rm -r "$MACHINE/var/lib/dta/east"
+enter alice carol
+bring ceremony unlock alice carol
+follow 'ceremony/restore.md#From a single file' 1
+
+# Only state.db is lost.
+systemctl stop dta@east.target
+rm "$MACHINE/var/lib/dta/east/state.db"
+follow 'ceremony/restore.md#If the machine has survived' 1
+
+# The D-TA moves, with its HSM.
+mkdir "$MACHINE/mnt/move"
+follow 'operations/move.md#Move a D-TA' 1
+empty_machine moved
+(cd plain; cp -a --parents mnt/move var/lib/dta-hsm "$MACHINE")
+room+=(--pin-file plain/etc/dta/east/pin --tls-key plain/etc/dta/east/tls.key)
+follow 'operations/move.md#Move a D-TA' 2
 
 # Dave replaces Bob.
 new_keys dave erin
@@ -106,16 +122,26 @@ bring ceremony domain fred hans
 follow 'ceremony/drills.md#The domain set' 1 2
 
 # The machine and its HSM are lost. A copy of the log and a checkpoint survive.
+dta backup east
 lost=$MACHINE/var/lib/dta/east
 new_machine spare
 mv "$lost" "$MACHINE/mnt/old"
 cp "$MACHINE/mnt/old/audit/checkpoint" .
 enter alice bob carol fred hans
 bring ceremony domain fred hans
-follow 'ceremony/recovery.md#Steps' 1 2
+follow 'by-hand/restore.md#With a new HSM' 1
 approve recover.toml
-follow 'ceremony/recovery.md#Steps' 3 4 5
-unlock recovery
+follow 'by-hand/restore.md#With a new HSM' 2
+
+# The same loss, and only the backup folder survives. The first run stops for the approvers.
+empty_machine led
+cp -a domain/var/backups/dta "$MACHINE/mnt/backups"
+enter alice bob carol fred gina
+room+=(--share ceremony --self-signed --approver-pub xena.holder.pub --approver-pub yves.holder.pub)
+if follow 'ceremony/recovery.md#Recover' 1; then exit 1; fi
+approve east-recovery-2.toml
+follow 'ceremony/recovery.md#With approvers and witnesses' 1
+follow 'ceremony/recovery.md#Recover' 1
 
 # --- With an admin set ---------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ blocks() {
     /^```$/ { inside = 0 }
     inside { print FILENAME "#" heading " " number "\t" $0; next }
     /^#+ / { heading = $0; sub(/^#+ /, "", heading); number = 0 }
-    /^ *```sh$/ { inside = 1; number++ }' ceremony.md ceremony/*.md)
+    /^ *```sh$/ { inside = 1; number++ }' ceremony.md ceremony/*.md by-hand/restore.md operations/move.md)
 }
 
 # follow PAGE#HEADING NUMBER...: runs these blocks of a section. Absolute paths lead into the machine, and each word in
@@ -35,12 +35,17 @@ every_block_was_followed() {
   done < <(blocks | cut -f 1 | uniq)
 }
 
-# Switches off the machine in use, and installs another. Its token is a new one.
-new_machine() {
+# Switches off the machine in use, and takes another that has only the package.
+empty_machine() {
   systemctl stop $(printf '%s\n' "${!pid[@]}" | sort)
   MACHINE=$PWD/$1
   export DTA_SOCKET=$MACHINE/run/dta/east/operator.sock
   mkdir -p "$MACHINE/mnt"
+}
+
+# Takes another machine, and sets it up with a new token.
+new_machine() {
+  empty_machine "$1"
   follow 'ceremony.md#Try it without an HSM' 1
   # Other tests run at the same time, and would want the same port.
   sed -i /^monitor_listen/d "$MACHINE/etc/dta/east/authority.toml"
@@ -53,9 +58,9 @@ systemctl() {
   for unit in "${@:2}"; do
     case "$1 $unit" in
       *--now) ;;
-      "stop "*.target) systemctl stop dta-authority@east dta-hsm@east ;;
+      "stop "*.target | "disable "*.target) systemctl stop dta-authority@east dta-hsm@east ;;
       *.target) systemctl "$1" dta-hsm@east dta-authority@east ;;
-      "stop "*) kill "${pid[$unit]}"; wait "${pid[$unit]}"; unset "pid[$unit]" ;;
+      "stop "*) [ -z "${pid[$unit]:-}" ] || { kill "${pid[$unit]}"; wait "${pid[$unit]}"; unset "pid[$unit]"; } ;;
       *dta-hsm@*) serve "$unit" hsm ;;
       *dta-authority@*) serve "$unit" authority ;;
       *) echo "there is no unit $unit" >&2; return 1 ;;
@@ -79,7 +84,8 @@ room=()
 dta() {
   local typed=() argument
   case "$1 ${2:-} ${3:-}" in
-    "setup "*) typed=(--root "$MACHINE") ;;
+    "setup "* | "backup east ") typed=(--root "$MACHINE") ;;
+    "restore "*) typed=(--root "$MACHINE" --yes "${room[@]}") ;;
     # The tests' keys are cheap. Hans gets one at full strength, which a founding, a drill and a recovery open.
     "holder new hans") typed=(--passphrase-file passphrase); env -u DTA_TEST_CHEAP_KEYS dta "$@" "${typed[@]}"; return ;;
     "holder new "*) typed=(--passphrase-file passphrase) ;;
@@ -91,6 +97,11 @@ dta() {
     if [ "$argument" = --holder-key ]; then typed+=(--passphrase-file passphrase); fi
     if [ "$argument" = --site ]; then typed+=(--root "$MACHINE"); fi
   done
+  # Without systemd, a restore stops where the services must be started.
+  if [ "$1" = restore ] && ! command dta "$@" "${typed[@]}"; then
+    [ -e "$MACHINE/var/lib/dta/east/state.db" ] || return 1
+    systemctl start dta@east.target
+  fi
   command dta "$@" "${typed[@]}"
 }
 

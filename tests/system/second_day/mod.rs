@@ -9,6 +9,7 @@ mod growing;
 mod lives;
 mod naming;
 mod network;
+mod recovering;
 mod restoring;
 
 use std::fs;

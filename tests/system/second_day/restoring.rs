@@ -48,7 +48,7 @@ fn restored_login(world: &World, directory: &str) -> Machine {
 }
 
 /// Makes the log grow, and a customer see that. The customer's files are in `../acme`.
-fn fetch_shares(dta: &Machine) -> Ran {
+pub(super) fn fetch_shares(dta: &Machine) -> Ran {
     dta.sh("[ -e ../acme ] || { mkdir ../acme; cp etc/dta/east/ca.pem ../acme; cd ../acme; dta request new-key --out acme.key
               dta customer add acme --key acme.pub --key-file acme.key --ca-file ca.pem >customer.toml; }
             cd ../acme; for n in 1 2 3 4 5 6; do dta request client-share --identity $(printf %064d $n); done")
@@ -178,6 +178,9 @@ fn a_restore_that_is_run_again_brings_back_no_checkpoint_of_a_log_that_was_left_
     let restore = "dta restore ../login-kept/folder --root . --recovery-key ../recovery-key --yes";
     login.sh(restore).failed(WAITING);
     login.servers = start(&login.root, "login", ["verifier", "portal", "console"]).into();
+    let refusal = login.sh(restore).failed(WAITING);
+    says(&refusal, "has not accepted the new audit log of east try:");
+    says(&refusal, "`dta login accept-log --site login --root");
     login
         .sh("dta login accept-log --root . --dta east --yes")
         .ok();
@@ -337,6 +340,62 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             4,
             "holds no recovery key",
         ),
+        (
+            "east",
+            "rm copy/*.config".to_owned(),
+            "",
+            4,
+            "restore only the state",
+        ),
+        (
+            "east",
+            "rm -r copy/*.config copy/l*".to_owned(),
+            "",
+            0,
+            "needs `dta setup` first",
+        ),
+        (
+            "east",
+            "true".to_owned(),
+            "--new-hsm",
+            4,
+            "has no domain set",
+        ),
+        (
+            "east",
+            "true".to_owned(),
+            "--site west",
+            2,
+            "keeps its name",
+        ),
+        (
+            "east",
+            "true".to_owned(),
+            "--audit ../west/var/lib/dta/west/audit",
+            4,
+            "cannot use the log",
+        ),
+        (
+            "east",
+            "sed -i s/anchor_dir/anchor/ copy/*.config".to_owned(),
+            "",
+            4,
+            "with `anchor_dir`",
+        ),
+        (
+            "east",
+            "sed -i 's/tls_key =/tls_key/' copy/*.config".to_owned(),
+            "",
+            4,
+            "proxy.toml is damaged",
+        ),
+        (
+            "east",
+            "sed -i s,east/softhsm2.conf,east/hsm.env/x, copy/*.config".to_owned(),
+            "",
+            4,
+            "cannot be laid out",
+        ),
         ("east", "true".to_owned(), key, 2, "needs no --recovery-key"),
         (
             "login",
@@ -354,7 +413,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
         ),
         (
             "login",
-            "rm copy/*.age".to_owned(),
+            "rm copy/*.age copy/last-backup".to_owned(),
             key,
             4,
             "had no recovery key",
@@ -402,6 +461,217 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
         assert_eq!(ran.code, code, "{damage} {flags}: {ran:?}");
         says(ran.stdout + &ran.stderr, said);
         assert_eq!(empty.sh("ls -A").ok(), "copy\n");
+    }
+}
+
+#[test]
+fn a_move_through_a_link_keeps_the_log_sets_safe_modes_and_the_old_machine_is_told() {
+    let world = World::new();
+    let mut east = world.dta("east");
+    fetch_shares(&east).ok();
+    east.sh("dta backup --root .").ok();
+    east.servers[1].terminate();
+    east.sh(
+        r#"cp -a . ../old; sed -i 's/"mode": [0-9]*/"mode": 4095/' var/backups/dta/east/*.config"#,
+    )
+    .ok();
+    east.lose();
+
+    // The new machine has the same paths, and so an empty anchor directory that the log knows.
+    let (mut east, restore) = replacement(&world, "east", "east");
+    east.sh("ln -s east-kept/folder ../latest").ok();
+    let restore =
+        restore.replace("east-kept/folder", "latest") + " --audit ../old/var/lib/dta/east/audit";
+    let first = east.sh(&restore);
+    says(&first.stdout, "10-setup.conf (root:root 0755)");
+    first.failed(WAITING);
+    assert_eq!(east.sh("find etc var/backups -perm /7022").ok(), "");
+    east.start();
+    east.sh(&restore).ok();
+    fetch_shares(&east).ok();
+
+    // The old machine comes back, first with the new one's anchor, and then with only its HSM.
+    east.servers[1].terminate();
+    for disk in ["dta", "dta-anchor"] {
+        east.sh(&format!(
+            "rm -r var/lib/{disk}; cp -a ../old/var/lib/{disk} var/lib"
+        ))
+        .ok();
+        for command in [
+            "dta authority --config etc/dta/east/authority.toml",
+            &restore,
+        ] {
+            let refusal = east.sh(command).failed(6);
+            says(&refusal, "this machine may have been replaced");
+            says(&refusal, "do not restore it here");
+        }
+    }
+    // Even an operator who insists loses nothing.
+    east.servers.clear();
+    says(
+        east.sh(&format!("{restore} --replace")).failed(4),
+        "may have been replaced",
+    );
+    east.sh("cmp var/lib/dta/east/audit/checkpoint ../old/var/lib/dta/east/audit/checkpoint; test -s var/lib/dta/east/state.db").ok();
+}
+
+#[test]
+fn a_damaged_state_is_replaced_from_any_kind_of_backup_and_the_log_goes_on() {
+    let world = World::new();
+    let mut east = world.dta("east");
+    east.sh("dta backup --out ../early").ok();
+    fetch_shares(&east).ok();
+    east.sh("dta backup --root .; dta backup --out ../single; mkdir ../of-0.4; cp ../single ../of-0.4/nightly-2026-01-01T000000.backup").ok();
+    let flags = format!(
+        "--root . --yes --share ../east-shares {} --json",
+        east.holder()
+    );
+
+    let empty = world.machine("empty", "east");
+    for (path, said) in [
+        ("../single", "run `dta setup east"),
+        ("../pass", "is no backup of a D-TA or a login"),
+        (
+            "../east/var/lib/dta/east/state.db",
+            "is no backup of a D-TA or a login",
+        ),
+        ("../nothing", "cannot read"),
+        ("..", "name ../early or ../of-0.4 or ../single"),
+    ] {
+        says(
+            empty.sh(&format!("dta restore {path} {flags}")).failed(4),
+            said,
+        );
+    }
+    let unnamed = "mkdir -p etc/dta; cp ../east/etc/dta/east/*.toml etc/dta";
+    says(
+        empty
+            .sh(&format!("{unnamed}; dta restore ../single {flags}"))
+            .failed(2),
+        "`dta ceremony restore`",
+    );
+
+    for (damage, path) in [
+        ("rm state.db*; echo broken >state.db", "../single"),
+        ("rm state.db", "../of-0.4"),
+        (
+            "cd -; ln -s $(ls var/backups/dta/east/*.config | tail -n 1) newest",
+            "newest --replace",
+        ),
+    ] {
+        let restore = format!("dta restore {path} {flags}");
+        east.servers.clear();
+        east.sh(&format!("umask 077; cd var/lib/dta/east; {damage}"))
+            .ok();
+        says(
+            east.sh(&format!("dta restore ../early --replace {flags}"))
+                .failed(6),
+            "customer-added acme",
+        );
+        says(east.sh(&restore).failed(WAITING), "not running yet");
+        east.start();
+        assert_eq!(json(east.sh(&restore))["new_log"], false);
+        says(east.sh("dta customer list").ok(), "acme");
+        says(east.sh(&restore).failed(6), "its authority runs");
+    }
+    assert_eq!(
+        east.sh("ls var/lib/dta/east/replaced-*/audit/journal")
+            .ok()
+            .lines()
+            .count(),
+        3
+    );
+}
+
+#[test]
+fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgresql() {
+    let world = World::new();
+    let east = world.dta("east");
+    let west = world.dta("west");
+    let mut login = world.login(&[&east, &west]);
+    login.sh("cat ../recovery-key | dta backup --root . --recovery-key -; test ! -e ./-; dta backup login --root . --out ../alone").ok();
+
+    let key_file = fs::read_to_string(world.path().join("recovery-key")).unwrap();
+    let key = key_file.lines().last().unwrap();
+    let folder = "var/backups/dta-login/login";
+    for command in [
+        "backup --recovery-key",
+        "restore",
+        &format!("restore {folder} --recovery-key"),
+    ] {
+        let refusal = login.sh(&format!("dta {command} {key} --root .")).failed(2);
+        says(&refusal, "is on the command line");
+        assert!(!refusal.contains(key) && !login.root.join(key).exists());
+    }
+    let place = Place {
+        directory: &login.root,
+        environment: &[],
+        term: "dumb",
+    };
+    let mut pasted = Pty::start(place, &["restore", folder, "--check"]);
+    pasted
+        .answer("(not shown): ", &key[..70])
+        .expect("mistyped");
+    pasted.answer("(not shown): ", key).expect("would do");
+    assert!(!pasted.end().ok().contains(&key[20..40]));
+
+    says(
+        login.sh("dta restore ../alone --root . --check").ok(),
+        "It has 1 users",
+    );
+    login.servers.clear();
+    for (command, is_verified) in [
+        ("dta restore ../alone --root . --site login", true),
+        (
+            &format!("dta restore ../alone {VERIFIER} --unverified"),
+            false,
+        ),
+        (
+            &format!(
+                "export DTA_LOGIN_CONFIG=etc/dta/login/verifier.toml; dta restore $(ls {folder}/*.db | tail -n 1)"
+            ),
+            true,
+        ),
+    ] {
+        assert_eq!(
+            json(login.sh(&format!("{command} --json")))["verified"],
+            is_verified
+        );
+    }
+
+    // The login goes to PostgreSQL, and is then lost together with that database.
+    let cluster = sql::harness::Cluster::shared();
+    for directory in ["login2", "login3"] {
+        login.lose();
+        login = world.machine(directory, "login");
+        let restore = |database: &str, flag: &str| {
+            format!(
+                "cat ../recovery-key | dta restore ../login-kept/folder --root . --recovery-key /dev/fd/3 3<&0 {flag} \
+                 --database '{}' --database-password-file ../pass",
+                cluster.url(database)
+            )
+        };
+        for flag in ["--check", "--yes"] {
+            says(
+                login.sh(&restore("none", flag)).failed(1),
+                "For a new database",
+            );
+        }
+        assert_eq!(login.sh("ls -A").ok(), "");
+
+        let database = cluster.database();
+        login.sh(&restore(&database, "--yes")).failed(WAITING);
+        login.start();
+        says(
+            login.sh(&restore("none", "--yes")).failed(6),
+            "--database cannot take effect",
+        );
+        login.sh(&restore(&database, "--yes")).ok();
+        login.log_in("kim").ok();
+        assert_eq!(
+            cluster.sql(&database, "SELECT count(*) FROM device").trim(),
+            "1"
+        );
     }
 }
 

@@ -23,6 +23,12 @@ pub(crate) const PATIENCE: Timeouts = Timeouts {
     request: Duration::from_secs(3),
 };
 
+/// The remedy for a disk that is behind its HSM or its anchor. A machine that comes back after a move sees the same as
+/// one whose disk was rolled back, and a restore there would fork the log of the machine that serves.
+pub(crate) const MAYBE_REPLACED: &str = "this machine may have been replaced. If the D-TA now runs on another one, \
+    do not restore it here, and keep this one off (docs/operations/move.md). Otherwise put back the latest copy of the \
+    state directory, or see docs/operations/repair.md";
+
 /// A connection to the HSM. It connects on first use, and reconnects after `dta hsm` restarts.
 #[derive(Clone, Debug)]
 pub(crate) struct Token {
@@ -146,10 +152,8 @@ impl TokenError {
     pub(crate) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Hsm(error) => error.remedy(),
+            Self::Anchor(AnchorError::RolledBack { .. }) | Self::Log(_) => Some(MAYBE_REPLACED),
             Self::Anchor(error) => error.remedy(),
-            Self::Log(_) => Some(
-                "put the newest state directory back; if it is lost, rebuild it from the latest backup with `dta restore`",
-            ),
             Self::StillThere(_) => Some(
                 "destroy it with the vendor's tool; while it exists, old shares can still open old backups",
             ),

@@ -3,10 +3,12 @@
 use std::fmt::Write as _;
 
 use base::seal::SealWay;
-use quorum::{ManifestHash, Name, SetId, SetKind, Threshold, ThresholdError};
+use quorum::{Manifest, ManifestHash, Name, SetId, SetKind, Threshold, ThresholdError};
 
-use super::{ONE_ALONE, PlannedChange, PlannedHolder, TokenChoice};
+use super::{ONE_ALONE, PlannedChange, PlannedHolder, SOME_HOLD_TWO, TokenChoice};
 use crate::holder::HolderPublic;
+
+const USUAL_SUITES: [&str; 2] = ["RO", "NU"];
 
 /// The values for a plan template.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +43,7 @@ impl Predecessor {
             Self::Manifest(hash) => format!("succeeds = \"{hash}\""),
             Self::AdminSet(id) => format!("follows = \"{id}\""),
         };
-        template.replacen("\nplan = 1\n", &format!("\nplan = 1\n{line}\n"), 1)
+        with_line(template, &line)
     }
 }
 
@@ -97,6 +99,55 @@ impl TemplateError {
 
 /// Writes a commented plan. [`super::check()`] may still find mistakes in it, such as duplicate holders.
 pub fn template(input: TemplateInput<'_>) -> Result<String, TemplateError> {
+    write_plan(input, &planned(input.holders), &USUAL_SUITES)
+}
+
+/// Writes the plan that recovers the D-TA of the manifest `before`, with the same suites. The `staying` holders come
+/// before those of `input`.
+pub fn recovery_template(
+    input: TemplateInput<'_>,
+    before: &Manifest,
+    staying: &[PlannedHolder],
+) -> Result<String, TemplateError> {
+    let holders = [staying, &planned(input.holders)].concat();
+    let suites = match &before.suites {
+        Some(suites) => suites.iter().map(Name::as_str).collect(),
+        None => USUAL_SUITES.to_vec(),
+    };
+    let mut text = write_plan(input, &holders, &suites)?.replacen(
+        "dta found NAME",
+        "dta restore PATH --new-hsm",
+        1,
+    );
+
+    // An earlier plan has allowed these people two sets.
+    let holds_two = |holder: &PlannedHolder| {
+        let seats = before.sets().flat_map(|(_, set)| set.roster());
+        seats
+            .filter(|seat| seat.sign_key == holder.sign_key)
+            .count()
+            > 1
+    };
+    if holders.iter().any(holds_two) {
+        text = with_line(&text, &format!("some_hold_two = {}", quoted(SOME_HOLD_TWO)));
+    }
+    Ok(Predecessor::Manifest(before.hash()).named_in(&text))
+}
+
+fn planned(holders: &[HolderPublic]) -> Vec<PlannedHolder> {
+    holders.iter().map(PlannedHolder::of).collect()
+}
+
+/// Adds a key above the template's first table.
+fn with_line(template: &str, line: &str) -> String {
+    template.replacen("\nplan = 1\n", &format!("\nplan = 1\n{line}\n"), 1)
+}
+
+fn write_plan(
+    input: TemplateInput<'_>,
+    unlock: &[PlannedHolder],
+    suites: &[&str],
+) -> Result<String, TemplateError> {
     if input.approvers.len() == 1 {
         return Err(TemplateError::LoneApprover);
     }
@@ -115,21 +166,17 @@ authority = {authority}
 
 # The hash-to-curve suites its customer keys may have: \"RO\", \"NU\" and, for
 # clients on Milagro's curve BLS381 only, \"MILAGRO\" (read docs/api.md first).
-suites = [\"RO\", \"NU\"]",
+suites = {suites:?}",
         authority = quoted(input.authority.as_str()),
     )
     .expect(INTO_A_STRING);
-    let unlock = TemplateSet {
-        m: input.m,
-        holders: input.holders,
-    };
-    write_set(&mut text, SetKind::Unlock, unlock)?;
+    write_set(&mut text, SetKind::Unlock, input.m, unlock)?;
     for (kind, set) in [
         (SetKind::Admin, input.admin),
         (SetKind::Domain, input.domain),
     ] {
         if let Some(set) = set {
-            write_set(&mut text, kind, set)?;
+            write_set(&mut text, kind, set.m, &planned(set.holders))?;
         }
     }
     write_approvers(&mut text, input.approvers);
@@ -156,10 +203,15 @@ fn write_seal(text: &mut String, token: &TokenChoice) {
     }
 }
 
-fn write_set(text: &mut String, kind: SetKind, set: TemplateSet<'_>) -> Result<(), TemplateError> {
-    let count = u8::try_from(set.holders.len()).unwrap_or(u8::MAX);
+fn write_set(
+    text: &mut String,
+    kind: SetKind,
+    m: u8,
+    holders: &[PlannedHolder],
+) -> Result<(), TemplateError> {
+    let count = u8::try_from(holders.len()).unwrap_or(u8::MAX);
     let threshold =
-        Threshold::new(set.m, count).map_err(|source| TemplateError::Threshold { kind, source })?;
+        Threshold::new(m, count).map_err(|source| TemplateError::Threshold { kind, source })?;
     let purpose = match kind {
         SetKind::Unlock => {
             "Who unlocks the D-TA: any m of these n holders together; m - 1 learn nothing."
@@ -182,7 +234,7 @@ fn write_set(text: &mut String, kind: SetKind, set: TemplateSet<'_>) -> Result<(
         )
         .expect(INTO_A_STRING);
     }
-    for (holder, index) in set.holders.iter().zip(1..) {
+    for (holder, index) in holders.iter().zip(1..) {
         let named = match kind {
             SetKind::Unlock => format!("Share {index} of {n}."),
             kind => format!("Share {index} of {n} of the {kind} set."),

@@ -201,9 +201,9 @@ pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored>
 }
 
 /// Restores a backup as a file in the empty `directory`, only to see whether it would do.
-pub fn try_out(loaded: &Loaded, backup: &Path, directory: &Path) -> Result<Restored> {
+pub fn try_out(loaded: &Loaded, backup: &Path, trust: Trust, directory: &Path) -> Result<Restored> {
     let server = None;
-    restore_in(Place { directory, server }, loaded, backup, Trust::Macs)
+    restore_in(Place { directory, server }, loaded, backup, trust)
 }
 
 fn restore_in(place: Place<'_>, loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored> {

@@ -11,7 +11,9 @@ pub const FEW_LISTS: &str =
 pub const NO_LOSS: &str = "each commit waits for a standby";
 pub const VERIFIERS_DIFFER: &str = "the verifiers differ in their release or their settings";
 
-pub const REVOKE_IT: &str = "have every D-TA's operators revoke that signing key now, and follow docs/login/break-in.md. Then run `dta login acknowledge`";
+pub const REVOKE_IT: &str = "have every D-TA's operators revoke that signing key now, and follow docs/login/break-in.md. Then run `dta login acknowledge`. \
+    But if the login was moved or restored, this machine may have been replaced, or the old one may be running. In that \
+    case switch the old one off first, and do not restore it (docs/operations/move.md)";
 
 /// The alarm about the requests that the login has not made, if there are any.
 pub fn theft(findings: &Findings) -> Option<String> {

@@ -1,0 +1,167 @@
+//! The command line of `dta restore`.
+
+use std::path::PathBuf;
+
+use base::Result;
+use base::error::usage;
+use site::{BY_PATH, SiteArgs, plain_path};
+
+use crate::questions::{CertificateArgs, existing, label};
+
+const DTA: &str = "For a D-TA";
+const RECOVERY: &str = "For a D-TA whose HSM is lost";
+const LOGIN: &str = "For a login";
+
+/// Bring a D-TA or a login back from a backup, also on another machine or a new HSM.
+///
+/// It says what will be lost, and asks before it writes anything. It then asks for what no backup holds. If it stops,
+/// run it again: it goes on where it was.
+///
+/// Given a login's database file, it replaces only the database of the stopped verifier, and keeps the old one.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  dta restore /mnt/backups/east\n  \
+    dta restore /mnt/backups/east --check\n  \
+    dta restore /mnt/backups/east --new-hsm\n  \
+    dta restore /mnt/backups/login --recovery-key login.recovery-key\n  \
+    dta restore login-backup.db")]
+pub struct RestoreArgs {
+    /// A backup folder or a copy of it, one of its nightly-* files, or a file of `dta backup --out`.
+    #[arg(value_name = "PATH")]
+    pub(super) path: PathBuf,
+    /// Only check that the backup would do. This changes nothing, and needs no HSM.
+    #[arg(long, conflicts_with_all = ["yes", "CertificateArgs", "TokenArgs", "holder_keys"])]
+    pub(super) check: bool,
+    /// One of the folder's nightly-* files [default: the newest].
+    #[arg(long, value_name = "FILE")]
+    pub(super) backup: Option<PathBuf>,
+    /// Restore without asking.
+    #[arg(long)]
+    pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) certificate: CertificateArgs,
+    #[command(flatten)]
+    pub(super) dta: DtaArgs,
+    #[command(flatten)]
+    pub(super) login: LoginArgs,
+    #[command(flatten, next_help_heading = None)]
+    pub(super) site: SiteArgs,
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = DTA)]
+pub(super) struct DtaArgs {
+    /// Put the backup in the place of a state that still opens. That state is kept.
+    #[arg(long)]
+    pub(super) replace: bool,
+    /// The directory on another disk for the last checkpoint [default: as before].
+    #[arg(long, value_name = "DIR", value_parser = plain_path)]
+    pub(super) anchor_dir: Option<PathBuf>,
+    /// The directory of the audit log, if that has survived elsewhere. The log then goes on.
+    #[arg(long, value_name = "DIR")]
+    pub(super) audit: Option<PathBuf>,
+    /// Discard the changes that the log shows and the backup lacks.
+    #[arg(long, conflicts_with = "log_is_lost")]
+    pub(super) accept_older: bool,
+    /// Begin a new log, even if a copy of the old one seems complete.
+    #[arg(long, conflicts_with = "audit")]
+    pub(super) log_is_lost: bool,
+    #[command(flatten)]
+    pub(super) token: TokenArgs,
+    /// For scripts: a holder's key file, called NAME.holder; repeat for each holder who takes part.
+    #[arg(long = "holder-key", value_name = "FILE", value_parser = existing, requires = "shares")]
+    pub(super) holder_keys: Vec<PathBuf>,
+    /// For scripts: the passphrase of each --holder-key.
+    #[arg(long = "passphrase-file", value_name = "FILE")]
+    pub(super) passphrase_files: Vec<PathBuf>,
+    /// For scripts: a share file under its own name, or a directory of them; repeat for several.
+    #[arg(long = "share", value_name = "FILE|DIR", requires = "holder_keys")]
+    pub(super) shares: Vec<PathBuf>,
+    /// Have the domain set recover the D-TA on an HSM that it has never used.
+    #[arg(long, help_heading = RECOVERY)]
+    pub(super) new_hsm: bool,
+    #[command(flatten)]
+    pub(super) recovery: RecoveryArgs,
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+pub(super) struct TokenArgs {
+    /// The PKCS#11 library of the HSM [default: as before].
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(super) module: Option<PathBuf>,
+    /// The label of its token [default: as before].
+    #[arg(long, value_name = "LABEL", value_parser = label)]
+    pub(super) token_label: Option<String>,
+    /// The token's serial number, if its label does not tell it from others.
+    #[arg(long, value_name = "SERIAL")]
+    pub(super) token_serial: Option<String>,
+    /// A file of mode 0600 with the token's user PIN. It is copied.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(super) pin_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = RECOVERY)]
+#[group(requires = "new_hsm")]
+pub(super) struct RecoveryArgs {
+    /// A customer's customer.toml, whose keys vouch for the backup; repeat for several.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(super) pins: Vec<PathBuf>,
+    /// Recover although no customer's file is at hand.
+    #[arg(long, conflicts_with = "pins")]
+    pub(super) without_pins: bool,
+    /// The old log's last checkpoint, from a witness or a customer.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(super) checkpoint: Option<PathBuf>,
+    /// The public file of an unlock holder from now on; repeat for each [default: the same holders].
+    #[arg(long = "holder-pub", value_name = "FILE")]
+    pub(super) holders: Vec<PathBuf>,
+    /// How many holders are needed to unlock [default: as before].
+    #[arg(long)]
+    pub(super) m: Option<u8>,
+    /// The public file of an approver, who signs the plan first; repeat for each, at least twice.
+    #[arg(long = "approver-pub", value_name = "FILE")]
+    pub(super) approvers: Vec<PathBuf>,
+    /// An approval, or a directory of them; repeat for several [default: this directory].
+    #[arg(long = "approval", value_name = "FILE|DIR")]
+    pub(super) approvals: Vec<PathBuf>,
+    /// Where the plan is written. If the file exists, that plan is used [default: NAME-recovery-EPOCH.toml].
+    #[arg(long, value_name = "FILE")]
+    pub(super) plan: Option<PathBuf>,
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = LOGIN)]
+pub(super) struct LoginArgs {
+    /// The file or the pipe with the recovery key, or - for standard input [default: a hidden prompt].
+    #[arg(long, value_name = "FILE")]
+    pub(super) recovery_key: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) postgres: PostgresArgs,
+    /// For a database file: do not check the MACs of its rows, because every key of its time is lost.
+    #[arg(long, conflicts_with = "recovery_key")]
+    pub(super) unverified: bool,
+    /// For a database file: the login's verifier.toml [default: $DTA_LOGIN_CONFIG].
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "recovery_key"], help_heading = BY_PATH)]
+    pub(super) config: Option<PathBuf>,
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+pub(super) struct PostgresArgs {
+    /// The PostgreSQL database, as `postgres://USER@HOST[,HOST]/DATABASE` [default: as before].
+    #[arg(long, value_name = "URL")]
+    pub(super) database: Option<String>,
+    /// A file of mode 0600 with the database's password. It is copied.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(super) database_password_file: Option<PathBuf>,
+    /// The certificate of the database's private CA. It is copied.
+    #[arg(long, value_name = "FILE", value_parser = existing)]
+    pub(super) database_ca_file: Option<PathBuf>,
+}
+
+/// Refuses a group of flags that cannot take effect, if any of them is given.
+pub(super) fn expect_none<T: Default + PartialEq>(flags: &T, why: &str) -> Result {
+    if *flags == T::default() {
+        return Ok(());
+    }
+    Err(usage(why.to_owned()).remedy_is("leave them out"))
+}

@@ -1,0 +1,162 @@
+//! What is left of a D-TA's audit log, and whether it can go on.
+
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use audit::files::anchor_path;
+use audit::{Checkpoint, Event};
+use auditor::{Filter, VerifyOptions, anchored_checkpoint};
+use base::Result;
+use base::error::{Context, conflict, refused};
+use ceremony::restore::{changes_after, checkpoint_of};
+use control::logbook::AUDIT_DIR;
+use site::files::entries;
+
+use super::dta::DtaRestore;
+use crate::backup::{OLD_LOGS, log_in};
+
+/// What a log begins with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Beginning {
+    /// The log is older than this restore, and goes on.
+    Earlier,
+    Restore,
+    Recovery,
+}
+
+impl DtaRestore<'_> {
+    /// The complete log, if it has survived.
+    pub(super) fn surviving_log(&self) -> Result<Option<PathBuf>> {
+        if self.flags.audit.is_some() || self.flags.log_is_lost {
+            return self.named_log();
+        }
+        let own = self.staging.state_dir.join(AUDIT_DIR);
+        if !entries(&own).is_empty() {
+            return self.expect_whole(own).map(Some);
+        }
+
+        // The folder's copy counts only if the anchor shows that nothing was signed after it. Otherwise the D-TA would
+        // sign other entries in the place of lost ones.
+        let copy = self
+            .anchored()
+            .and_then(|last| self.verify_copy(Some(&last)).ok()?);
+        Ok(copy.map(|(log, _)| log))
+    }
+
+    /// The log of `--audit`.
+    pub(super) fn named_log(&self) -> Result<Option<PathBuf>> {
+        let named = self.flags.audit.clone();
+        named.map(|log| self.expect_whole(log)).transpose()
+    }
+
+    fn expect_whole(&self, log: PathBuf) -> Result<PathBuf> {
+        self.verify(&log, self.anchored().as_ref(), Vec::new()).map_err(|error| {
+            error.remedy_is(
+                "if the D-TA now runs on another machine, do not restore it here. Otherwise name the newest copy of \
+                 the log with --audit, or give the log up with --log-is-lost",
+            )
+        })?;
+        Ok(log)
+    }
+
+    pub(super) fn expect_no_later_changes(&self, log: &Path) -> Result {
+        // An earlier restore may have gone back to this very generation.
+        let mut latest = None;
+        auditor::show(log, &Filter::default(), |entry| {
+            latest = entry.generation().or(latest);
+            ControlFlow::Continue(())
+        })?;
+        if latest <= Some(self.backup.generation()) || self.flags.accept_older {
+            return Ok(());
+        }
+
+        let since = checkpoint_of(&self.backup)?.head().size;
+        let later = changes_after(log, self.backup.generation(), since)?;
+        let what = format!(
+            "the audit log shows that these later changes would be lost:\n  {}",
+            later.join("\n  ")
+        );
+        Err(conflict(what).remedy_is("use a later backup, or accept the loss with `--accept-older` and make the changes again"))
+    }
+
+    /// Verifies the folder's log against the backup, and against a later checkpoint. Returns that log and its number of
+    /// entries, or `None` if this kind of backup has no log.
+    pub(super) fn verify_copy(&self, later: Option<&Checkpoint>) -> Result<Option<(PathBuf, u64)>> {
+        let source = &self.restore.source;
+        let Some(folder) = source
+            .folder
+            .as_ref()
+            .filter(|_| source.configuration.is_some())
+        else {
+            return Ok(None);
+        };
+        let verify = |folder: &PathBuf| -> Result<_> {
+            let mut shards = entries(&folder.join(AUDIT_DIR));
+            // A restore needs no archived shard, and reading them all can take long.
+            shards.retain(|shard| self.restore.args.check && shard.join("checkpoint").exists());
+            let log = log_in(folder);
+            let size = self.verify(&log, later, shards)?;
+            Ok(Some((log, size)))
+        };
+
+        // A backup from before an earlier restore belongs to one of the old logs.
+        verify(folder).or_else(|error| {
+            let old = entries(&folder.join(OLD_LOGS));
+            old.iter()
+                .find_map(|folder| verify(folder).ok())
+                .ok_or_else(|| {
+                    refused("the folder's copy of the audit log does not verify")
+                        .because(error)
+                        .remedy_is("copy the folder again")
+                })
+        })
+    }
+
+    /// Returns the log's number of entries.
+    fn verify(&self, log: &Path, later: Option<&Checkpoint>, shards: Vec<PathBuf>) -> Result<u64> {
+        let mut known = vec![(
+            self.restore.source.state.clone(),
+            checkpoint_of(&self.backup)?,
+        )];
+        known.extend(later.map(|later| (self.anchor_file(), later.clone())));
+        let options = VerifyOptions {
+            known,
+            shards,
+            ..VerifyOptions::default()
+        };
+        let report = auditor::verify(log, &self.key, options)
+            .context(format!("cannot use the log in {}", log.display()))?;
+        Ok(report.size)
+    }
+
+    pub(super) fn anchor_file(&self) -> PathBuf {
+        anchor_path(&self.anchor, self.key.origin())
+    }
+
+    /// The last checkpoint, if the disk of `anchor_dir` has survived.
+    pub(super) fn anchored(&self) -> Option<Checkpoint> {
+        anchored_checkpoint(&self.anchor, &self.key).ok()?
+    }
+
+    pub(super) fn beginning_in(&self, state_dir: &Path) -> Beginning {
+        // If the timer has added a backup since the restore began, the first entry names the earlier one.
+        let source = &self.restore.source;
+        let begun = source
+            .state
+            .with_file_name(self.restore.begun().unwrap_or_default());
+        let own = ceremony::cli::backup::read_backup(&begun)
+            .map_or(self.backup.sha256(), |it| it.sha256());
+
+        let mut beginning = Beginning::Earlier;
+        // The authority's start says what is wrong with a log that cannot be read.
+        let _ = auditor::show(&state_dir.join(AUDIT_DIR), &Filter::default(), |entry| {
+            beginning = match entry.event() {
+                Ok(Event::Restored { backup, .. }) if backup.0 == own => Beginning::Restore,
+                Ok(Event::CeremonyRecover { backup, .. }) if backup.0 == own => Beginning::Recovery,
+                _ => Beginning::Earlier,
+            };
+            ControlFlow::Break(())
+        });
+        beginning
+    }
+}

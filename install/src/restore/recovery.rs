@@ -1,0 +1,206 @@
+//! `dta restore --new-hsm`: what comes before and after the ceremony in which the domain set recovers a D-TA.
+
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use base::error::failed;
+use base::files::{self, Privacy};
+use base::text::LONGEST_FILE;
+use base::time::unix_seconds;
+use ceremony::recover::read_pins;
+use site::Kind;
+use site::console::{Needed, print_wrapped};
+use site::files::entries;
+
+use super::dta::DtaRestore;
+use super::staging::rename;
+use crate::backup::VKEY;
+use crate::guided::plan::{PeopleArgs, Planning, Recovered};
+use crate::questions::{ask, existing};
+use crate::steps::{self, Dta};
+use crate::unlock::share_among;
+
+const PINS: Needed = Needed {
+    what: "a customer's file that vouches for the backup",
+    instead: "pass --pins with a customer.toml, or --without-pins if none is available",
+};
+
+impl DtaRestore<'_> {
+    /// The epoch of the shares that a recovery deals. It tells one recovery's files from the next one's.
+    pub(super) fn next_epoch(&self) -> u64 {
+        u64::from(self.backup.chain().current().unlock.epoch().number()) + 1
+    }
+
+    /// The directory for the new shares and the ceremony's records.
+    pub(super) fn records(&self) -> PathBuf {
+        format!("{}-recovery-{}", self.site.name, self.next_epoch()).into()
+    }
+
+    fn plan_file(&self) -> PathBuf {
+        let given = self.flags.recovery.plan.clone();
+        given.unwrap_or_else(|| self.records().with_extension("toml"))
+    }
+
+    /// Refuses early what the ceremony would: a script without evidence, and a file that is about other D-TAs.
+    pub(super) fn expect_usable_pins(&self) -> Result {
+        let flags = &self.flags.recovery;
+        if self.flags.new_hsm
+            && !self.restore.args.check
+            && flags.pins.is_empty()
+            && !flags.without_pins
+        {
+            PINS.check()?;
+        }
+        read_pins(&flags.pins, self.backup.chain().authority_id()).map(drop)
+    }
+
+    /// Has the operator agree to a plan. Returns the ceremony that carries it out.
+    pub(super) fn plan_recovery(&self, surviving_log: Option<&Path>) -> Result<Dta> {
+        let flags = &self.flags.recovery;
+        let people = PeopleArgs {
+            holders: flags.holders.clone(),
+            m: flags.m,
+            approvers: flags.approvers.clone(),
+            approvals: flags.approvals.clone(),
+            ..PeopleArgs::default()
+        };
+        let planning = Planning {
+            site: self.site,
+            args: &people,
+            file: &self.plan_file(),
+            passphrases: &[],
+            yes: self.restore.args.yes,
+            recovered: Some(Recovered {
+                backup: &self.restore.source.state,
+                manifest: self.backup.chain().current(),
+            }),
+        };
+        let approvals = planning.agree()?;
+        let pins = self.pins()?;
+
+        // The new log names the latest checkpoint that is known. The folder's copy of the log would not contain that.
+        let checkpoint = flags
+            .checkpoint
+            .clone()
+            .or_else(|| self.anchored().map(|_| self.anchor_file()));
+        let log = match surviving_log {
+            None if checkpoint.is_none() => {
+                self.verify_copy(None).ok().flatten().map(|(log, _)| log)
+            }
+            log => log.map(Path::to_owned),
+        };
+
+        let words = if pins.is_empty() {
+            "ceremony recover --without-pins"
+        } else {
+            "ceremony recover"
+        };
+        Ok(Dta::new(words)?
+            .arg(self.plan_file())
+            .with("--out", [self.records()])
+            .with("--approval", approvals)
+            .with("--pins", pins)
+            .with("--checkpoint", checkpoint)
+            .with("--audit", log)
+            .with("--share", self.domain_shares())
+            .with("--holder-key", &self.flags.holder_keys)
+            .with("--passphrase-file", &self.flags.passphrase_files))
+    }
+
+    fn pins(&self) -> Result<Vec<PathBuf>> {
+        let flags = &self.flags.recovery;
+        if flags.without_pins || !flags.pins.is_empty() {
+            return Ok(flags.pins.clone());
+        }
+        print_wrapped(
+            "",
+            "Whoever has the lost HSM could have signed this backup. A customer's customer.toml shows that it has the true keys.",
+        );
+        ask(None, "a customer.toml, or the word none: ", PINS, |text| {
+            if text == "none" {
+                return Ok(Vec::new());
+            }
+            let files = vec![existing(text)?];
+            read_pins(&files, self.backup.chain().authority_id())
+                .map_err(|error| error.to_string())?;
+            Ok(files)
+        })
+    }
+
+    /// One share for each domain holder whose key a script has passed.
+    fn domain_shares(&self) -> Vec<PathBuf> {
+        let Some(domain) = &self.backup.chain().current().domain else {
+            return Vec::new();
+        };
+        let files = self.shares();
+        let set_id = domain.set.set_id().to_string();
+        let share_of = |key: &PathBuf| {
+            let name = key.file_stem()?;
+            let position = domain
+                .set
+                .roster()
+                .iter()
+                .position(|holder| name == holder.name.as_str())?;
+            share_among(&files, &set_id, position + 1).cloned()
+        };
+        self.flags.holder_keys.iter().filter_map(share_of).collect()
+    }
+
+    /// Verifies the ceremony's records, and has the machine go by the new node key.
+    pub(super) fn adopt_new_node(&self) -> Result {
+        let records = self.records();
+        if !records.exists() {
+            let what = format!(
+                "the recovery's records are not verified yet, and {} is not here",
+                records.display()
+            );
+            return Err(failed(what)
+                .remedy_is("run this command in the directory in which the recovery was held"));
+        }
+        steps::verify_records(&records, &self.plan_file())?;
+
+        let installed = self.site.etc(VKEY);
+        self.keep_old(&installed)?;
+        files::replace(
+            &installed,
+            &files::read(&records.join(VKEY), LONGEST_FILE)?,
+            Privacy::Public,
+        )?;
+
+        // The old log's checkpoint is evidence, but the authority would refuse its signature.
+        let anchor = self.anchor_file();
+        if anchor.exists() {
+            let kept = anchor.with_added_extension(format!("until-{}", unix_seconds()));
+            self.site
+                .as_user(Kind::Dta.user(), || rename(&anchor, &kept))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn say_what_follows_recovery(&self) {
+        let site = self.site;
+        let next = |what: &str| print_wrapped("Next: ", what);
+        next(&format!(
+            "each holder takes their new share out of {}. If the old HSM turns up, destroy its keys.",
+            self.records().display()
+        ));
+        if self.backup.chain().current().admin.is_some() {
+            next("let the admin set take over the new HSM's SO PIN (docs/ceremony/admin.md).");
+        }
+
+        next(&format!(
+            "give each customer the new node key, which is in {}.",
+            site.etc(VKEY).display()
+        ));
+        for request in entries(&site.directory()) {
+            if request.extension().is_some_and(|it| it == "request") {
+                next(&format!(
+                    "run `dta customer accept {} --site {}{}`. That login's operator passes the answer to `dta login change`.",
+                    request.display(),
+                    site.name,
+                    site.root_flag()
+                ));
+            }
+        }
+    }
+}

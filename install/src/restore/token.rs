@@ -1,0 +1,239 @@
+//! Connects the machine to the HSM of a restore: the one in its configuration, another of the D-TA's, or a new one.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use base::error::failed;
+use base::{Error, Result};
+use ceremony::cli::SERVICE_USER;
+use hsm::PinSource;
+use site::Site;
+use site::console::{self, Needed};
+use site::files::{at, entries};
+use site::settings::expect_copy;
+
+use super::dta::DtaRestore;
+use crate::questions::{ask, existing, label, read_pin};
+use crate::setup::software_token;
+use crate::steps;
+
+const NEW_HSM: Needed = Needed {
+    what: "the new HSM",
+    instead: "pass --module and --token-label",
+};
+
+impl DtaRestore<'_> {
+    /// The site whose `hsm.toml` leads to the HSM. An authority that was switched to a second HSM uses another site's.
+    pub(super) fn hsm_site(&self) -> Site {
+        let socket = self.site.setting("authority", "hsm_socket");
+        let mut all = Site::all(&self.site.root).into_iter();
+        let serving = all.find(|site| site.setting("hsm", "socket") == socket);
+        let serving = serving.filter(|_| !self.flags.new_hsm && !self.names_a_token());
+        serving.unwrap_or_else(|| self.site.clone())
+    }
+
+    /// Gets the token's name and PIN, and tries the HSM as its service will.
+    pub(super) fn reach_the_hsm(&self) -> Result {
+        let site = self.site;
+        let other = self.hsm_site();
+        if other.name != site.name {
+            return steps::try_hsm(&other);
+        }
+
+        let has_own_token = site.etc("softhsm2.conf").exists() && site.is_trial();
+        if has_own_token && site.tokens().exists() {
+            site.give_all(&site.tokens(), SERVICE_USER)?;
+        }
+        let is_own_token_meant = has_own_token && !self.names_a_token();
+        let makes_a_token = is_own_token_meant && self.flags.new_hsm;
+        if is_own_token_meant && !makes_a_token {
+            self.expect_tokens()
+                .map_err(|error| self.offer_other_hsms(error))?;
+        }
+        let keys = self.token_settings(makes_a_token)?;
+
+        // The lost HSM's PIN must not cost the new one a try.
+        let file = self.pin_file()?;
+        let given = self.flags.token.pin_file.as_deref();
+        let is_stale = !file.exists() || self.flags.new_hsm || self.names_a_token();
+        let is_typed = given.is_none() && is_stale && !makes_a_token;
+        if is_typed || given.is_some() {
+            let pin = read_pin(given)?;
+            self.keep_old(&file)?;
+            fs::create_dir_all(file.with_file_name("")).map_err(at(&file))?;
+            // Root loads the vendor's library as this file's owner.
+            site.put(&file, &pin, (SERVICE_USER, None), 0o600)?;
+        }
+        self.configure(&keys)?;
+        if makes_a_token {
+            software_token(site)?;
+        }
+
+        let tried = steps::try_hsm(site);
+        // The next run asks again, and spends no try of the token on the same PIN.
+        if tried.is_err() && is_typed {
+            fs::remove_file(&file).map_err(at(&file))?;
+        }
+        tried.map_err(|error| self.offer_other_hsms(error))
+    }
+
+    /// Once the state is back: refuses each flag that names another token or PIN.
+    pub(super) fn expect_token_in_force(&self) -> Result {
+        for (key, given) in self.named_token() {
+            let flag = format!("--{}", key.replace('_', "-"));
+            self.site.expect_setting(&flag, given, ("hsm", key))?;
+        }
+        expect_copy(
+            "--pin-file",
+            self.flags.token.pin_file.as_deref(),
+            &self.pin_file()?,
+        )
+    }
+
+    /// Adds to an error's remedy what this D-TA can do without the HSM that was tried.
+    pub(super) fn offer_other_hsms(&self, error: Error) -> Error {
+        if self.flags.new_hsm {
+            return error;
+        }
+        let manifest = self.backup.chain().current();
+        let tokens = manifest
+            .hsm_keys
+            .iter()
+            .map(|key| format!("{} (serial {})", key.token_label, key.hsm));
+        let mut remedy = format!(
+            "{}. The backup opens with the token {}, which --module and --token-label can name",
+            error.remedy().unwrap_or_default(),
+            Vec::from_iter(tokens).join(" or ")
+        );
+        if manifest.domain.is_some() {
+            remedy +=
+                ". If no such HSM is left, pass --new-hsm, and the domain set recovers the D-TA";
+        }
+        error.remedy_is(remedy)
+    }
+
+    /// Keeps a file of the machine's own configuration as `NAME.EPOCH.old`, before the restore replaces it for the first time.
+    pub(super) fn keep_old(&self, file: &Path) -> Result {
+        let epoch = self.backup.chain().current().unlock.epoch();
+        let old = file.with_added_extension(format!("{epoch}.old"));
+        if self.restore.was_set_up() && file.exists() && !old.exists() {
+            fs::hard_link(file, &old).map_err(at(&old))?;
+        }
+        Ok(())
+    }
+
+    /// The keys of `hsm.toml` that say which token is meant, with the values of their flags.
+    fn named_token(&self) -> [(&'static str, Option<String>); 3] {
+        let flags = &self.flags.token;
+        [
+            (
+                "module",
+                flags.module.as_ref().map(|it| it.display().to_string()),
+            ),
+            ("token_label", flags.token_label.clone()),
+            ("token_serial", flags.token_serial.clone()),
+        ]
+    }
+
+    fn names_a_token(&self) -> bool {
+        self.named_token().iter().any(|(_, given)| given.is_some())
+    }
+
+    /// The keys of `hsm.toml` to set or to remove.
+    fn token_settings(&self, makes_a_token: bool) -> Result<Vec<(&'static str, Option<String>)>> {
+        let mut keys = Vec::from(self.named_token());
+        keys.retain(|(_, given)| given.is_some());
+        if keys.is_empty() && !self.flags.new_hsm {
+            return Ok(keys);
+        }
+
+        if makes_a_token {
+            keys.push((
+                "token_label",
+                Some(format!("dta-recovery-{}", self.next_epoch())),
+            ));
+        } else if keys.is_empty() && console::can_ask() && !self.restore.args.yes {
+            let module = |text: &str| existing(text).map(|it| it.display().to_string());
+            keys.push(self.ask_setting("module", "PKCS#11 library of the new HSM", module)?);
+            keys.push(self.ask_setting("token_label", "label of its token", label)?);
+        }
+
+        // The serial number of the earlier token would hide the one that is meant now.
+        let serial = self.site.setting("hsm", "token_serial");
+        let mut earlier = self.backup.chain().current().hsm_keys.iter();
+        if self.flags.token.token_serial.is_none()
+            && earlier.any(|key| serial == [key.hsm.as_str()])
+        {
+            keys.push(("token_serial", None));
+        }
+        Ok(keys)
+    }
+
+    fn ask_setting(
+        &self,
+        key: &'static str,
+        what: &str,
+        parse: fn(&str) -> Result<String, String>,
+    ) -> Result<(&'static str, Option<String>)> {
+        let before = self.site.setting("hsm", key).pop().unwrap_or_default();
+        let or_as_before = |text: &str| parse(if text.is_empty() { &before } else { text });
+        Ok((
+            key,
+            Some(ask(
+                None,
+                &format!("{what} [{before}]: "),
+                NEW_HSM,
+                or_as_before,
+            )?),
+        ))
+    }
+
+    /// Changes `hsm.toml`, and has the authority use that HSM.
+    fn configure(&self, keys: &[(&str, Option<String>)]) -> Result {
+        let site = self.site;
+        if !keys.is_empty() {
+            self.keep_old(&site.config("hsm"))?;
+            site.change("hsm", keys)?;
+        }
+
+        let socket = site.setting("hsm", "socket").pop();
+        let others = site.setting("authority", "other_hsm_sockets");
+        let is_switched = site.setting("authority", "hsm_socket").pop() != socket;
+        if is_switched || self.flags.new_hsm && !others.is_empty() {
+            self.keep_old(&site.config("authority"))?;
+            site.change(
+                "authority",
+                &[("hsm_socket", socket), ("other_hsm_sockets", None)],
+            )?;
+            console::print_wrapped(
+                "note: ",
+                "authority.toml now names only the HSM of this site's hsm.toml.",
+            );
+        }
+        Ok(())
+    }
+
+    fn expect_tokens(&self) -> Result {
+        let tokens = self.site.tokens();
+        if !entries(&tokens).is_empty() {
+            return Ok(());
+        }
+        fs::create_dir_all(tokens.with_file_name("")).map_err(at(&tokens))?;
+        let what = format!(
+            "this trial's HSM is the directory {}, which is missing or empty",
+            tokens.display()
+        );
+        Err(failed(what).remedy_is(
+            "copy that directory back from where you have kept it, and run the same command again",
+        ))
+    }
+
+    fn pin_file(&self) -> Result<PathBuf> {
+        Ok(
+            match hsm::Config::read(&self.site.config("hsm"))?.pin_file {
+                PinSource::File(file) => file,
+                PinSource::Credential(name) => self.site.etc(&name),
+            },
+        )
+    }
+}

@@ -1,0 +1,98 @@
+//! `dta restore --new-hsm`.
+
+use super::restoring::fetch_shares;
+use super::*;
+
+const DOMAIN_HOLDER: &str = "--holder-key ../dee.holder --passphrase-file ../pass";
+
+/// Runs the command to its end, and has the customer take the new node key and the new log.
+fn recover(east: &mut Machine, command: &str) {
+    says(east.sh(command).failed(WAITING), "not running yet");
+    east.start();
+    let said = east.sh(command).ok();
+    says(&said, "is back, and unlocked");
+    says(&said, "give each customer the new node key");
+    assert_eq!(east.findings("audit"), "");
+    east.copy();
+    assert_eq!(east.upkeep(), ["ok"; 2]);
+
+    east.sh(r#"key=$(grep -v '^#' etc/dta/east/authority.vkey); cd ../acme
+               sed -i "s|^node_key = .*|node_key = \"$key\"|" customer.toml; dta request accept-log --dta east --yes"#)
+        .ok();
+}
+
+#[test]
+fn one_command_recovers_on_the_surviving_machine_and_again_on_an_empty_one() {
+    let world = World::new();
+    let people = world.machine("people", "none");
+    people
+        .sh("cd ..; for name in dee eve; do dta holder new $name --passphrase-file pass; done")
+        .ok();
+    let mut east = world.dta_with(
+        "east",
+        &format!("--self-signed --domain-pub ../dee.holder.pub {DOMAIN_HOLDER}"),
+    );
+    fetch_shares(&east).ok();
+    let shares = fetch_shares(&east).ok();
+    east.sh("echo '# ours' >>etc/dta/east/proxy.toml; dta backup --root .")
+        .ok();
+
+    let common = format!("--root . --yes --share ../east-shares {DOMAIN_HOLDER}");
+    let restore = format!(
+        "dta restore var/backups/dta/east {common} {}",
+        east.holder()
+    );
+    let recovery = format!("{restore} --new-hsm --pins ../acme/customer.toml");
+    says(east.sh(&recovery).failed(6), "its authority runs");
+    east.servers.clear();
+    east.sh("cp var/lib/dta/east/audit/journal ..; rm -r var/lib/dta-hsm/east/*")
+        .ok();
+    says(
+        east.sh(&format!("{restore} --replace")).failed(1),
+        "pass --new-hsm",
+    );
+    says(
+        east.sh(&format!("{restore} --new-hsm")).failed(2),
+        "--without-pins",
+    );
+    says(
+        east.sh(&format!("{restore} --without-pins")).failed(2),
+        "--new-hsm",
+    );
+    // A ceremony that fails leaves the old state in its place.
+    says(
+        east.sh(&recovery.replace(DOMAIN_HOLDER, "")).failed(4),
+        "only 0 of the 1 domain shares",
+    );
+    east.sh("cmp ../journal var/lib/dta/east/audit/journal")
+        .ok();
+
+    recover(&mut east, &recovery);
+    assert_eq!(fetch_shares(&east).ok(), shares);
+    east.sh("cmp ../journal var/lib/dta/east/replaced-*/audit/journal")
+        .ok();
+    let oldest = "dta restore $(ls var/backups/dta/east/*.backup | head -n 1) --check --root .";
+    says(
+        east.sh(oldest).failed(4),
+        "before a reshare or a change of HSMs",
+    );
+    east.servers.clear();
+    let again = oldest.replace("--check", "--new-hsm --without-pins --yes");
+    says(east.sh(&again).failed(6), "or a recovery since this backup");
+
+    // The machine is lost too, and its holder has left. The new token is named by flags, as a real one is.
+    east.lose();
+    let mut east = world.machine("east2", "east");
+    east.sh("mkdir -p var/lib/dta-hsm/east; echo directories.tokendir = $PWD/var/lib/dta-hsm/east >conf
+             SOFTHSM2_CONF=conf softhsm2-util --init-token --free --label spare --pin $(cat ../pin) --so-pin 77123456").ok();
+    let recovery = format!(
+        "dta restore ../east-kept/folder {common} --new-hsm --without-pins --token-label spare --pin-file ../pin \
+         --tls-key ../east-kept/tls.key --holder-pub ../eve.holder.pub --holder-key ../eve.holder --passphrase-file ../pass"
+    );
+    recover(&mut east, &recovery);
+    assert_eq!(fetch_shares(&east).ok(), shares);
+    east.sh("grep ours etc/dta/east/proxy.toml; ls east-recovery-3/*-eve-*.share")
+        .ok();
+    let verified = east.sh("for old in var/backups/dta/east/old-logs/*; do dta audit verify --json --log $old/log --vkey $old/authority.vkey; done");
+    assert_eq!(verified.ok().lines().count(), 2);
+}
