@@ -3,7 +3,7 @@
 set -Eeuo pipefail
 cd /root
 exec 3>&1
-trap '{ echo "failed in line $LINENO"; tail -n 25 ./*.log; journalctl --lines 40 --unit "dta*"; } >&3' ERR
+trap '{ echo "failed in line $LINENO, called from ${BASH_LINENO[*]}"; tail -n 25 ./*.log; journalctl --lines 40 --unit "dta*"; } >&3' ERR
 ok() { echo "ok $*"; }
 # exits CODE PATTERN COMMAND...: the command ends with that code, and prints a line that matches.
 exits() {
@@ -61,7 +61,7 @@ dta request time-permit --from-file identities --out permits.ndjson >permits.log
 rm -f /var/backups/dta/east/*.backup
 systemctl start dta-{backup,verify,archive}@east.service
 backups=(/var/backups/dta/east/*.backup)
-says acme dta backup inspect "${backups[-1]}"
+says '^customers  *1,' dta backup inspect "${backups[-1]}"
 archived=(/var/backups/dta/east/audit/*)
 dta audit verify --log "${archived[0]}" --vkey ceremony/authority.vkey >archive.log 2>&1
 ok "the timers' services back up, verify and archive"
@@ -115,7 +115,7 @@ says "needs no restart" dpkg --install /root/dta_*.deb
 says "runs the installed program" dta doctor
 ok "a package with the same authority says that it needs no restart"
 
-exits 2 "runuser -u dta-authority" dta authority --config /etc/dta/east/authority.toml
+exits 6 "runuser -u dta-authority" dta authority --config /etc/dta/east/authority.toml
 is_silent find /var/lib/dta{,-anchor,-hsm}/east -user root
 ok "root left no file in the services' directories"
 
@@ -134,10 +134,14 @@ grep '^https://login.example/' login.log >invitation
 echo 904711 >pin
 dta device enroll --invitation invitation --device alice.device --pin-file pin --ca-file fullchain.pem >/dev/null
 dta app add shop --redirect https://shop.example/callback >/dev/null 2>&1
-touch -d '40 days ago' /var/backups/dta-login/login/nightly-old.db
+# The last seven backups stay, however old they are.
+folder=/var/backups/dta-login/login
+rm -f "$folder"/nightly-*
+touch -d '40 days ago' "$folder"/nightly-2020-01-0{1..7}T000000.db
 systemctl start dta-login-backup@login.service
-[ ! -e /var/backups/dta-login/login/nightly-old.db ]
-test -s /var/backups/dta-login/login/nightly-*.db
+backups=("$folder"/nightly-*.db)
+[ "${#backups[@]}" = 7 ]
+[ -s "${backups[-1]}" ]
 dta doctor login
 is_silent systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup,login-export,login-import}@login.service \
   dta-portal@login.socket dta-login-{backup,import}@login.timer
@@ -210,7 +214,7 @@ foreach {prompt answer} {"host name" https://localhost "host name" localhost:844
 expect eof
 exit [lindex [wait] 3]
 KEYS
-exits 2 "several D-TAs: east, west" dta status
+exits 1 "several D-TAs: east, west" dta status
 ok "setup asks at a terminal; with two D-TAs the status names both"
 
 zgrep -q 'self\\-signed' /usr/share/man/man1/dta-setup.1.gz
