@@ -36,8 +36,8 @@ fn a_change_is_backed_up_by_its_command_or_else_the_doctor_fails() {
     // Neither a refusal nor a customer's revocation calls for a backup.
     east.sh("dta customer rotate nobody").failed(4);
     east.sh(
-        "(echo 'key_file = \"acme.key\"'; dta customer show acme --json | jq -r .customer_toml
-              echo 'ca_file = \"etc/dta/east/ca.pem\"') >customer.toml
+        "echo 'key_file = \"acme.key\"' >customer.toml
+             dta customer show acme --json | jq -r .customer_toml | sed '/^url/a ca_file = \"etc/dta/east/ca.pem\"' >>customer.toml
              dta request revoke --identity $(printf %064d 1)",
     )
     .ok();
@@ -149,4 +149,21 @@ fn a_backup_takes_only_what_is_needed_or_named_even_through_links() {
     east.sh(&restore).ok();
     east.sh("cd etc/dta/east; ls vendor/client.conf spare.toml backup-files ca.pem authority.vkey")
         .ok();
+}
+
+#[test]
+fn the_package_repeats_a_copy_that_a_backup_has_overtaken() {
+    let world = World::new();
+    let east = world.machine("east", "east");
+    let chore = include_str!("../../../packaging/chore");
+    let chore = chore.replace("/var/", "var/").replace("/etc/", "etc/");
+    fs::write(east.root.join("chore"), chore).unwrap();
+
+    // The folder is a link, and the first copy fails because a backup changes the folder.
+    let said = east.sh(r#"mkdir -p disk var/backups/dta etc/dta/east; ln -s "$PWD/disk" var/backups/dta/east; echo first >disk/last-backup
+        printf '#!/bin/sh\nbasename $1; grep -q second $1/last-backup || ! echo second >$1/last-backup' >etc/dta/east/copy-backup
+        chmod +x etc/dta/east/copy-backup; RUNTIME_DIRECTORY=. sh chore copy east; cat began-with"#);
+    assert_eq!(said.ok(), "disk\ndisk\nsecond");
+    east.sh("echo '; exit 23' >>etc/dta/east/copy-backup; sh chore copy east")
+        .failed(23);
 }

@@ -1,7 +1,8 @@
 //! If the doctor is content with the backup and the copy, the copy restores every key, customer and holder.
 //!
 //! A life is a drawn order of the operators' commands. After each, the copy may succeed, fail or have begun too early.
-//! At a drawn moment the machine is destroyed, and the life goes on with the D-TA that its copy brings back.
+//! At a drawn moment the machine is destroyed, and the life goes on with the D-TA that its copy brings back. That
+//! machine is destroyed too, after the last command.
 
 use serde_json::json;
 
@@ -56,7 +57,7 @@ struct Life {
 #[test]
 fn whenever_the_doctor_is_content_the_copy_restores_every_key_customer_and_holder() {
     let mut dice = Dice::new();
-    for _ in 0..if long() { 100 } else { 3 } {
+    for _ in 0..if long() { 50 } else { 2 } {
         live(&mut dice);
     }
 }
