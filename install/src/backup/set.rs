@@ -1,5 +1,6 @@
 //! The backups in a folder: their names, their order, and how long they stay.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -14,6 +15,8 @@ const PREFIX: &str = "nightly-";
 const KEPT_FOR: Duration = Duration::from_secs(30 * 86_400);
 /// So many backups stay whatever the clock says.
 const ALWAYS_KEPT: usize = 7;
+/// Before so many backups, only the first of each day stays. A script that adds customers makes thousands.
+const UNTHINNED: usize = 100;
 
 /// The two files of one backup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,7 +98,7 @@ impl Set {
 
     /// Call this only after a new backup has succeeded.
     pub(super) fn drop_old(folder: &Path) {
-        let is_old = |set: &&Self| {
+        let is_old = |set: &Self| {
             let age = modified(&set.state()).and_then(|time| time.elapsed().ok());
             age.is_some_and(|age| age > KEPT_FOR)
         };
@@ -104,13 +107,29 @@ impl Set {
         let (whole, others): (Vec<_>, Vec<_>) =
             Self::all_in(folder).into_iter().partition(Self::is_whole);
         for sets in [whole, others] {
-            for set in sets.iter().rev().skip(ALWAYS_KEPT).filter(is_old) {
-                // The configuration goes first, so that no set seems whole without its state. A file that stays is
-                // tried again at the next backup.
-                let _ = raw::remove_if_there(&set.configuration())
-                    .and_then(|()| fs::remove_file(set.state()));
+            let mut days = BTreeSet::new();
+            for (set, newer) in sets.iter().zip((0..sets.len()).rev()) {
+                let is_first_of_its_day = days.insert(set.day());
+                if newer >= ALWAYS_KEPT && is_old(set) || newer >= UNTHINNED && !is_first_of_its_day
+                {
+                    set.remove();
+                }
             }
         }
+    }
+
+    /// The set's day by its name and by its file. A wrong clock can spoil the first, and a copy the second.
+    fn day(&self) -> [Option<u64>; 2] {
+        let written = modified(&self.state())
+            .and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
+        [self.time(), written.map(|it| it.as_secs())].map(|seconds| Some(seconds? / 86_400))
+    }
+
+    /// The configuration goes first, so that no set seems whole without its state. A file that stays is tried again at
+    /// the next backup.
+    fn remove(&self) {
+        let _ = raw::remove_if_there(&self.configuration())
+            .and_then(|()| fs::remove_file(self.state()));
     }
 }
 

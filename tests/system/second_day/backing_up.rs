@@ -112,6 +112,13 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_
     }
     assert_eq!(sets(&east), 7);
 
+    // Of one day's 150 backups, the first stays beside the newest hundred.
+    east.sh(&format!(
+        "cd {FOLDER}; touch nightly-* now; touch -r now $(seq -f 'nightly-2020-01-01T0%g00' 100 349 | grep 'T0.[0-4]' | sed 's/.*/&.backup &.config/')
+         dta backup; ls nightly-2020-01-01T010000.backup"
+    )).ok();
+    assert_eq!(sets(&east), 101);
+
     east.sh(&format!("rm -r {FOLDER}; dta backup")).ok();
     copy_and_note();
     east.sh("sed -i 's/--backup.*N)\"//' etc/dta/east/copy-backup")
