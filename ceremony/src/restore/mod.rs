@@ -241,17 +241,7 @@ impl Run<'_> {
         };
         let since = options.known[0].1.head().size;
         let report = auditor::verify(to, &own.verifier, options).context(NOT_VERIFIED)?;
-        // Without those entries, anything revoked since the backup would be served again.
-        if report.begin > since {
-            let message = format!(
-                "entries {since} to {} of the audit log were written after the backup, but their shards have been \
-                 archived",
-                report.begin - 1
-            );
-            return Err(refused(message).remedy_is(
-                "copy the archived shards back into the log's `shards` folder, or use a later backup",
-            ));
-        }
+        expect_entries_since(since, report.begin)?;
         let (log, recovered) =
             Log::open(to, &own.verifier, Options::default()).map_err(not_placed)?;
         let label = checkpoint_label(&self.restore.backup.chain().authority_id());
@@ -365,6 +355,22 @@ impl Run<'_> {
     fn sign(&self, own: &Signer<'_>, bytes: &[u8]) -> Result<Vec<u8>, HsmError> {
         self.restore.hsm.sign(own.node.as_str(), bytes)
     }
+}
+
+/// Refuses a log whose entries `begin` after the backup, which was made when the log had `since` entries.
+pub fn expect_entries_since(since: u64, begin: u64) -> Result {
+    // Without those entries, anything revoked since the backup would be served again.
+    if begin > since {
+        let message = format!(
+            "entries {since} to {} of the audit log were written after the backup, but their shards have been \
+             archived",
+            begin - 1
+        );
+        return Err(refused(message).remedy_is(
+            "copy the archived shards back into the log's `shards` folder, or use a later backup",
+        ));
+    }
+    Ok(())
 }
 
 /// The log's checkpoint from when the backup was made.

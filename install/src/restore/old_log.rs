@@ -8,7 +8,7 @@ use audit::{Checkpoint, Event};
 use auditor::{Filter, VerifyOptions, anchored_checkpoint};
 use base::Result;
 use base::error::{Context, conflict, refused};
-use ceremony::restore::{changes_after, checkpoint_of};
+use ceremony::restore::{changes_after, checkpoint_of, expect_entries_since};
 use control::logbook::AUDIT_DIR;
 use site::files::entries;
 
@@ -60,17 +60,23 @@ impl DtaRestore<'_> {
     }
 
     pub(super) fn expect_no_later_changes(&self, log: &Path) -> Result {
-        // An earlier restore may have gone back to this very generation.
         let mut latest = None;
+        let mut first = None;
         auditor::show(log, &Filter::default(), |entry| {
+            first.get_or_insert(entry.index);
             latest = entry.generation().or(latest);
             ControlFlow::Continue(())
         })?;
+
+        let since = checkpoint_of(&self.backup)?.head().size;
+        if !self.flags.new_hsm {
+            expect_entries_since(since, first.unwrap_or_default())?;
+        }
+        // An earlier restore may have gone back to this very generation.
         if latest <= Some(self.backup.generation()) || self.flags.accept_older {
             return Ok(());
         }
 
-        let since = checkpoint_of(&self.backup)?.head().size;
         let later = changes_after(log, self.backup.generation(), since)?;
         let what = format!(
             "the audit log shows that these later changes would be lost:\n  {}",

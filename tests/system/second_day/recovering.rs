@@ -14,7 +14,8 @@ fn recover(east: &mut Machine, command: &str) {
     says(&said, "give each customer the new node key");
     assert_eq!(east.findings("audit"), "");
     east.copy();
-    assert_eq!(east.upkeep(), ["ok"; 2]);
+    says(east.findings("backup"), "ok: ");
+    says(east.findings("copy"), "ok: ");
 
     east.sh(r#"key=$(grep -v '^#' etc/dta/east/authority.vkey); cd ../acme
                sed -i "s|^node_key = .*|node_key = \"$key\"|" customer.toml; dta request accept-log --dta east --yes"#)
@@ -95,4 +96,33 @@ fn one_command_recovers_on_the_surviving_machine_and_again_on_an_empty_one() {
         .ok();
     let verified = east.sh("for old in var/backups/dta/east/old-logs/*; do dta audit verify --json --log $old/log --vkey $old/authority.vkey; done");
     assert_eq!(verified.ok().lines().count(), 2);
+}
+
+#[test]
+fn the_plan_of_a_recovery_keeps_the_suites_and_a_holder_of_two_sets_without_an_edit() {
+    let world = World::new();
+    let mut east = world.machine("east", "east");
+    let port = free_port();
+    east.sh(&format!(
+        r#"(cd ..; dta holder new east --passphrase-file pass)
+           dta setup east --root . --public-authority localhost:{port} --softhsm --self-signed
+           echo 'some_hold_two = "some people hold shares of two sets"' >east-plan.toml
+           dta ceremony plan --authority east --hsm-config etc/dta/east/hsm.toml --m 1 --holder-pub ../east.holder.pub \
+             --domain-m 1 --domain-pub ../east.holder.pub | sed '/^suites/s/NU/MILAGRO/' >>east-plan.toml"#
+    ))
+    .ok();
+    let flags = format!("--root . --yes {}", east.holder());
+    east.sh(&format!("dta found east {flags}")).failed(WAITING);
+    east.start();
+    east.sh(&format!("dta found east {flags}; dta backup --out single"))
+        .ok();
+    east.servers.clear();
+
+    let recovery =
+        format!("dta restore single {flags} --new-hsm --without-pins --share east-ceremony");
+    says(east.sh(&recovery).failed(WAITING), "not running yet");
+    says(
+        east.sh("cat east-recovery-2.toml").ok(),
+        r#"suites = ["RO", "MILAGRO"]"#,
+    );
 }
