@@ -63,9 +63,18 @@ fn three_machines_decide_as_one() {
     for (file, copy) in [("customer.toml", "old.toml"), ("server-share", "old.share")] {
         fs::copy(site.path(ETC).join(file), site.path(ETC).join(copy)).unwrap();
     }
+    write_private(&site.path(ETC).join("outbound.password"), "kim:word");
+    let proxy = "https_proxy=http://127.0.0.1:1\nno_proxy=*\n";
+    site.write(&format!("{ETC}/outbound.env"), proxy);
     site.verifier.as_ref().unwrap().signal(Signal::HUP);
     let others = ["two", "three"].map(|root| Machine::join(&site, root));
-    for file in ["logo.png", "old.toml", "old.share"] {
+    for file in [
+        "logo.png",
+        "old.toml",
+        "old.share",
+        "outbound.env",
+        "outbound.password",
+    ] {
         assert!(site.path("two").join(ETC).join(file).exists(), "{file}");
     }
     let (ports, alice) = (
