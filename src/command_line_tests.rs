@@ -268,7 +268,7 @@ fn no_help_hint_or_page_names_a_hidden_command() {
         "src/command_line_tests.rs",
         "src/login_cli/user.rs",
         "src/manual.rs",
-        "packaging/build.sh",
+        "src/help.rs",
         "ceremony/src/recover/command.rs",
         "ceremony/src/restore/command.rs",
         "ceremony/src/change/hsms/command.rs",

@@ -219,7 +219,7 @@ fn is_not_revoked(error: &ClientError) -> bool {
 pub(super) fn revocations(args: &RevocationsArgs) -> Result {
     let client = args.target.client()?;
     if args.sync {
-        return wait(sync(&client, args.force, |answers| tell_synced(answers)))?.map(drop);
+        return wait(sync(&client, args.force, tell_synced))?.map(drop);
     }
     let answers = wait(client.revocations(args.target.source()))?.map_err(failure::client)?;
     let (lists, error) = split(answers);

@@ -281,7 +281,7 @@ fn give(args: &DrillArgs, request: &SessionRequest, envelope: &Envelope) -> Resu
         session: Box::new(request.session.clone()),
         envelope: envelope.clone(),
     })?;
-    progress.map_err(|problem| refusal(problem))
+    progress.map_err(refusal)
 }
 
 fn report(progress: &DrillProgress) {

@@ -124,7 +124,7 @@ impl UnlockArgs {
         // Wipe the key and the share before the wait for other holders.
         drop(brought);
         let reply = asking::give(&self.socket, &request.session, &envelope)?;
-        let reply = reply.map_err(|problem| refusal(problem))?;
+        let reply = reply.map_err(refusal)?;
         report(self, &request, (&reply, &asked))
     }
 }

@@ -220,7 +220,7 @@ fn submit(args: &SubmitArgs) -> Result {
     let request = asking::join(socket)
         .map_err(|error| too_late(socket, &envelope.holder).unwrap_or(error))?;
     let reply = asking::give(socket, &request.session, &envelope)?;
-    let reply = reply.map_err(|problem| refusal(problem))?;
+    let reply = reply.map_err(refusal)?;
     if is_json() {
         return print_json(&reply);
     }

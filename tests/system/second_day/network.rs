@@ -149,15 +149,6 @@ fn a_listener_takes_both_families_whatever_the_host_prefers_and_an_older_one_is_
         echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6; answers 127.0.0.1"#;
     fs::write(east.root.join("script"), script).unwrap();
     let apart = "unshare --map-root-user --mount --net --pid --kill-child --mount-proc";
-    if east
-        .sh(&format!(
-            "{apart} sh -c 'ip link && test -e /proc/net/if_inet6'"
-        ))
-        .code
-        != 0
-    {
-        return eprintln!("not run: this machine has no namespaces, no `ip` or no IPv6");
-    }
 
     let said = east.sh(&format!("DTA=\"$0\" {apart} bash -e script")).ok();
     says(

@@ -16,6 +16,8 @@ pub enum BackupError {
     NotABackup,
     #[error("its backup format version is not 1, 2 or 3")]
     Newer,
+    #[error("a program has given it Windows line ends")]
+    LineEnds,
     #[error("it is damaged: the hash on its last line is not the SHA-256 of its content")]
     Damaged,
     #[error("its {what} cannot be read: {detail}")]
@@ -65,6 +67,7 @@ impl BackupError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::Newer => "use the newer version of dta that wrote it",
+            Self::LineEnds => "copy it again as a binary file, or convert it with dos2unix",
             Self::TooLong(_) | Self::NotABackup => "name the file that `dta backup` wrote",
             Self::NoDomainSet => "use `dta restore`, or found a new D-TA",
             Self::OtherKey | Self::OtherDomainKey => {

@@ -281,6 +281,7 @@ fn split(bytes: &[u8]) -> Result<[&[u8]; 3], BackupError> {
         [first, document, trailer, b""] if first_lines(document).contains(first) => {
             Ok([first, document, trailer])
         }
+        [[first @ .., b'\r'], ..] if FIRST_LINES.contains(&first) => Err(BackupError::LineEnds),
         [first, ..] if first.starts_with(b"dta backup v") && !FIRST_LINES.contains(first) => {
             Err(BackupError::Newer)
         }
