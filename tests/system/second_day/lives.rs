@@ -4,6 +4,8 @@
 //! At a drawn moment the machine is destroyed, and the life goes on with the D-TA that its copy brings back. That
 //! machine is destroyed too, after the last command.
 
+use std::cell::OnceCell;
+
 use serde_json::json;
 
 use super::restoring::replacement;
@@ -45,7 +47,7 @@ const SPARE: &str = "--hsm-socket $(realpath ../spare/run/dta/spare/hsm.sock)";
 struct Life {
     east: Machine,
     /// The other member of a split.
-    west: Machine,
+    west: OnceCell<Machine>,
     /// Another HSM, which outlives the D-TA's machine.
     spare: Machine,
     /// The name of the only holder, who has `../NAME.holder` and a share in `../NAME-shares`.
@@ -57,15 +59,22 @@ struct Life {
 #[test]
 fn whenever_the_doctor_is_content_the_copy_restores_every_key_customer_and_holder() {
     let mut dice = Dice::new();
-    for _ in 0..if long() { 50 } else { 2 } {
-        live(&mut dice);
+    // In the gate, two short lives share the chapters.
+    let (rounds, length) = if long() {
+        (50, CHAPTERS.len())
+    } else {
+        (1, CHAPTERS.len() / 2)
+    };
+    for _ in 0..rounds {
+        let mut chapters = CHAPTERS;
+        chapters.sort_by_cached_key(|_| dice.below(1_000));
+        for life in chapters.chunks(length) {
+            live(life.concat(), &mut dice);
+        }
     }
 }
 
-fn live(dice: &mut Dice) {
-    let mut chapters = CHAPTERS;
-    chapters.sort_by_cached_key(|_| dice.below(1_000));
-    let events = chapters.concat();
+fn live(events: Vec<Event>, dice: &mut Dice) {
     let fatal = dice.below(events.len() as u64);
     let last = events.len() as u64 - 1;
 
@@ -120,12 +129,16 @@ impl Life {
         east.copy();
         Self {
             east,
-            west: world.dta("west"),
+            west: OnceCell::new(),
             spare: world.machine("spare", "spare"),
             holder: "east",
             customers: 0,
             world,
         }
+    }
+
+    fn west(&self) -> &Machine {
+        self.west.get_or_init(|| self.world.dta("west"))
     }
 
     /// The flags with which the holder signs.
@@ -180,7 +193,7 @@ impl Life {
                 format!("cd ../{name}; dta request split --no-wait")
             }
             Event::FinishSplit => {
-                self.west.sh("dta backup").ok();
+                self.west().sh("dta backup").ok();
                 format!("dta backup; cd ../{name}; dta request accept-log --dta east --yes; dta request split --finish --no-wait")
             }
             Event::Renew => "dta certificate install --root . --self-signed --force".to_owned(),
@@ -201,7 +214,7 @@ impl Life {
     }
 
     fn join_split(&self, name: &str) {
-        let order = self.west.sh(&format!(
+        let order = self.west().sh(&format!(
             "cp etc/dta/west/ca.pem ../{name}/west.pem; cd ../{name}; dta audit vkey >west.vkey
              dta customer add {name} --key first.pub --ca-file west.pem >>customer.toml
              dta request split --threshold 2 --new --no-wait --json"
@@ -219,8 +232,8 @@ impl Life {
                 self.key()
             ))
             .ok();
-        self.west
-            .sh(&format!("cd ../{name}; {join} {}", self.west.holder()))
+        self.west()
+            .sh(&format!("cd ../{name}; {join} {}", self.west().holder()))
             .ok();
     }
 
