@@ -21,6 +21,8 @@ pub struct Stamped {
     pub backup: String,
     /// The fingerprint of the keys, customers and holders in that backup.
     pub fingerprint: Hash,
+    /// The hashes of the state's file and of the configuration's.
+    pub sha256: [Hash; 2],
 }
 
 impl Stamped {
@@ -150,8 +152,9 @@ mod tests {
     #[test]
     fn a_stamp_is_pinned_and_a_damaged_one_names_no_backup() {
         let hash = "07".repeat(32);
-        let line =
-            format!("{{\"backup\":\"nightly-2027-03-02T091407.db\",\"fingerprint\":\"{hash}\"}}\n");
+        let line = format!(
+            "{{\"backup\":\"nightly-2027-03-02T091407.db\",\"fingerprint\":\"{hash}\",\"sha256\":[\"{hash}\",\"{hash}\"]}}\n"
+        );
         let read = |text: &str| Stamped::parse(text.as_bytes()).map(|it| it.to_line());
         assert_eq!(read(&line).as_ref(), Some(&line));
 

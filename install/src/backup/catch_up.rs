@@ -28,7 +28,7 @@ pub fn after_a_command() {
         Freshness::Outdated => is_changed || !present.is_sealed,
         Freshness::Unknown => is_changed,
     };
-    if !is_due || is_being_restored(&site) {
+    if !is_due || !is_changed && is_being_restored(&site) {
         return;
     }
 

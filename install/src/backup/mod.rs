@@ -253,6 +253,7 @@ fn stamp(set: &Set, fingerprint: Hash) -> Result {
     let stamped = Stamped {
         backup: capture::name_of(&state),
         fingerprint,
+        sha256: set.hashes()?,
     };
     let stamp = Stamp::Made.path(raw::directory(&state));
     Ok(files::replace(

@@ -15,6 +15,7 @@ use base::Result;
 use base::error::{failed, refused, usage};
 use base::files::{self, Privacy};
 use base::text::{self, Text};
+use service::backups::Stamp;
 use site::console::{self, Needed, Quiet, print_wrapped};
 use site::{Kind, Site};
 use zeroize::Zeroizing;
@@ -78,6 +79,7 @@ pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
         Some(old) if old != public => {
             let note = "this is a new recovery key. Keep the old one too, because only that opens the earlier backups.";
             print_wrapped("note: ", note);
+            outdate_the_stamps(site)?;
         }
         _ => {}
     }
@@ -87,6 +89,24 @@ pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
         text.as_bytes(),
         Privacy::Secret,
     )?)
+}
+
+/// The fingerprint cannot cover this key, because the verifier may not read it.
+fn outdate_the_stamps(site: &Site) -> Result {
+    let folder = site.folder(Kind::Login);
+    site.as_user(Kind::Login.user(), || {
+        for stamp in [Stamp::Made, Stamp::Copied] {
+            if let Some(mut stamped) = stamp.read(&folder) {
+                stamped.fingerprint = base::Hex([0; 32]);
+                files::replace(
+                    &stamp.path(&folder),
+                    stamped.to_line().as_bytes(),
+                    Privacy::Public,
+                )?;
+            }
+        }
+        Ok(())
+    })
 }
 
 fn generate(site: &Site, file: &Path) -> Result {

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use base::files::raw;
 use base::time::{Timestamp, unix_seconds};
+use base::{Hash, Result};
 use service::backups::Stamp;
 use site::Kind;
 use site::files::entries;
@@ -60,6 +61,13 @@ impl Set {
         all.sort();
         all.dedup();
         all
+    }
+
+    pub(crate) fn hashes(&self) -> Result<[Hash; 2]> {
+        Ok([
+            super::hash_of(&self.state())?,
+            super::hash_of(&self.configuration())?,
+        ])
     }
 
     pub(crate) fn is_whole(&self) -> bool {

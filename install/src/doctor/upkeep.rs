@@ -145,8 +145,6 @@ struct Folder {
     /// The stamp's age in hours, and whether its backup has the last change.
     made: Option<(u64, Freshness)>,
     copied: Option<(u64, Freshness)>,
-    /// Whether the stamped backup is still there, and the newest, which a restore takes, is intact.
-    is_intact: bool,
 }
 
 impl Folder {
@@ -157,16 +155,12 @@ impl Folder {
                 present.judge(stamp, path),
             ))
         };
-        let has_stamped = Stamp::Made
-            .read(path)
-            .is_none_or(|it| path.join(it.backup).exists());
         Self {
             is_closed: path
                 .read_dir()
                 .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied),
             made: read(Stamp::Made),
             copied: read(Stamp::Copied),
-            is_intact: has_stamped && Set::all_in(path).last().is_some_and(is_intact),
             present,
         }
     }
@@ -194,7 +188,7 @@ impl Folder {
                     format!("the last one lacks {}", last_change(kind)),
                 )
             }
-            Some(_) if !self.is_intact => (
+            Some(_) if !is_intact(&site.folder(kind)) => (
                 Level::Warn,
                 "the last one is unfinished, damaged or gone".to_owned(),
             ),
@@ -277,16 +271,13 @@ fn last_change(kind: Kind) -> &'static str {
     }
 }
 
-/// Only the recovery key could show more of a login's backup than that its files are there.
-fn is_intact(set: &Set) -> bool {
-    let names_its_state = || {
-        let json = read_regular(&set.configuration(), LONGEST_CONFIGURATION).ok()?;
-        Some(Configuration::parse(&json).ok()?.backup == hash_of(&set.state()).ok()?)
-    };
-    match set.kind {
-        Kind::Dta => names_its_state() == Some(true),
-        Kind::Login => set.is_whole(),
-    }
+/// Whether the stamped backup is as it was written, and the newest, which a restore takes, has both its files.
+fn is_intact(folder: &Path) -> bool {
+    let hashes = || Set::stamped(Stamp::Made, folder)?.hashes().ok();
+    let is_unchanged = Stamp::Made
+        .read(folder)
+        .is_none_or(|stamped| hashes() == Some(stamped.sha256));
+    is_unchanged && Set::all_in(folder).last().is_some_and(Set::is_whole)
 }
 
 fn read_vkey(file: &Path) -> Option<VerifierKey> {

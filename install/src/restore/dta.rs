@@ -177,6 +177,7 @@ impl DtaRestore<'_> {
         let mut log = None;
         if !is_back {
             self.expect_replaceable()?;
+            self.expect_own_anchor()?;
             log = self.surviving_log()?;
             // An old state may have served again since the last attempt.
             if !is_under_way || !self.staging.old_files().is_empty() {
@@ -498,8 +499,12 @@ impl DtaRestore<'_> {
             return Err(conflict("an authority has started with the old state")
                 .remedy_is("stop it, and run the same command again"));
         }
-        if self.beginning_in(&staging.incoming) == Beginning::Recovery {
+        let incoming = self.beginning_in(&staging.incoming);
+        if incoming == Beginning::Recovery {
             self.adopt_new_node()?;
+        }
+        if incoming != Beginning::Earlier {
+            self.put_anchor_aside()?;
         }
         if let Some(old) = site.as_user(Kind::Dta.user(), || staging.exchange())? {
             let note = format!(
@@ -517,7 +522,7 @@ impl DtaRestore<'_> {
         };
         if is_too_late {
             let what = "the state is restored already, so --audit, --log-is-lost and --new-hsm cannot take effect";
-            return Err(conflict(what).remedy_is("leave the flag out"));
+            return Err(conflict(what).remedy_is(format!("leave the flag out. If the authority has not started yet, you can also remove {}, and begin again with --replace", site.etc(site::RESTORING).display())));
         }
         Ok(beginning)
     }

@@ -255,7 +255,35 @@ impl<'a> Restore<'a> {
             && !self.was_set_up()
     }
 
+    /// A copy may lack keys that this machine's own folder has. Only an operator who names a backup gives those up.
+    fn expect_no_better_backup(&self) -> Result {
+        let own = self.site.folder(self.source.kind);
+        let of_copy = Stamp::Made.read(&self.args.path).map(|it| it.fingerprint);
+        let is_better = Stamp::Made.read(&own).is_some_and(|last| {
+            last.backup > self.source.name()
+                && Some(last.fingerprint) != of_copy
+                && own.join(&last.backup).exists()
+        });
+        if !is_better {
+            return Ok(());
+        }
+
+        let what = format!(
+            "{} has a later backup, which may have keys that this one lacks",
+            own.display()
+        );
+        if self.args.path.is_dir() && self.args.backup.is_none() {
+            return Err(conflict(what).remedy_is(format!(
+                "restore that folder, or choose the earlier backup with --backup {}",
+                self.source.name()
+            )));
+        }
+        print_wrapped("warning: ", &format!("{what}."));
+        Ok(())
+    }
+
     fn consent(&self) -> Result {
+        self.expect_no_better_backup()?;
         for entry in &self.configuration.files {
             if let Some(from) = &entry.from {
                 let to = self.site.root.join(&entry.path);

@@ -1,6 +1,7 @@
 //! What is left of a D-TA's audit log, and whether it can go on.
 
 use std::ops::ControlFlow;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use audit::files::anchor_path;
@@ -8,11 +9,15 @@ use audit::{Checkpoint, Event};
 use auditor::{Filter, VerifyOptions, anchored_checkpoint};
 use base::Result;
 use base::error::{Context, conflict, refused};
+use base::time::unix_seconds;
 use ceremony::restore::{changes_after, checkpoint_of, expect_entries_since};
 use control::logbook::AUDIT_DIR;
+use service::backups::Stamp;
+use site::Kind;
 use site::files::entries;
 
 use super::dta::DtaRestore;
+use super::staging::rename;
 use crate::backup::{OLD_LOGS, log_in};
 
 /// What a log begins with.
@@ -45,8 +50,23 @@ impl DtaRestore<'_> {
 
     /// The log of `--audit`.
     pub(super) fn named_log(&self) -> Result<Option<PathBuf>> {
-        let named = self.flags.audit.clone();
-        named.map(|log| self.expect_whole(log)).transpose()
+        let Some(log) = self.flags.audit.clone() else {
+            return Ok(None);
+        };
+
+        // A recovery begins a new log, and takes the old one only as evidence.
+        let is_in_a_folder = log.canonicalize().is_ok_and(|real| {
+            real.parent()
+                .is_some_and(|folder| Stamp::Made.path(folder).exists() && real == log_in(folder))
+        });
+        if is_in_a_folder && !self.flags.new_hsm && self.anchored().is_none() {
+            let what = format!(
+                "{} ends at the backup, and customers may have seen later entries",
+                log.display()
+            );
+            return Err(refused(what).remedy_is("name the directory `audit` of the old state, or leave out --audit to begin a new log"));
+        }
+        self.expect_whole(log).map(Some)
     }
 
     fn expect_whole(&self, log: PathBuf) -> Result<PathBuf> {
@@ -137,6 +157,40 @@ impl DtaRestore<'_> {
 
     pub(super) fn anchor_file(&self) -> PathBuf {
         anchor_path(&self.anchor, self.key.origin())
+    }
+
+    /// The checkpoint of a log that has ended is evidence, but the authority would hold it against the new log.
+    pub(super) fn put_anchor_aside(&self) -> Result {
+        let anchor = self.anchor_file();
+        if !anchor.exists() {
+            return Ok(());
+        }
+        let kept = anchor.with_added_extension(format!("until-{}", unix_seconds()));
+        self.site
+            .as_user(Kind::Dta.user(), || rename(&anchor, &kept))
+    }
+
+    /// A restore for practice, below another root, must leave the checkpoint of the running D-TA alone.
+    pub(super) fn expect_own_anchor(&self) -> Result {
+        let original = |key| {
+            self.restore
+                .configuration
+                .setting("authority", key)
+                .map(PathBuf::from)
+        };
+        let elsewhere =
+            original("operator_socket").filter(|socket| *socket != self.site.operator_socket());
+        let is_shared = original("anchor_dir").as_ref() == Some(&self.anchor);
+        if is_shared && elsewhere.is_some_and(|socket| UnixStream::connect(socket).is_ok()) {
+            let what = format!(
+                "this D-TA still runs on this machine, and uses {}",
+                self.anchor.display()
+            );
+            return Err(
+                conflict(what).remedy_is("stop it, or name another directory with --anchor-dir")
+            );
+        }
+        Ok(())
     }
 
     /// The last checkpoint, if the disk of `anchor_dir` has survived.

@@ -166,14 +166,6 @@ impl DtaRestore<'_> {
             &files::read(&records.join(VKEY), LONGEST_FILE)?,
             Privacy::Public,
         )?;
-
-        // The old log's checkpoint is evidence, but the authority would refuse its signature.
-        let anchor = self.anchor_file();
-        if anchor.exists() {
-            let kept = anchor.with_added_extension(format!("until-{}", unix_seconds()));
-            self.site
-                .as_user(Kind::Dta.user(), || rename(&anchor, &kept))?;
-        }
         Ok(())
     }
 

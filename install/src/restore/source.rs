@@ -141,6 +141,10 @@ fn chosen_in(folder: &Path, file: &Path) -> Result<Set> {
 /// Never passes over a newer backup in silence.
 fn newest_in(folder: &Path) -> Result<Set> {
     let mut all = Set::all_in(folder);
+    // A copy that was interrupted may have the stamp, but not its backup.
+    let stamped = Set::stamped(Stamp::Made, folder);
+    all.extend(stamped.filter(|set| all.last().is_some_and(|last| set > last)));
+
     let Some(newest) = all.pop() else {
         let is_backup = |path: &PathBuf| !Set::all_in(path).is_empty() || kind_of(path).is_ok();
         let inner = entries(folder).into_iter().filter(is_backup);

@@ -396,6 +396,20 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
             4,
             "cannot be laid out",
         ),
+        (
+            "east",
+            format!("rm {} {}", newest("backup"), newest("config")),
+            "",
+            4,
+            "is missing",
+        ),
+        (
+            "east",
+            "true".to_owned(),
+            "--audit copy/log",
+            4,
+            "ends at the backup",
+        ),
         ("east", "true".to_owned(), key, 2, "needs no --recovery-key"),
         (
             "login",
@@ -834,8 +848,63 @@ fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_a
     login.sh("dta backup --root .").ok();
     assert_eq!(outdated(), [0.0, 1.0]);
 
+    // Neither a damaged backup nor a copy under a former recovery key is good enough.
+    login
+        .sh("dta backup copied --root .; truncate -s 0 $(ls var/backups/*/*/*.db | tail -n 1)")
+        .ok();
+    says(login.findings("backup"), "damaged or gone");
+    login
+        .sh("dta backup --root . --recovery-key next-key; mv next-key ../recovery-key")
+        .ok();
+    assert_eq!(outdated(), [0.0, 1.0]);
+
     login.lose();
     let login = restored_login(&world, "login2");
     login.log_in("kim").ok();
     says(login.findings("copy"), "next: nothing copies");
+}
+
+#[test]
+fn a_stale_copy_a_stale_anchor_and_a_restore_for_practice_cost_nothing() {
+    let world = World::new();
+    let mut east = world.dta_with("east", "--self-signed --anchor-dir ../anchor");
+    east.sh("cp -a var/backups/dta/east ../stale; cp -a ../anchor ../stale-anchor")
+        .ok();
+    fetch_shares(&east).ok();
+    east.sh("dta backup").ok();
+    let restore = format!(
+        "dta restore --root . --yes --share ../east-shares {}",
+        east.holder()
+    );
+
+    let practice = world.machine("practice", "east");
+    says(
+        practice.sh(&format!("{restore} ../stale")).failed(6),
+        "still runs on this machine",
+    );
+
+    east.servers.clear();
+    east.sh("rm -r var/lib/dta/east/*; cp ../stale-anchor/* ../anchor")
+        .ok();
+    says(
+        east.sh(&format!("{restore} ../stale")).failed(6),
+        "has a later backup",
+    );
+    says(
+        east.sh(&format!("{restore} var/backups/dta/east --log-is-lost"))
+            .failed(WAITING),
+        "not running yet",
+    );
+    east.start();
+
+    // The holder comes later, and nobody runs the restore again.
+    east.sh(&format!(
+        "rm ../east.holder.seen*; dta unlock --share ../east-shares/*.share {}",
+        east.holder()
+    ))
+    .ok();
+    says(
+        east.sh("dta customer suspend acme").stderr,
+        "The backup is in",
+    );
 }

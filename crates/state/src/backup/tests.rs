@@ -321,6 +321,10 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
             "it is not a D-TA backup: expected the line `dta backup v1` and two more lines",
         ),
         (
+            text.replace('\n', "\r\n"),
+            "a program has given it Windows line ends",
+        ),
+        (
             text.replacen("v1", "v4", 1),
             "its backup format version is not 1, 2 or 3",
         ),
