@@ -73,7 +73,7 @@ enum BackupCommand {
 struct EitherArgs {
     #[command(flatten)]
     dta: SocketArgs,
-    /// A login's verifier.toml [default: $DTA_LOGIN_CONFIG].
+    /// A login's verifier.toml [default: $DTA_LOGIN_CONFIG, if there is no D-TA].
     #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "socket"], help_heading = BY_PATH)]
     config: Option<PathBuf>,
 }

@@ -119,7 +119,10 @@ enum Command {
     Unlock(ceremony::unlock::UnlockArgs),
     Answer(ceremony::command::AnswerArgs),
     /// Open and close unlock sessions, and relay them to remote holders.
-    #[command(subcommand)]
+    #[command(
+        subcommand,
+        after_help = "Run `open`, and send each holder the text of `request`. The holder runs `dta answer`, and you `submit` the answer."
+    )]
     Session(ceremony::unlock::SessionCommand),
     Lock(operator_cli::LockArgs),
     Status(any_site::StatusArgs),

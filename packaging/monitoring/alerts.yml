@@ -207,28 +207,28 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Somebody else has used the login's signing key."
-          remedy: "Run dta status login, and have every D-TA's operators revoke the key that it names."
+          remedy: "Run dta status with the login's name, and have every D-TA's operators revoke the key that it names."
 
       - alert: DtaLoginLogRefused
         expr: dta_login_log_refused == 1
         labels: {severity: page}
         annotations:
           summary: "The audit log of a D-TA contradicts what that D-TA has shown before."
-          remedy: "Run dta status login, and call that D-TA's operators and auditors."
+          remedy: "Run dta status with the login's name, and call that D-TA's operators and auditors."
 
       - alert: DtaLoginLogCrowdedOut
         expr: dta_login_log_crowded_out == 1
         labels: {severity: page}
         annotations:
           summary: "A D-TA has too many requests to show its log to the login. A copy of the signing key could hide so."
-          remedy: "Run dta status login. Ask that D-TA's operators to search the log for requests under the login's key."
+          remedy: "Run dta status with the login's name. Ask that D-TA's operators to search the log for requests under the login's key."
 
       - alert: DtaLoginLogUnchecked
         expr: dta_login_log_unchecked_seconds > 3600 and dta_login_log_refused == 0
         labels: {severity: ticket}
         annotations:
           summary: "For an hour, the login could not prove or read the audit log of a D-TA."
-          remedy: "Run dta status login. Have that D-TA's operators upgrade it, or run dta audit verify."
+          remedy: "Run dta status with the login's name. Have that D-TA's operators upgrade it, or run dta audit verify."
 
       - alert: DtaLoginPermitsLow
         expr: dta_login_permits_left_seconds < 20 * 3600
@@ -236,7 +236,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Permits run out within 20 hours. Logins will then fail."
-          remedy: "Run dta status login, and call the operators of the D-TA that is down."
+          remedy: "Run dta status with the login's name, and call the operators of the D-TA that is down."
 
       - alert: DtaLoginTooFewAuthorities
         expr: dta_login_dtas_spare < 0
@@ -244,7 +244,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Too few D-TAs of the group serve. Nobody can enrol, and no new permits arrive."
-          remedy: "Run dta status login, and call the operators of the D-TAs that are down."
+          remedy: "Run dta status with the login's name, and call the operators of the D-TAs that are down."
 
       # A group that needs all its parties never has a spare, so 0 alone is no fault.
       - alert: DtaLoginNoSpareAuthority
@@ -253,7 +253,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A D-TA of the group is away, and no further party may fail."
-          remedy: "Run dta status login. Ask the other operators to put off any restart."
+          remedy: "Run dta status with the login's name. Ask the other operators to put off any restart."
 
       - alert: DtaLoginVerifiersDiffer
         expr: dta_login_verifiers_differ == 1
@@ -261,7 +261,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The login's verifiers differ in their release or their settings."
-          remedy: "Run dta status login. Finish the upgrade, or copy the changed files to every machine and reload."
+          remedy: "Run dta status with the login's name. Finish the upgrade, or copy the changed files to every machine and reload."
 
       - alert: DtaLoginImportFailed
         expr: dta_login_import_failed == 1 or dta_login_import_overdue == 1
@@ -269,7 +269,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The import of users failed, skipped an entry or is overdue. People who have left may still log in."
-          remedy: "Run dta status login, and read the journal of dta-login-export and dta-login-import."
+          remedy: "Run dta status with the login's name, and read the journal of dta-login-export and dta-login-import."
 
       - alert: DtaLoginAuthorityAway
         expr: dta_login_dta_up == 0 or dta_login_revocations_owed > 0
@@ -277,4 +277,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A D-TA is not serving the login, and gets no revocations. Without a group, nobody can enrol."
-          remedy: "Run dta status login."
+          remedy: "Run dta status with the login's name."

@@ -19,7 +19,7 @@ use install::{AcceptArgs, accept};
 /// `dta customer ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum CustomerCommand {
-    /// Register a customer and create its master key, sealed under both locks.
+    /// Register a customer that is no login, by its public key, and create its master key.
     ///
     /// Prints the lines that the customer adds to customer.toml.
     #[command(after_help = "Example: dta customer add acme --key acme.pub.pem")]

@@ -31,7 +31,7 @@ pub enum CeremonyCommand {
     Rehearse(rehearse::command::RehearseArgs),
     /// Deal the first shares by a plan, and nothing else. It is one step of `dta found`.
     Run(found::command::RunArgs),
-    /// Change the holders, M or N of a running D-TA.
+    /// Change the holders, M or N of a running D-TA, by a plan from `ceremony plan --succeeds`.
     Reshare(change::reshare::command::ReshareArgs),
     /// Recover a D-TA on another HSM, from a backup and with its domain set.
     #[command(hide = true)]

@@ -77,22 +77,19 @@ impl SiteArgs {
         all.retain(is_fit);
         let names = Vec::from_iter(all.iter().map(|site| site.name.as_str())).join(", ");
 
-        let what = match (&self.name, all.as_slice()) {
-            (_, []) => {
-                let what = format!("no {noun} is set up on this machine");
-                return Err(usage(what).remedy_is(
-                    "run this on its machine, as root; --help has the flags for files that are not in /etc/dta",
-                ));
+        match (&self.name, all.as_slice()) {
+            (_, []) => Err(usage(format!("no {noun} is set up on this machine")).remedy_is(
+                "run this on its machine, as root; --help has the flags for files that are not in /etc/dta",
+            )),
+            (None, [only]) => Ok(only.clone()),
+            (None, _) => {
+                let flags = Vec::from_iter(all.iter().map(|site| format!("--site {}", site.name)));
+                Err(usage(format!("this machine has several {noun}s: {names}")).remedy_is(format!("pass {}", flags.join(" or "))))
             }
-            (None, [only]) => return Ok(only.clone()),
-            (None, _) => format!("this machine has several {noun}s: {names}"),
-            (Some(name), _) => match all.iter().find(|site| site.name == *name) {
-                Some(named) => return Ok(named.clone()),
-                None => format!("no {noun} here is called {name}"),
-            },
-        };
-        let flags = Vec::from_iter(all.iter().map(|site| format!("--site {}", site.name)));
-        Err(usage(what).remedy_is(format!("pass {}", flags.join(" or "))))
+            (Some(name), _) => all.into_iter().find(|site| site.name == *name).ok_or_else(|| {
+                usage(format!("no {noun} here is called {name}")).remedy_is(format!("name one of: {names}"))
+            }),
+        }
     }
 }
 

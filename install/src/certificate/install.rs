@@ -89,7 +89,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
     let mut chosen = Vec::new();
     let mut hosts = Vec::new();
     for site in &sites {
-        for listener in Listener::all_in(&site.directory()) {
+        for listener in listeners_of(site) {
             if args.only.as_ref().is_some_and(|role| role != listener.role) {
                 continue;
             }
@@ -135,6 +135,21 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
     renew_each(&renewal, &chosen, is_certbot)
 }
 
+/// Warns of a service whose configuration cannot be read, because the certificate may be meant for it.
+fn listeners_of(site: &Site) -> impl Iterator<Item = Listener> {
+    Listener::ROLES.into_iter().filter_map(|role| {
+        Listener::read(&site.directory(), role).unwrap_or_else(|error| {
+            let what = format!(
+                "the {role} of {} is not renewed: {}",
+                site.name,
+                causes(&error)
+            );
+            site::console::print_complaint("warning: ", &what);
+            None
+        })
+    })
+}
+
 /// One service's refusal or failure keeps no other from its renewal.
 fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bool) -> Result {
     // All are checked first, because services may share their files.
@@ -173,7 +188,7 @@ fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bo
 
     match fatal {
         Some((true, error)) if !done.is_empty() => Err(error.remedy_is(
-            "if that service is to keep its CA, name the other with --only; if not, pass --force",
+            "if that service is to keep its CA, name the other with --site or --only; if not, pass --force with --ca-file",
         )),
         Some((_, error)) => Err(error),
         None => Ok(()),
@@ -377,6 +392,14 @@ impl Checked<'_> {
         );
         if let Some(surplus) = self.new.surplus() {
             print_wrapped("note: ", &format!("the file {surplus}"));
+        }
+        if has_other_ca && self.new.trust == Trust::Unknown {
+            let old = self.listener.callers.ca_file.with_added_extension("old");
+            let warning = format!(
+                "no known CA verifies this chain, and callers who trust {} refuse it. If it only lacks its issuer, install the whole chain, with that file as --ca-file.",
+                old.display()
+            );
+            print_wrapped("warning: ", &warning);
         }
         if self.is_forced && has_other_ca {
             print_wrapped(

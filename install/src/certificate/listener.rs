@@ -29,55 +29,61 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Those that the files in `directory` configure. The doctor reports a file that cannot be read.
-    pub(crate) fn all_in(directory: &Path) -> Vec<Self> {
-        let callers = |role, host| Callers::of(role, &directory.join(format!("{role}.toml")), host);
-        let proxy = || {
-            let config: proxy::Config = load(&directory.join("proxy.toml")).ok()?;
-            Some(Self {
-                role: "proxy",
-                user: "dta-proxy",
-                callers: callers("proxy", Some(config.public_authority.host())),
-                listen: config.listen,
-                files: [config.tls_cert, config.tls_key],
-            })
-        };
-        let portal = || {
-            let config = portal::Config::read(&directory.join("portal.toml")).ok()?;
-            let verifier = verifier::Config::read(&directory.join("verifier.toml")).ok();
-            let host = verifier.map(|verifier| {
-                if config.serves.contains(&Audience::People) {
-                    verifier.page().host()
-                } else {
-                    verifier.issuer.host()
-                }
-            });
-            Some(Self {
-                role: "portal",
-                user: "dta-portal",
-                callers: callers("portal", host),
-                listen: config.listen,
-                files: [config.tls_cert?, config.tls_key?],
-            })
-        };
-        let console = || {
-            let config = login_console::Config::read(&directory.join("console.toml")).ok()?;
-            Some(Self {
-                role: "console",
-                user: "dta-console",
-                callers: callers("console", Some(config.url.host())),
-                listen: config.listen,
-                files: [config.tls_cert?, config.tls_key?],
-            })
-        };
-        [proxy(), portal(), console()]
-            .into_iter()
-            .flatten()
-            .collect()
+    pub(crate) const ROLES: [&str; 3] = ["proxy", "portal", "console"];
+
+    /// `None` if `directory` does not configure that role, or configures it without TLS.
+    pub(crate) fn read(directory: &Path, role: &str) -> Result<Option<Self>> {
+        let file = directory.join(format!("{role}.toml"));
+        if !file.exists() {
+            return Ok(None);
+        }
+
+        Ok(match role {
+            "proxy" => {
+                let config: proxy::Config = load(&file)?;
+                Some(Self {
+                    role: "proxy",
+                    user: "dta-proxy",
+                    callers: Callers::of(role, &file, Some(config.public_authority.host())),
+                    listen: config.listen,
+                    files: [config.tls_cert, config.tls_key],
+                })
+            }
+            "portal" => {
+                let config = portal::Config::read(&file)?;
+                let verifier = verifier::Config::read(&directory.join("verifier.toml")).ok();
+                let host = verifier.map(|verifier| {
+                    if config.serves.contains(&Audience::People) {
+                        verifier.page().host()
+                    } else {
+                        verifier.issuer.host()
+                    }
+                });
+                config.tls_cert.zip(config.tls_key).map(|files| Self {
+                    role: "portal",
+                    user: "dta-portal",
+                    callers: Callers::of(role, &file, host),
+                    listen: config.listen,
+                    files: files.into(),
+                })
+            }
+            "console" => {
+                let config = login_console::Config::read(&file)?;
+                config.tls_cert.zip(config.tls_key).map(|files| Self {
+                    role: "console",
+                    user: "dta-console",
+                    callers: Callers::of(role, &file, Some(config.url.host())),
+                    listen: config.listen,
+                    files: files.into(),
+                })
+            }
+            _ => None,
+        })
     }
 
+    /// For callers who leave a file that cannot be read to the doctor.
     pub(crate) fn of(directory: &Path, role: &str) -> Option<Self> {
-        (Self::all_in(directory).into_iter()).find(|one| one.role == role)
+        Self::read(directory, role).ok().flatten()
     }
 
     pub(crate) fn host(&self) -> Option<&str> {

@@ -25,7 +25,7 @@ pub(super) fn naming(site: &Site, remedy: &str) -> String {
 
 /// `None` unless the text is a command for this site that lacks the name.
 fn named(site: &Site, text: &str) -> Option<String> {
-    let command = text.strip_prefix("dta ")?;
+    let command = text.strip_prefix("dta ")?.trim_end_matches(" LOGIN");
     if ["--site", "--root", "--config"]
         .iter()
         .any(|flag| command.contains(flag))
@@ -50,6 +50,7 @@ mod tests {
     fn only_a_command_for_this_site_gets_its_name_and_only_once() {
         let site = Site::at("east", "/".as_ref());
         for (remedy, wanted) in [
+            ("see `dta status LOGIN`", "see `dta status east`"),
             ("dta user add alice", "dta user add alice --site east"),
             (
                 "run `dta backup --out FILE`",

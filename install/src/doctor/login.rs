@@ -406,9 +406,14 @@ impl Visit<'_> {
             cluster: _,
         }: &Status,
     ) {
-        const SEE_TO_IT: &str = "have the D-TA's operators start and unlock it";
+        // Behind a proxy, the fault may as well lie on the way.
+        let see_to_it = if self.directory.join(client::outbound::SETTINGS).exists() {
+            "check outbound.env and outbound.password, or have the D-TA's operators start and unlock it"
+        } else {
+            "have the D-TA's operators start and unlock it"
+        };
         // Where a D-TA is up and refused, it is no use to wait for it.
-        let any_remedy = remedies.values().next().map_or(SEE_TO_IT, String::as_str);
+        let any_remedy = remedies.values().next().map_or(see_to_it, String::as_str);
         match health.reason.as_deref() {
             None => self.ok("service", "people can log in"),
             Some("database") => self.say(
@@ -466,7 +471,7 @@ impl Visit<'_> {
                 Level::Warn,
                 "D-TA",
                 finding,
-                remedies.get(dta).map_or(SEE_TO_IT, String::as_str),
+                remedies.get(dta).map_or(see_to_it, String::as_str),
             );
         }
         if let Some(spare) = *spare {

@@ -75,7 +75,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
     if let Some(keyid) = &args.declare {
         if connect::login_of(path).is_some() {
             return Err(usage("the login compares the log with its notes by itself")
-                .remedy_is("see `dta status login`"));
+                .remedy_is("see `dta status LOGIN`"));
         }
         let keyid = keyid.clone().or(client.keyid());
         let keyid = keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?;

@@ -239,6 +239,13 @@ fn one_command_renews_and_certbot_can_call_it() {
     let found = east.findings("certificate");
     assert!(has_days(&found, "is served, and has", 90), "{found}");
     says(found, "callers who trust ca.pem");
+
+    says(
+        install("--tls-cert ../new.crt --tls-key ../new.key --force").ok(),
+        "no known CA verifies this chain",
+    );
+    east.sh("echo 'typo = 1' >>etc/dta/east/proxy.toml").ok();
+    says(east.sh(hook).stderr, "the proxy of east is not renewed");
 }
 
 #[test]
@@ -320,4 +327,17 @@ fn a_restore_refuses_a_certificate_without_the_issuer_that_the_old_one_had() {
     );
     east.sh(&restore).failed(WAITING);
     assert!(east.root.join("etc/dta/east/ca.pem").exists());
+
+    // A chain that has expired still shows what its renewal lacks.
+    at_the_ca(
+        &east,
+        "certify lapsed issuing -1 $server; certify bare issuing 80 $server",
+    );
+    let renew = r#"rm etc/dta/east/ca.pem
+        cat ../lapsed.crt ../issuing.crt >$(sed -n 's/^tls_cert = "\(.*\)"/\1/p' etc/dta/east/proxy.toml)
+        dta certificate install --root . --tls-cert ../bare.crt --tls-key ../bare.key"#;
+    says(
+        east.sh(renew).failed(4),
+        "lacks the certificate of its issuer",
+    );
 }

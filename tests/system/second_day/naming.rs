@@ -52,7 +52,7 @@ fn each_verb_finds_its_site_by_name_and_never_guesses_among_several() {
     says(dta("audit verify").ok(), "verified");
     says(dta("audit show --event customer-added").ok(), "localhost");
     says(dta("lock shop").failed(2), "no D-TA here is called shop");
-    says(dta("status eats").failed(2), "--site east or --site shop");
+    says(dta("status eats").failed(2), "name one of: east, shop");
     says(
         dta("user list --site east").failed(2),
         "no login here is called east",

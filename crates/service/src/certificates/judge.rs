@@ -217,12 +217,12 @@ impl Certificate {
     }
 
     /// Why callers who accept `served` might refuse this one, or would soon. Both were judged for the same callers.
+    ///
+    /// Nothing is worse than a certificate that nobody accepts, but its chain still shows which issuer a renewal lacks.
     pub fn worse_than(&self, served: &Self) -> Option<Worse> {
-        if served.fault().is_some() {
-            return None;
-        }
+        let has_callers = served.fault().is_none();
         if let Some(fault) = self.fault() {
-            return Some(Worse::Faulty(fault));
+            return has_callers.then_some(Worse::Faulty(fault));
         }
 
         let is_trusted = match (self.trust, served.trust) {
@@ -242,10 +242,10 @@ impl Certificate {
                 return Some(Worse::Incomplete(new));
             }
             let old = served.path.anchor().to_owned();
-            return Some(Worse::OtherCa { new, old });
+            return has_callers.then_some(Worse::OtherCa { new, old });
         }
 
-        let is_sooner = self.seconds_left() < served.seconds_left();
+        let is_sooner = has_callers && self.seconds_left() < served.seconds_left();
         self.concern().filter(|_| is_sooner).map(Worse::EndsSooner)
     }
 

@@ -240,7 +240,7 @@ impl<'a> Reader<'a> {
                 tracing::error!(
                     dta,
                     count,
-                    "somebody else has used the login's signing key; see `dta status login`"
+                    "somebody else has used the login's signing key; see `dta status LOGIN`"
                 );
             }
             if is_done || unknown.is_none() {

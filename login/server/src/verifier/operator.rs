@@ -518,7 +518,7 @@ async fn resume(context: &Context) -> Result<Status> {
     let unheard = context.on_store(|login| login.stop_waiting())?;
     if unheard.is_empty() {
         return Err(Error::Mistake(
-            "no restore is waiting for a D-TA; see `dta status login`".to_owned(),
+            "no restore is waiting for a D-TA; see `dta status LOGIN`".to_owned(),
         ));
     }
     tracing::warn!(
