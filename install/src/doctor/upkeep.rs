@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use audit::VerifierKey;
-use base::files::raw::read_regular;
 use control::logbook::verifier_of_all;
 use quorum::ManifestChain;
 use service::backups::Stamp;
@@ -17,7 +16,7 @@ use site::{Kind, Site};
 use super::{Level, Visit, in_time};
 use crate::backup::freshness::{Freshness, Present};
 use crate::backup::{
-    COPY_COMMAND, Configuration, LONGEST_CONFIGURATION, Set, VKEY, copy, hash_of, recovery_key,
+    COPY_COMMAND, Set, VKEY, copy, recovery_key,
     unit_state,
 };
 

@@ -6,14 +6,11 @@ use base::Result;
 use base::error::failed;
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
-use base::time::unix_seconds;
 use ceremony::recover::read_pins;
-use site::Kind;
 use site::console::{Needed, print_wrapped};
 use site::files::entries;
 
 use super::dta::DtaRestore;
-use super::staging::rename;
 use crate::backup::VKEY;
 use crate::guided::plan::{PeopleArgs, Planning, Recovered};
 use crate::questions::{ask, existing};
