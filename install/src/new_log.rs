@@ -90,7 +90,7 @@ pub fn accept_log(args: &CustomerLogArgs) -> Result {
 pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
     let site = args.which.set_up()?;
     site::files::use_usual_umask();
-    let config = verifier::Config::read(&site.etc("verifier.toml"))?;
+    let config = verifier::Config::read(&site.config("verifier"))?;
     let seen = config.state_dir.join(database::SEEN);
     let reviews = site.as_user(VERIFIER, || {
         args.decision.reviews(&client_of(&config, Some(seen))?)

@@ -279,7 +279,7 @@ pub(crate) fn start(
                 true => format!("set -a; . {}; set +a; ", variables.display()),
                 false => String::new(),
             };
-            let config = site.etc(&format!("{role}.toml"));
+            let config = site.config(role);
             console::say(&format!(
                 "  {before}dta {role} --config {} &",
                 config.display()

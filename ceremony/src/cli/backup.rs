@@ -68,7 +68,7 @@ pub(crate) fn say_that_backups_are_void() {
     } else {
         print_wrapped(
             "Next: ",
-            &format!("run `dta backup` or `dta backup --out FILE` now; {VOID}"),
+            &format!("run `dta backup --out FILE` now; {VOID}"),
         );
     }
 }

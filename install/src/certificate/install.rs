@@ -368,7 +368,7 @@ impl Checked<'_> {
         if has_moved || self.is_forced {
             is_due &= steps::reload(site, &unit, self.was_served)?;
         }
-        if role == "portal" && has_other_ca && site.etc("console.toml").exists() {
+        if role == "portal" && has_other_ca && site.has("console") {
             let ca = super::recorded_ca(site).map(|file| file.display().to_string());
             site.change("console", &[("ca_file", ca)])?;
             steps::reload(site, &site.unit("console"), self.was_served)?;

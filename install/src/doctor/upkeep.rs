@@ -15,10 +15,7 @@ use site::{Kind, Site};
 
 use super::{Level, Visit, in_time};
 use crate::backup::freshness::{Freshness, Present};
-use crate::backup::{
-    COPY_COMMAND, Set, VKEY, copy, recovery_key,
-    unit_state,
-};
+use crate::backup::{COPY_COMMAND, Set, VKEY, copy, recovery_key, unit_state};
 
 /// A nightly job may miss one night.
 const HOURS_ALLOWED: u64 = 48;

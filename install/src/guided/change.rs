@@ -189,7 +189,7 @@ pub(super) struct Change<'a> {
 
 impl<'a> Change<'a> {
     pub(super) fn new(site: &'a Site, no_wait: bool) -> Result<Self> {
-        let config = Config::read(&site.etc("verifier.toml"))?;
+        let config = Config::read(&site.config("verifier"))?;
         ask::<Status>(&config, &Order::Status)?;
         Ok(Self {
             site,

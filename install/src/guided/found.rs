@@ -119,7 +119,7 @@ pub fn found(mut args: FoundArgs) -> Result {
 
 /// Only an authority that has run writes an anchor. So its state is lost, or its disk is not mounted.
 fn expect_no_past(site: &Site) -> Result {
-    let Ok(config) = service::config::load::<authority::Config>(&site.etc("authority.toml")) else {
+    let Ok(config) = service::config::load::<authority::Config>(&site.config("authority")) else {
         return Ok(());
     };
     if entries(&config.anchor_dir).is_empty() {
@@ -284,7 +284,7 @@ impl<'a> Founding<'a> {
         Dta::new("ceremony run")?
             .arg(&self.plan)
             .with("--state-dir", [self.site.usual_state(Kind::Dta)])
-            .with("--hsm-config", [self.site.etc("hsm.toml")])
+            .with("--hsm-config", [self.site.config("hsm")])
             .with("--out", [&self.out])
             .with("--approval", approvals)
             .with("--holder-key", self.keys.iter().map(|(key, _)| key))

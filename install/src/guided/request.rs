@@ -50,13 +50,13 @@ pub struct RequestArgs {
 pub(super) fn request(args: &RequestArgs) -> Result {
     console::stand_aside();
     let site = args.which.for_request(args.issuer.as_ref())?;
-    if site.etc("authority.toml").exists() {
+    if site.has("authority") {
         return Err(
             conflict(format!("a D-TA on this machine is called {}", site.name))
                 .remedy_is("give the login another --site"),
         );
     }
-    let (file, is_set_up) = (site.etc(REQUEST_FILE), site.etc("verifier.toml").exists());
+    let (file, is_set_up) = (site.etc(REQUEST_FILE), site.has("verifier"));
     let earlier = match (file.exists(), is_set_up) {
         (true, _) => Some(steps::read(&file, Request::from_armour)?),
         (false, true) => Some(of_set_up(&site, args)?),
@@ -133,10 +133,7 @@ fn usual_name(issuer: &Origin) -> Result<CustomerId> {
 
 /// The request that a login would have made, which `dta setup` has set up without one.
 fn of_set_up(site: &Site, args: &RequestArgs) -> Result<Request> {
-    let (issuer, pins) = (
-        Config::read(&site.etc("verifier.toml"))?.issuer,
-        pins(site)?,
-    );
+    let (issuer, pins) = (Config::read(&site.config("verifier"))?.issuer, pins(site)?);
     let pinned = pins
         .dtas
         .iter()
@@ -156,7 +153,7 @@ fn of_set_up(site: &Site, args: &RequestArgs) -> Result<Request> {
 }
 
 fn pins(site: &Site) -> Result<client::Config> {
-    let config = Config::read(&site.etc("verifier.toml"))?;
+    let config = Config::read(&site.config("verifier"))?;
     client::Config::load(&config.customer).map_err(failure::config)
 }
 

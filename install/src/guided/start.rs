@@ -95,7 +95,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
         ));
     }
     // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
-    let is_pinned = site.etc("verifier.toml").exists();
+    let is_pinned = site.has("verifier");
     let admin = match is_pinned {
         true => args.admin.clone(),
         false => Some(ask_for_admin(args.admin.clone())?),
@@ -103,7 +103,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     if is_pinned {
         describe_pinned(&site, &answers)?;
     }
-    if is_pinned && site.etc("console.toml").exists() {
+    if is_pinned && site.has("console") {
         apply_flags(&site, args)?;
         let directory = site.directory();
         console::say(&format!(
@@ -143,7 +143,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
         backup::make(&site, Kind::Login)?;
     }
     steps::check(&site, &[Level::Warn, Level::Fail])?;
-    let config = Config::read(&site.etc("verifier.toml"))?;
+    let config = Config::read(&site.config("verifier"))?;
     form_group(&site, args)?;
     heading(4, 4, "the first administrator");
     let first = first_administrator(&config, admin.clone(), args.keep_invitation)?;
@@ -290,7 +290,7 @@ fn write_customer(site: &Site, answers: &[Received]) -> Result {
 
 /// Shows the D-TAs that an earlier run has pinned. This run keeps them, so it asks nothing about the D-TAs' answers.
 fn describe_pinned(site: &Site, answers: &[Received]) -> Result {
-    let path = Config::read(&site.etc("verifier.toml"))?.customer;
+    let path = Config::read(&site.config("verifier"))?.customer;
     let pinned = client::Config::load(&path).map_err(failure::config)?;
     for one in answers {
         let how = match one.member_of(&pinned) {
@@ -389,7 +389,7 @@ fn first_administrator(
 }
 
 fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
-    let address = login_console::Config::read(&site.etc("console.toml"))?.url;
+    let address = login_console::Config::read(&site.config("console"))?.url;
     let (issuer, url) = (issuer.as_str(), address.as_str());
     if is_json() {
         let invitation = match first {

@@ -255,7 +255,8 @@ impl<'a> Restore<'a> {
             && !self.was_set_up()
     }
 
-    /// A copy may lack keys that this machine's own folder has. Only an operator who names a backup gives those up.
+    /// A copy may lack keys that this machine's own folder has. Refuses a copy whose stamp shows that, and warns of any other
+    /// earlier backup.
     fn expect_no_better_backup(&self) -> Result {
         let own = self.site.folder(self.source.kind);
         let of_copy = Stamp::Made.read(&self.args.path).map(|it| it.fingerprint);
@@ -264,7 +265,7 @@ impl<'a> Restore<'a> {
                 && Some(last.fingerprint) != of_copy
                 && own.join(&last.backup).exists()
         });
-        if !is_better {
+        if !is_better || backup::Set::of(&self.source.state).is_none() {
             return Ok(());
         }
 
@@ -272,7 +273,7 @@ impl<'a> Restore<'a> {
             "{} has a later backup, which may have keys that this one lacks",
             own.display()
         );
-        if self.args.path.is_dir() && self.args.backup.is_none() {
+        if of_copy.is_some() && self.args.backup.is_none() {
             return Err(conflict(what).remedy_is(format!(
                 "restore that folder, or choose the earlier backup with --backup {}",
                 self.source.name()

@@ -65,7 +65,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
     outbound::pass_on(site, proxy, &config.issuer)?;
 
     portal.certify(site, &args.listener)?;
-    database::set_up(&site.etc("verifier.toml"), true)
+    database::set_up(&site.config("verifier"), true)
 }
 
 /// The files that `verifier.toml` names, and those that they name. All end up beside it.

@@ -80,9 +80,7 @@ pub(crate) fn set_up(
             args.database_password_file.clone(),
             args.database_ca_file.clone(),
         );
-        if database::has_a_login(&Database::new(url, password, ca))?
-            && !site.etc("verifier.toml").exists()
-        {
+        if database::has_a_login(&Database::new(url, password, ca))? && !site.has("verifier") {
             return Err(
                 Error::new(Exit::Conflict, "this database has a login already")
                     .remedy_is("add this machine to it with --join, or name an empty database"),
@@ -94,8 +92,7 @@ pub(crate) fn set_up(
     let proxy = outbound::of_shell(&config);
     let client = Client::new(config).map_err(failure::client)?;
     // This login may be running already.
-    if let Some(login) = ThroughVerifier::of(&site.etc("verifier.toml"), &site.etc("customer.toml"))
-    {
+    if let Some(login) = ThroughVerifier::of(&site.config("verifier"), &site.etc("customer.toml")) {
         client.keep_notes_in(std::sync::Arc::new(login));
     }
     let share = wait(client.server_share(Which::Only, Source::All))?
@@ -122,7 +119,7 @@ pub(crate) fn set_up(
         )?;
     }
     portal.certify(site, listener)?;
-    database::set_up(&site.etc("verifier.toml"), false)?;
+    database::set_up(&site.config("verifier"), false)?;
     console.map_or(Ok(()), |console| console.write(site, issuer, ca_file))
 }
 

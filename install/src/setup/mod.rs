@@ -196,7 +196,7 @@ pub(crate) fn software_token(site: &Site) -> Result {
     let so_pin = hsm::PinSource::File(site.etc("so-pin")).read()?;
     hsm::make_software_token(
         &std::env::current_exe().map_err(failed)?,
-        &site.etc("hsm.toml"),
+        &site.config("hsm"),
         &so_pin,
     )
     .map_err(base::Error::from)

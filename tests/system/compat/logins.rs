@@ -3,14 +3,21 @@
 use sql::harness::Cluster;
 
 use super::{fixtures, holds};
+use crate::reshare_faults::long;
 
 #[test]
 fn the_login_of_a_release_opens_and_moves_to_postgres_and_back() {
     for (fixture, checks) in fixtures("-login") {
+        holds("open-login.sh", &fixture, None, checks);
+
+        // This database has the version of the fixture before it, so only the long run moves it too.
+        if fixture.starts_with("d784589") && !long() {
+            continue;
+        }
         let [there, and_back] =
             [(); 2].map(|()| Cluster::shared().url(&Cluster::shared().database()));
         let and_back = format!("{and_back} sqlite");
-        for moves in [None, Some(&*there), Some(&*and_back)] {
+        for moves in [Some(&*there), Some(&*and_back)] {
             holds("open-login.sh", &fixture, moves, checks);
         }
     }
