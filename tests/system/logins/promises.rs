@@ -55,7 +55,7 @@ fn a_lost_state_directory_is_refused_until_a_restore_or_a_new_beginning() {
             .run(&format!("verifier --config {ETC}/verifier.toml"))
             .failed(1);
         assert!(
-            said.contains("empty") && said.contains("dta user restore"),
+            said.contains("empty") && said.contains("dta restore FILE"),
             "{said}"
         );
         assert!(
