@@ -100,9 +100,12 @@ async fn serve(
     let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
     let consoles = BoundSocket::bind_with(&config.console_socket(), 0o666)?;
     tokio::spawn(revocations::follow_all(Arc::clone(&verifier)));
-    // Callers wait in the backlog meanwhile.
-    tokio::join!(first.await_lists(), first.try_key());
-    drop(first);
+
+    // Callers wait in the backlog meanwhile. This needs a task: on the main thread, a half that waits for PostgreSQL
+    // would use up the wake-up of the other half, and the start would never end.
+    let starting = tokio::spawn(async move { tokio::join!(first.await_lists(), first.try_key()) });
+    starting.await.map_err(failed)?;
+
     tokio::spawn(standing::follow(Arc::clone(&verifier)));
     chores::start(&verifier);
     for duty in mailer::MAILERS {
