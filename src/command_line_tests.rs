@@ -60,6 +60,8 @@ fn examples(help: &str) -> Vec<String> {
                 example.push('\n');
                 example.push_str(line);
             }
+            // The second line of a usage.
+            _ if line.ends_with("<COMMAND>") => continue,
             _ if line.trim_start().starts_with("dta ") => examples.push(line.to_owned()),
             _ => continue,
         }

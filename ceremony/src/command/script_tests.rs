@@ -94,7 +94,7 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
         "emil comes to the keyboard alone",
         "dealt a new domain key 2 of 3",
         "hans has taken domain share 3",
-        "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it says: follows it",
+        "command: dta ceremony admin status --site NAME - it says: follows it",
         "every note and file containing the HSM's old SO PIN is destroyed",
         "If it exists, the SO PIN has not been handed over, so keep the current one. Run dta ceremony admin finish --so-pin-file FILE",
         "the SO PIN may be unchanged, so keep it. Run dta ceremony admin finish --so-pin-file FILE",

@@ -272,11 +272,15 @@ fn a_renewal_that_callers_would_refuse_is_worse() {
             "{said}: {worse}"
         );
     }
-    // Nothing is worse than a certificate that nobody accepts.
+
+    // Any whole chain is better than one that has expired.
+    let expired = served(&[&leaf(-1, &issuing), &issuing]);
+    assert_eq!(served(&[&other, &other_issuing]).worse_than(&expired), None);
     assert_eq!(
-        served(&[&new]).worse_than(&served(&[&leaf(-1, &issuing), &issuing])),
-        None
+        served(&[&new]).worse_than(&expired).unwrap().to_string(),
+        "lacks the certificate of its issuer CN=issuing"
     );
+
     let surplus = served(&[&new, &issuing, &next]).surplus().unwrap();
     assert!(surplus.ends_with("is not served: CN=next"), "{surplus}");
 }
