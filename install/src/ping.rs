@@ -51,7 +51,7 @@ impl PingArgs {
         if site.name.is_none() && (is_fit(&usual) || !is_anywhere) {
             return Ok(usual.config(role));
         }
-        Ok(site.among("such site", is_fit)?.config(role))
+        Ok(site.among("site", is_fit)?.config(role))
     }
 }
 

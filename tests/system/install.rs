@@ -100,7 +100,7 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
 
     typed(root, "ping authority --site east --root .").ok();
     let refused = typed(root, "ping authority --site west --root .").failed(2);
-    assert!(refused.contains("pass --site east"), "{refused}");
+    assert!(refused.contains("name one of: east"), "{refused}");
 
     // An authority that was stopped is no failure, unless it could not start again.
     authority.terminate();
