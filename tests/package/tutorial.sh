@@ -50,6 +50,20 @@ for name in east login; do
 done
 ok "the socket units listen on IPv6 too"
 
+# The test starts the timer's job itself, so as not to wait for it.
+on east "systemctl --quiet is-active dta-catch-up@east.timer
+  install -d -o dta-copy /mnt/backups; $(sed -n 's/^# printf/printf/p' "$source/docs/operations/backups.md")
+  dta backup; install -d -m 500 -o dta-authority /tmp/read-only
+  unshare --mount sh -ec 'mount --bind -r /tmp/read-only /var/backups/dta/east; dta customer suspend login-example'" >"$work/change.log" 2>&1
+grep -q "the last change is not backed up" "$work/change.log"
+on east systemctl start dta-catch-up@east.service
+is_copied() { on east "dta backup inspect \$(ls /mnt/backups/east/*.backup | tail -n 1)" | grep -c "$1 of them suspended"; }
+await is_copied 1
+on east dta customer resume login-example >"$work/change.log" 2>&1
+await is_copied 0
+await is_content east "$OF_A_TRIAL"
+ok "a command backs its change up and starts the copy, and the timer's job does so where the command could not"
+
 name=west
 keyid=$(on west dta customer show login-example --json | jq -er '.signing_keys[0].keyid')
 ending=$(sed -n "/^# [a-z]/ { s/^# //; s/east/west/g; s/acme/login-example/; s/KEYID/$keyid/; p }" "$source/docs/operations/ending.md")
