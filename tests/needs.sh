@@ -7,7 +7,7 @@
 # counted. In the gate that is a failure. With the probe `everything`, only `make test-all` runs the tests.
 
 needs "a browser or Node.js" everything \
-  logins::outside:: logins::apis:: building::pages::the_scripts_ \
+  logins::outside:: logins::apis:: building::pages::{the_scripts_,a_browser_} \
   holder_page::chromium:: holder_page::earlier:: holder_page::forged::the_browsers_ holder_page::story:: \
   'test(/^packages::/)' compat::logins::the_login_ compat::logins::the_group_ compat::what_the_packages_
 

@@ -1,7 +1,6 @@
 //! The site in `docs/examples/browser`: a customer's pages that redeem tickets at several D-TAs, with the site's own server.
 //!
-//! Node.js runs the page's scripts here. With `make test-long`, a real Chromium opens the page and makes cross-origin
-//! requests.
+//! Node.js runs the page's scripts, and a real Chromium opens the page and makes cross-origin requests.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -206,10 +205,6 @@ fn press_the_button(room: &Room, site: &Site) -> String {
 
 #[test]
 fn a_browser_redeems_tickets_across_origins_if_the_page_is_of_a_registered_one() {
-    if std::env::var_os("DTA_TEST_LONG").is_none() {
-        println!("not run: it takes a browser; `make test-long` runs it");
-        return;
-    }
     let room = room();
     let (site, stranger) = (
         Site::start(&room, "customer.toml"),

@@ -212,7 +212,11 @@ fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_i
             Some(r#"is for ["db"], not for localhost"#),
         ),
         (
-            format!("{sign} -signkey server.key -days -1"),
+            // A newer OpenSSL refuses a negative number of days, and takes dates instead.
+            format!(
+                "{sign} -signkey server.key -days -1 ||
+                 {sign} -signkey server.key -not_before 20200101000000Z -not_after 20200102000000Z"
+            ),
             "server",
             Some("is valid only from"),
         ),
