@@ -5,6 +5,10 @@
 //! so that the fuzz targets can call its parsers.
 #![forbid(unsafe_code)]
 
+// Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
+#[macro_use]
+extern crate site;
+
 mod any_site;
 mod audit_cli;
 mod csv;
@@ -204,7 +208,7 @@ pub fn main() -> ExitCode {
         }
         code.into()
     } else {
-        let code = term::finish_for_a_reader(|| run(cli.command));
+        let code = term::finish(run(cli.command));
         install::backup::after_a_command();
         code
     }

@@ -1,13 +1,10 @@
 //! Prints the error that a command returns, and exits with its code. Nothing else in the program exits.
 
-use std::any::Any;
 use std::io::IsTerminal;
-use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
 
 use base::{Error, Exit, Result};
-use rustix::io::Errno;
-use site::console;
+use site::{console, output};
 
 /// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
 pub(crate) fn print(error: &Error) {
@@ -35,49 +32,18 @@ pub(crate) fn is_coloured() -> bool {
     !forbidden && !console::is_plain()
 }
 
-/// Prints the error, if any, and returns the exit code.
+/// Prints a tool's error, if any, and returns the exit code. A tool whose output was lost fails too: silently if the
+/// reader went away, as `head` does.
 pub(crate) fn finish(result: Result) -> ExitCode {
-    match result {
+    if result.is_ok() && output::has_reader_left() {
+        return Exit::Failed.into();
+    }
+
+    match result.and_then(|()| output::check_written()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print(&error);
             error.exit().into()
         }
     }
-}
-
-/// The same for a tool whose output may be piped. If the reader goes away, as `head` does, the tool fails silently.
-///
-/// `println!` panics when it cannot write, so unfinished work is undone as after any panic. A full disk is reported as
-/// an error.
-pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> Result) -> ExitCode {
-    let tell = panic::take_hook();
-    panic::set_hook(Box::new(move |info| {
-        if unwritten(info.payload()).is_none() {
-            tell(info);
-        }
-    }));
-    match panic::catch_unwind(AssertUnwindSafe(run)) {
-        Ok(result) => finish(result),
-        Err(payload) => match unwritten(&*payload) {
-            Some(error) if error == io_error(Errno::PIPE) => Exit::Failed.into(),
-            Some(error) => {
-                let what = format!("cannot write to standard output: {error}");
-                let remedy = "check what the command already did before repeating it, and send its output to a \
-                 terminal or a disk with free space";
-                finish(Err(Error::new(Exit::Failed, what).remedy_is(remedy)))
-            }
-            None => panic::resume_unwind(payload),
-        },
-    }
-}
-
-/// The write error that made `println!` panic. `None` for any other panic.
-fn unwritten(payload: &(dyn Any + Send)) -> Option<&str> {
-    let text = payload.downcast_ref::<String>()?;
-    text.strip_prefix("failed printing to stdout: ")
-}
-
-fn io_error(code: Errno) -> String {
-    std::io::Error::from_raw_os_error(code.raw_os_error()).to_string()
 }

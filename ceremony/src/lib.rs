@@ -29,6 +29,10 @@
 //! trust a share that was not read back, or to answer a session that the holder's own share does not vouch for.
 #![forbid(unsafe_code)]
 
+// Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
+#[macro_use]
+extern crate site;
+
 pub mod admin;
 pub mod change;
 pub mod cli;

@@ -2,7 +2,10 @@
 //!
 //! The crate `site` knows where everything lies, and `steps` runs other commands of the program for the guided ones.
 #![forbid(unsafe_code)]
-#![allow(clippy::print_stdout)]
+
+// Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
+#[macro_use]
+extern crate site;
 
 pub mod backup;
 mod certificate;

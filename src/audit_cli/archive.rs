@@ -7,9 +7,9 @@ use auditor::{ArchiveError, Archived};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::GiveBack;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
-use super::out::{as_text, print_json, say};
+use super::out::as_text;
 use super::reading::Bar;
 use super::which_log::WhichLog;
 
@@ -47,10 +47,10 @@ pub(super) fn archive(args: ArchiveArgs) -> Result {
         return print_json(&json!({ "shards": shards }));
     }
     if shards.is_empty() {
-        say!("this log has no closed shards yet");
+        println!("this log has no closed shards yet");
     }
     for shard in &shards {
-        say!("{}", line(shard));
+        println!("{}", line(shard));
     }
     Ok(())
 }

@@ -14,7 +14,6 @@ use base::error::causes;
 use serde_json::{Value, json};
 
 use super::input;
-use super::out::say;
 use super::seen_dir::{self, ForkFile};
 use super::words::{counted, entries};
 
@@ -169,9 +168,9 @@ impl EndedLog {
 
 impl Comparison<'_> {
     pub(super) fn print(&self) {
-        say!("{}", self.headline());
+        println!("{}", self.headline());
         for line in self.evidence() {
-            say!("          {line}");
+            println!("          {line}");
         }
     }
 

@@ -8,10 +8,10 @@ use auditor::Outcome;
 use base::Result;
 use base::files::{self, Draft, Privacy};
 use serde_json::{Map, Value, json};
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
 use super::filter::FilterArgs;
-use super::out::{as_text, print_json, say};
+use super::out::as_text;
 use super::reading::{Bar, Read, next, refusal_with, signed_entries};
 use super::which_log::WhichLog;
 use super::words;
@@ -84,7 +84,7 @@ pub(super) fn export(args: ExportArgs) -> Result {
             "out": as_text(&args.out), "exported": exported,
         })));
     }
-    say!(
+    println!(
         "exported: {} to {}",
         words::entries(exported),
         args.out.display()

@@ -10,13 +10,13 @@ use control::operator::{ManifestChainReply, Op};
 use quorum::ManifestChain;
 use serde_json::json;
 use site::console::{self, Needed};
-use site::output::is_json;
+use site::output::{is_json, print_json};
 use site::socket::SocketArgs;
 use wire::api::AuthorityIdHex;
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
-use super::out::{as_text, print_json, say};
+use super::out::as_text;
 
 const NAME: Needed = Needed {
     what: "the name of the D-TA",
@@ -53,9 +53,9 @@ pub(super) fn export_key(args: ExportKeyArgs) -> Result {
     if is_json() {
         return print_json(&json!({ "out": as_text(&args.out), "log": file.origin.to_string() }));
     }
-    say!("written: {}", args.out.display());
-    say!("log:     {}", file.origin);
-    say!("logged:  log-key-exported");
+    println!("written: {}", args.out.display());
+    println!("log:     {}", file.origin);
+    println!("logged:  log-key-exported");
     Ok(())
 }
 

@@ -10,11 +10,10 @@ use base::{Error, Exit, Hex, Result};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
 use site::console::{self, Needed};
-use site::output::is_json;
+use site::output::{is_json, print_json};
 use zeroize::Zeroizing;
 
 use super::input::{self, MAX_IDENTITY_FILE};
-use super::out::{print_json, say};
 use super::reading::{Bar, Read as WasRead, next, refusal_with, signed_entries};
 use super::show::line;
 use super::which_log::WhichLog;
@@ -83,9 +82,9 @@ pub(super) fn find(args: FindArgs) -> Result {
             "key_checked": commitment.first.is_some(),
         })));
     }
-    found.lines.iter().for_each(|line| say!("{line}"));
-    say!("{}", found.answer(&read));
-    say!("key:      {}", commitment.said());
+    found.lines.iter().for_each(|line| println!("{line}"));
+    println!("{}", found.answer(&read));
+    println!("key:      {}", commitment.said());
     read.print();
     Ok(())
 }

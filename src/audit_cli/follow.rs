@@ -18,11 +18,10 @@ use serde_json::json;
 use service::certificates::{pem_of, read_certificates};
 use service::process::wait;
 use service::tls::Pem;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 use url::Url;
 
 use super::input;
-use super::out::{print_json, say};
 use super::witness::{ASK_FOR_THE_KEY, read_witness};
 
 /// How often a witness may name another size before the run gives up. Other followers may be sending checkpoints too.
@@ -139,15 +138,19 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
             )?;
         } else {
             match &unproved {
-                None => say!("followed: {size} entries, which contain every earlier checkpoint"),
-                Some(Unproved { why, .. }) => say!("followed: {size} entries, NOT PROVED: {why}"),
+                None => {
+                    println!("followed: {size} entries, which contain every earlier checkpoint")
+                }
+                Some(Unproved { why, .. }) => {
+                    println!("followed: {size} entries, NOT PROVED: {why}")
+                }
             }
             for (name, last, why) in &told {
                 match (why, last) {
                     (None, Some((size, time))) => {
-                        say!("cosigned: {size} entries by {name} at {time}")
+                        println!("cosigned: {size} entries by {name} at {time}")
                     }
-                    _ => say!(
+                    _ => println!(
                         "NOT COSIGNED by {name}: {}",
                         why.as_deref().unwrap_or_default()
                     ),

@@ -95,7 +95,7 @@ pub(crate) enum AuditCommand {
 }
 
 pub(crate) fn run(command: AuditCommand) -> Result {
-    out::finish(match command {
+    match command {
         AuditCommand::Verify(args) => verify::verify(args),
         AuditCommand::Prove(args) => prove::prove(args),
         AuditCommand::CheckProof(args) => prove::check_proof(args),
@@ -110,5 +110,5 @@ pub(crate) fn run(command: AuditCommand) -> Result {
         AuditCommand::Vkey(args) => vkey::vkey(&args),
         AuditCommand::Follow(args) => follow::follow(&args),
         AuditCommand::Witness(command) => witness::run(command),
-    })
+    }
 }

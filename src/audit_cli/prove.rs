@@ -7,9 +7,8 @@ use auditor::{ConsistencyProof, InclusionProof, ProofError, ProveError};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
-use super::out::{print_json, say};
 use super::which_log::WhichLog;
 use super::{input, seen, words};
 
@@ -92,8 +91,8 @@ pub(super) fn prove(args: ProveArgs) -> Result {
     match is_json() {
         true => print_json(&json!({ "proof": out.to_string(), "size": size })),
         false => {
-            say!("proved: {said}");
-            say!("wrote:  {out}");
+            println!("proved: {said}");
+            println!("wrote:  {out}");
             Ok(())
         }
     }
@@ -154,8 +153,8 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
         fields["root"] = checkpoint.head().root.to_string().into();
         return print_json(&fields);
     }
-    say!("proved: {said}");
-    say!(
+    println!("proved: {said}");
+    println!(
         "signed: {}, root {}",
         words::entries(checkpoint.head().size),
         checkpoint.head().root

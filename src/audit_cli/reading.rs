@@ -8,7 +8,6 @@ use base::{Error, Exit, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
-use super::out::say;
 use super::seen;
 use super::words::{self, entries};
 
@@ -116,14 +115,14 @@ impl Read {
     pub(super) fn print(&self) {
         let (begin, head) = (self.begin, self.checkpoint.head());
         let read = entries(head.size - begin);
-        say!("verified: {read} from {begin} on, exactly as signed");
-        say!("signed:   {}, root {}", entries(head.size), head.root);
+        println!("verified: {read} from {begin} on, exactly as signed");
+        println!("signed:   {}, root {}", entries(head.size), head.root);
         if let Some(outdated) = &self.outdated {
-            say!("OLDER:    {}", said_of(outdated));
-            say!("          {OUTDATED}");
+            println!("OLDER:    {}", said_of(outdated));
+            println!("          {OUTDATED}");
         }
         if self.tail > 0 {
-            say!("NOT READ: {}", said_of_tail(self.tail));
+            println!("NOT READ: {}", said_of_tail(self.tail));
         }
     }
 

@@ -7,9 +7,8 @@ use auditor::RestoreTilesError;
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::refuse_root_in;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
-use super::out::{print_json, say};
 use super::reading::Bar;
 use super::which_log::WhichLog;
 
@@ -35,7 +34,7 @@ pub(super) fn restore_tiles(args: RestoreTilesArgs) -> Result {
     if is_json() {
         return print_json(&json!({ "entries": entries }));
     }
-    say!("restored: the tiles match {entries} signed entries");
+    println!("restored: the tiles match {entries} signed entries");
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use site::output::is_json;
 use super::filter::FilterArgs;
 use super::reading::{Bar, OUTDATED, refusal, refusal_with, said_of, said_of_tail, signed_entries};
 use super::which_log::{WhichLog, missing_key};
-use super::{out, words};
+use super::words;
 
 /// The polling interval for `--follow`.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -83,7 +83,7 @@ pub(super) fn show(args: ShowArgs) -> Result {
         }
         // The reader, such as `head`, has seen enough.
         Err(ShowError::Out(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        Err(ShowError::Out(error)) => Err(out::not_written(&error)),
+        Err(ShowError::Out(error)) => Err(site::output::not_written(&error)),
         Err(ShowError::PutBack(outdated)) => {
             let _ = out.flush();
             Err(put_back(&outdated))

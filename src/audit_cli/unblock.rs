@@ -6,9 +6,8 @@ use audit::{Log, OpenError, Operator, Options};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::refuse_root_in;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
-use super::out::{print_json, say};
 use super::which_log::WhichLog;
 
 /// Arguments of `dta audit unblock`.
@@ -53,8 +52,8 @@ pub(super) fn unblock(args: UnblockArgs) -> Result {
         return print_json(&json!({ "cleared": cleared }));
     }
     match cleared {
-        Some(latch) => say!("cleared: {latch}\nstart the authority again"),
-        None => say!("the audit log is not blocked"),
+        Some(latch) => println!("cleared: {latch}\nstart the authority again"),
+        None => println!("the audit log is not blocked"),
     }
     Ok(())
 }

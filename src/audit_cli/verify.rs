@@ -6,10 +6,10 @@ use audit::{Checkpoint, Progress, Timestamp, TreeHead};
 use auditor::{CosignatureError, Impossible, VerifyError, VerifyOptions, WitnessKey};
 use base::{Error, Exit, Result};
 use serde_json::{Value, json};
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
 use super::ended_log::Comparison;
-use super::out::{as_text, print_json, say};
+use super::out::as_text;
 use super::reading::{
     Bar, OUTDATED, is_of_the_log, missing, refusal_with, refuse_impossible, said_of,
 };
@@ -107,75 +107,75 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     } else {
         "read:"
     };
-    say!("{verdict:<9} {read} of {}", report.origin);
+    println!("{verdict:<9} {read} of {}", report.origin);
     if let (Some(first), Some(last)) = (report.first, report.last) {
-        say!("from {first} to {last}");
+        println!("from {first} to {last}");
     }
     if report.begin > 0 {
-        say!(
+        println!(
             "begin:    entry {}; the entries before it were not read",
             report.begin
         );
     }
     if report.lacks_shards {
         let [what, remedy] = missing(&report);
-        say!("MISSING:  {what}");
-        say!("          {remedy}");
+        println!("MISSING:  {what}");
+        println!("          {remedy}");
     }
     match report.tiles {
-        Some(1) => say!("tiles:    1 file matches the entries"),
-        Some(tiles) => say!("tiles:    {tiles} files match the entries"),
-        None => say!("tiles:    none here"),
+        Some(1) => println!("tiles:    1 file matches the entries"),
+        Some(tiles) => println!("tiles:    {tiles} files match the entries"),
+        None => println!("tiles:    none here"),
     }
     if let Some(path) = &report.underived_tile {
-        say!(
+        println!(
             "          {} is not derived yet; {}",
             path.display(),
             which_are_signed(report.signed, report.size)
         );
-        say!("          {UNDERIVED}");
+        println!("          {UNDERIVED}");
     }
-    say!("signed:   {}, root {}", entries(report.signed), report.root);
+    println!("signed:   {}, root {}", entries(report.signed), report.root);
     if let Some(outdated) = &report.outdated {
-        say!("OLDER:    {}", said_of(outdated));
-        say!("          {OUTDATED}");
+        println!("OLDER:    {}", said_of(outdated));
+        println!("          {OUTDATED}");
     }
     match report.seen {
         0 if is_continued => {}
-        0 => say!("seen:     nothing to compare with (--seen): truncation would go unnoticed"),
-        1 => say!("seen:     1 earlier checkpoint is part of this log"),
-        seen => say!("seen:     {seen} earlier checkpoints are part of this log"),
+        0 => println!("seen:     nothing to compare with (--seen): truncation would go unnoticed"),
+        1 => println!("seen:     1 earlier checkpoint is part of this log"),
+        seen => println!("seen:     {seen} earlier checkpoints are part of this log"),
     }
     accepted.iter().for_each(Comparison::print);
     for Witnessed { name, size, time } in &witnessed {
-        say!("witness:  {} by {name} at {time}", entries(*size));
+        println!("witness:  {} by {name} at {time}", entries(*size));
     }
     for found in &report.found_unsigned {
         let count = entries(found.end - found.start);
-        say!(
+        println!(
             "doubtful: {count} from entry {} on had no checkpoint at the next start",
             found.start
         );
     }
     if !report.found_unsigned.is_empty() {
-        say!("          a crash or a forger can leave such entries; they grant nothing");
+        println!("          a crash or a forger can leave such entries; they grant nothing");
     }
     match report.unsigned_tail {
         0 => {}
-        1 => say!("unsigned: the last entry has no checkpoint yet"),
-        tail => say!("unsigned: the last {tail} entries have no checkpoint yet"),
+        1 => println!("unsigned: the last entry has no checkpoint yet"),
+        tail => println!("unsigned: the last {tail} entries have no checkpoint yet"),
     }
     if report.torn_bytes > 0 {
-        say!(
+        println!(
             "torn:     {} at the end, an incomplete entry",
             counted(report.torn_bytes, "byte", "bytes")
         );
     }
     for path in &report.passed_over {
-        say!("ignored:  {path} is not part of a log");
+        println!("ignored:  {path} is not part of a log");
     }
     for Impossible { index, time, what } in &report.impossible {
-        say!("IMPOSSIBLE: entry {index}, {time}: {what}");
+        println!("IMPOSSIBLE: entry {index}, {time}: {what}");
     }
     refuse_impossible(report.impossible_count)
 }

@@ -3,10 +3,8 @@
 use base::Result;
 use control::logbook::verifier_of_all;
 use serde_json::json;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 use site::socket::{SocketArgs, manifest_chain};
-
-use super::out::{print_json, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct VkeyArgs {
@@ -25,6 +23,6 @@ pub(super) fn vkey(args: &VkeyArgs) -> Result {
     if is_json() {
         return print_json(&json!({ "verifier_key": text }));
     }
-    say!("{}", text.trim_end());
+    println!("{}", text.trim_end());
     Ok(())
 }

@@ -14,10 +14,10 @@ use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::GiveBack;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
 use super::input;
-use super::out::{as_text, print_json, say};
+use super::out::as_text;
 use super::prove::cannot;
 
 /// The private key's file name in a witness's directory.
@@ -111,8 +111,8 @@ fn new_key(args: NewKeyArgs) -> Result {
     if is_json() {
         return print_json(&json!({ "witness": as_text(&args.out), "vkey": public }));
     }
-    say!("written: {}", args.out.join(SECRET).display());
-    say!("public:  {public}");
+    println!("written: {}", args.out.join(SECRET).display());
+    println!("public:  {public}");
     Ok(())
 }
 
@@ -150,12 +150,12 @@ fn cosign(args: CosignArgs) -> Result {
             "since": last.map(|last| last.head().size),
         }));
     }
-    say!("cosigned: {} entries, root {}", head.size, head.root);
+    println!("cosigned: {} entries, root {}", head.size, head.root);
     match last {
-        Some(last) => say!("since:    {} entries, all unchanged", last.head().size),
-        None => say!("since:    nothing: this is the first checkpoint of this log"),
+        Some(last) => println!("since:    {} entries, all unchanged", last.head().size),
+        None => println!("since:    nothing: this is the first checkpoint of this log"),
     }
-    say!("written:  {}", args.out.display());
+    println!("written:  {}", args.out.display());
     Ok(())
 }
 

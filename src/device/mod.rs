@@ -3,7 +3,6 @@
 //! **Test tools.** A real device keeps its token in the phone's key store and asks for the PIN in its own interface. A
 //! real M-Pin server counts wrong PINs, locks devices out, and uses TLS. These tools do none of that. They show that a
 //! login works with what the D-TAs issue, or what is missing if it fails.
-#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod enroll;
 mod fetch;

@@ -1,5 +1,4 @@
 //! `dta login`, `dta user` and `dta app`: the operator's commands for the login service.
-#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod app;
 mod app_apply;

@@ -214,6 +214,8 @@ fn acknowledge(common: &Common, yes: bool) -> Result {
     output::print(&findings, |findings| {
         print!("{}", report::unknown_requests(findings))
     })?;
+    output::check_written()?;
+
     let unsuspended = summary::unsuspended(&findings);
     if let Some(what) = &unsuspended {
         eprintln!("{what}");

@@ -1,6 +1,5 @@
 //! The operator's command line: status, lock, customers. Each command is one request on the
 //! operator socket; nothing here touches the state directory or the HSM.
-#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod backup;
 mod change;

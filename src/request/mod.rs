@@ -2,7 +2,6 @@
 //!
 //! The crate `client` does the work. This module parses the command line and prints. A share is printed only on
 //! request. `--out` writes it to a new file that only its owner can read, and prints nothing secret.
-#![allow(clippy::print_stdout)]
 
 mod authority;
 pub(crate) mod connect;

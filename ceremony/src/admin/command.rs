@@ -1,5 +1,4 @@
 //! `dta ceremony admin`: uses the HSM's security officer PIN, which M holders of the admin set reconstruct together.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

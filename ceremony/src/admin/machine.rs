@@ -1,5 +1,4 @@
 //! Opens what is needed to use the SO PIN: the state directory, the log, and an officer's process for each HSM.
-#![allow(clippy::print_stderr)]
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};

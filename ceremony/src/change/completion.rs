@@ -1,5 +1,4 @@
 //! The end of a change: the authority commits, and the tool verifies its reply and writes the papers.
-#![allow(clippy::print_stderr)]
 
 use std::path::PathBuf;
 

@@ -1,6 +1,5 @@
 //! The commands that a reshare and a change of HSMs share: open it, send the request, take answers, show who is missing,
 //! commit or abort, and write the papers.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,4 @@
 //! `dta hsm check`, and the same trial for the commands that write a plan.
-#![allow(clippy::print_stdout)]
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};

@@ -1,5 +1,4 @@
 //! `dta ceremony approve` and `dta ceremony words`.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,4 @@
 //! `dta ceremony plan` and `dta ceremony check`.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

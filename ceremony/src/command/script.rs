@@ -1,5 +1,4 @@
 //! `dta ceremony script`: the ceremony on paper.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

@@ -2,7 +2,6 @@
 //!
 //! The unlock set drills in a session of the running authority, locally or by armoured text over any channel. The
 //! domain set drills offline, and the authority records its signed report.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,4 @@
 //! The drill of the domain set: offline, on one machine, with a signed report that the authority records.
-#![allow(clippy::print_stdout)]
 
 use std::path::Path;
 

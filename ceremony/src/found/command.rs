@@ -1,5 +1,4 @@
 //! `dta ceremony run`: the ceremony, with its own `dta hsm` child.
-#![allow(clippy::print_stdout)]
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};

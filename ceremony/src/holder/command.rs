@@ -1,5 +1,4 @@
 //! `dta holder new` and `dta holder inspect`.
-#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

@@ -1,5 +1,4 @@
 //! `dta holder duplicate`: a holder makes another copy of their share.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

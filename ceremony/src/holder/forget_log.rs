@@ -1,5 +1,4 @@
 //! `dta holder forget-log`: lets a holder answer an authority again after its audit log was lost and restarted.
-#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

@@ -1,5 +1,4 @@
 //! `dta holder passphrase`.
-#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

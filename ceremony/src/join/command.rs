@@ -1,7 +1,5 @@
 //! The flags and the steps of `dta customer join`.
 
-#![allow(clippy::print_stdout)]
-
 use std::path::{Path, PathBuf};
 
 use base::Result;

@@ -1,5 +1,4 @@
 //! `dta ceremony recover`: recovers a D-TA on another HSM, using its own `dta hsm` child.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,4 @@
 //! `dta ceremony rehearse`: the plan on a throw-away SoftHSM2 token.
-#![allow(clippy::print_stdout)]
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
 //! Rehearses changes to an existing D-TA with the real commands and processes, in a temporary directory.
-#![allow(clippy::print_stdout)]
 
 use std::fs::File;
 use std::os::unix::fs::symlink;

@@ -1,5 +1,4 @@
 //! Rehearses a reshare or a recovery with the real commands, on a stand-in D-TA set up like the real one.
-#![allow(clippy::print_stdout)]
 
 use std::collections::BTreeMap;
 use std::path::Path;

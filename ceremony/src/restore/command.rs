@@ -1,5 +1,4 @@
 //! `dta ceremony restore`: restores a state directory from a backup, using its own `dta hsm` child.
-#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::path::PathBuf;
 

@@ -1,5 +1,4 @@
 //! The parts that all holders' answers share: the holder's inputs, and the reply.
-#![allow(clippy::print_stdout)]
 
 use std::fmt::Display;
 use std::path::Path;

@@ -1,5 +1,4 @@
 //! Fetches an authority's request to its holders over the operator socket, and submits shares.
-#![allow(clippy::print_stdout)]
 
 use std::io::Write;
 use std::path::Path;

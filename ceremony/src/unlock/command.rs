@@ -1,6 +1,5 @@
 //! `dta unlock`: one holder gives one share to a sealed authority, over its socket or as armoured text over any
 //! channel.
-#![allow(clippy::print_stdout)]
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
 //! `dta session`: the operator's side of unlock sessions, including requests to remote holders and their answers.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

@@ -22,14 +22,14 @@ use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use serde_json::json;
-use site::output::is_json;
+use site::output::{is_json, print_json};
 
 use self::facts::{Facts, Period};
 use self::html::moment;
 use self::page::{Heading, Verdict};
 use super::ended_log::Comparison;
 use super::filter::{parse_first_day, parse_last_day};
-use super::out::{as_text, print_json, say};
+use super::out::as_text;
 use super::reading::{
     Bar, OUTDATED, is_of_the_log, missing, outdated_fields, refusal, refusal_with,
     refuse_impossible, said_of,
@@ -129,8 +129,8 @@ pub(super) fn report(args: ReportArgs) -> Result {
         }
         print_json(&fields)?;
     } else {
-        say!("written:  {}", args.out.display());
-        say!(
+        println!("written:  {}", args.out.display());
+        println!(
             "period:   {} entries, {} things to look at",
             facts.entries,
             facts.findings.count()

@@ -1,6 +1,5 @@
 //! `dta hsm list | plan | add | remove | gone | abort`: manages the HSMs of a running D-TA, with M holders at one
 //! terminal or remote.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,4 @@
 //! `dta hsm gone`: declares that a removed HSM will never return.
-#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

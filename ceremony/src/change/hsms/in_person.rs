@@ -2,7 +2,6 @@
 //!
 //! If no change is open, this opens one and either commits or aborts it. If one is open, the holders present add their
 //! signatures to the remote answers. It is committed once none is missing.
-#![allow(clippy::print_stderr)]
 
 use std::path::{Path, PathBuf};
 

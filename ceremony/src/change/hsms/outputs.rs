@@ -1,5 +1,4 @@
 //! The papers of a finished change of HSMs: the manifest, `authority.vkey` and the transcript.
-#![allow(clippy::print_stdout)]
 
 use std::path::Path;
 

@@ -1,5 +1,4 @@
 //! `dta hsm plan`: the plan of a change of HSMs, for those who review and approve it.
-#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 

@@ -1,5 +1,4 @@
 //! Cleans up a failed reshare at one terminal: aborts it, removes its files, and explains why to the people present.
-#![allow(clippy::print_stderr)]
 
 use std::fs;
 use std::path::{Path, PathBuf};

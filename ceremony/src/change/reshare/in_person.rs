@@ -5,7 +5,6 @@
 //!
 //! Each holder does their whole part in one turn. The numbered steps keep the order of the printed script: first every
 //! consent, then the new shares by their sets and numbers.
-#![allow(clippy::print_stdout)]
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
 //! Who has answered in an open reshare, and who is missing.
-#![allow(clippy::print_stdout)]
 
 use control::change::ChangeRequest;
 use control::change::reshare::{SetChange, dealt};

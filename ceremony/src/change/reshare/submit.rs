@@ -1,6 +1,5 @@
 //! Shared by local and remote reshares: submitting holders' answers to the authority, keeping waived holders' shares, and
 //! announcing the new set.
-#![allow(clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 
