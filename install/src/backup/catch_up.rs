@@ -12,10 +12,11 @@ use rustix::process::geteuid;
 use service::backups::Stamp;
 use site::console::{self, print_wrapped};
 use site::socket::{Touched, touched};
-use site::{Kind, RESTORING, Site, SiteArgs};
+use site::{Kind, Site, SiteArgs};
 
 use super::freshness::{Freshness, Present};
 use super::{add_set, copy, with_folder};
+use crate::restore::holds_the_folder;
 
 /// Runs when any command has ended. It writes only to standard error, and cannot change the exit code.
 pub fn after_a_command() {
@@ -28,7 +29,7 @@ pub fn after_a_command() {
         Freshness::Outdated => is_changed || !present.is_sealed,
         Freshness::Unknown => is_changed,
     };
-    if !is_due || !is_changed && is_being_restored(&site) {
+    if !is_due || !is_changed && holds_the_folder(&site, Kind::Dta) {
         return;
     }
 
@@ -77,7 +78,7 @@ fn back_up_the_change(site: &Site) -> Result {
 /// The job of `dta-catch-up@NAME.timer`: starts the unit of the backup or of the copy, if either is outdated.
 pub fn catch_up(args: &SiteArgs) -> Result {
     let (site, kind) = with_folder(args)?;
-    if !site.has_systemd() || is_being_restored(&site) {
+    if !site.has_systemd() || holds_the_folder(&site, kind) {
         return Ok(());
     }
 
@@ -95,11 +96,6 @@ pub fn catch_up(args: &SiteArgs) -> Result {
         Some(unit) if unit_state(&unit) != "failed" => start(&unit),
         _ => Ok(()),
     }
-}
-
-/// A restore makes its own backup, once the folder has all the earlier ones.
-fn is_being_restored(site: &Site) -> bool {
-    site.etc(RESTORING).exists()
 }
 
 /// Does not wait for the job, since a copy may take hours.

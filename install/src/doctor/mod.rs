@@ -32,7 +32,7 @@ use service::process::free_bytes;
 use site::files::can_read;
 use site::output::{is_json, print_json};
 use site::socket::{SocketArgs, manifest_chain};
-use site::{Kind, RESTORING, Site, SiteArgs};
+use site::{Kind, Site, SiteArgs};
 
 use crate::{ping, units};
 
@@ -458,7 +458,8 @@ impl Visit<'_> {
     }
 
     fn is_being_restored(&self) -> bool {
-        self.directory.join(RESTORING).exists()
+        let site = self.site();
+        in_time(move || site.as_ref().is_some_and(crate::restore::is_unfinished)) == Some(true)
     }
 
     fn not_running(&mut self, config: &authority::Config) {

@@ -12,6 +12,7 @@ use ceremony::cli::backup::read_backup;
 use ceremony::recover::no_domain_set;
 use ceremony::unlock::restored::ask_before_taking;
 use control::logbook::verifier_of_all;
+use quorum::ManifestChain;
 use serde_json::json;
 use site::console::{self, print_wrapped};
 use site::files::entries;
@@ -24,6 +25,7 @@ use state::{StateDir, StateError};
 
 use super::old_log::Beginning;
 use super::source::Source;
+use super::stage::Stage;
 use super::staging::{STATE, Staging};
 use super::{Restore, RestoreArgs, layout, say_lost};
 use crate::backup::{Configuration, Set};
@@ -164,7 +166,7 @@ impl DtaRestore<'_> {
             flags,
             ..
         } = *self;
-        let is_back = restore.begun().is_some() && self.staging.is_written();
+        let is_back = self.take_up_earlier_run()?;
         let is_under_way = restore.is_under_way(is_back)?;
         if restore.was_set_up() || is_under_way {
             let anchor = flags
@@ -224,6 +226,35 @@ impl DtaRestore<'_> {
         self.announce(beginning)
     }
 
+    /// Returns whether an earlier run has written the state. Forgets a restore that is over, so that a new one begins.
+    fn take_up_earlier_run(&self) -> Result<bool> {
+        let restore = self.restore;
+        if restore.begun().is_none() {
+            return Ok(false);
+        }
+        let _lock = restore.lock()?;
+
+        let is_damaged = |directory: &Path| matches!(self.chain_in(directory), Ok(Err(error)) if is_damage(&error));
+        let stage = Stage::of(&self.staging, is_damaged);
+        if stage != Stage::Over {
+            return Ok(stage == Stage::Written);
+        }
+
+        // A script repeats the command after the holders have run `dta unlock`.
+        let is_healthy = self.socket.status().is_ok_and(|it| it.hsm_reason.is_none());
+        let is_repeated = is_healthy && restore.is_under_way(true).unwrap_or(false);
+        if !is_repeated {
+            restore.remove_marker()?;
+        }
+        Ok(is_repeated)
+    }
+
+    /// Opens the state in a directory as the authority's user.
+    fn chain_in(&self, directory: &Path) -> Result<std::result::Result<ManifestChain, StateError>> {
+        let open = || Ok(StateDir::open(directory).map(|state| state.chain().clone()));
+        self.site.as_user(Kind::Dta.user(), open)
+    }
+
     /// Refuses to take the place of a D-TA that runs, of another D-TA, or unasked of a state that still opens.
     fn expect_replaceable(&self) -> Result {
         let Self {
@@ -265,8 +296,7 @@ impl DtaRestore<'_> {
             }
             manifest_chain(&self.socket)?
         } else if state_dir.join(STATE).exists() {
-            let open = || Ok(StateDir::open(state_dir).map(|state| state.chain().clone()));
-            match site.as_user(Kind::Dta.user(), open)? {
+            match self.chain_in(state_dir)? {
                 Ok(chain) => chain,
                 Err(error) if is_damage(&error) => {
                     print_wrapped(

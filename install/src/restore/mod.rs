@@ -1,7 +1,7 @@
 //! `dta restore`: from any backup to a running D-TA or login.
 //!
 //! It examines the backup before it writes anything. From the operator's consent to the end, the file `restoring` in the
-//! site's directory names the backup, so that the same command goes on where it was.
+//! site's directory names the backup, so that the same command goes on where it was. `stage` finds where that is.
 //!
 //! This file has the steps that both kinds of site share. `dta` and `login` put them in order.
 
@@ -13,6 +13,7 @@ mod login;
 mod old_log;
 mod recovery;
 mod source;
+mod stage;
 mod staging;
 mod token;
 
@@ -37,6 +38,7 @@ pub use self::args::RestoreArgs;
 use self::args::expect_none;
 pub use self::database::restore_database;
 use self::source::Source;
+pub(crate) use self::stage::{holds_the_folder, is_unfinished};
 use crate::backup::{self, Configuration, Entry, Moves, real};
 use crate::certificate::Listener;
 use crate::doctor::Level;
@@ -454,6 +456,10 @@ impl<'a> Restore<'a> {
     fn finish(&self) -> Result {
         backup::make(&self.site, self.source.kind)?;
         steps::check(&self.site, &[Level::Warn, Level::Fail])?;
+        self.remove_marker()
+    }
+
+    fn remove_marker(&self) -> Result {
         let marker = self.site.etc(RESTORING);
         fs::remove_file(&marker).map_err(at(&marker))
     }

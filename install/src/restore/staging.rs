@@ -19,7 +19,7 @@ pub(super) struct Staging {
     pub(super) state_dir: PathBuf,
     /// This directory exists before the restore is marked as under way. So without it, `state.db` is the new one.
     pub(super) incoming: PathBuf,
-    arrived: PathBuf,
+    pub(super) arrived: PathBuf,
 }
 
 impl Staging {
@@ -29,14 +29,6 @@ impl Staging {
             arrived: state_dir.join("arrived"),
             state_dir,
         }
-    }
-
-    /// For a restore that is under way: whether its ceremony has succeeded.
-    pub(super) fn is_written(&self) -> bool {
-        if self.incoming.exists() {
-            return self.incoming.join(STATE).exists();
-        }
-        self.arrived.exists() || self.state_dir.join(STATE).exists()
     }
 
     /// What the state directory held before this restore, without what earlier restores have replaced.
@@ -92,6 +84,7 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::restore::stage::Stage;
 
     #[test]
     fn an_exchange_that_is_killed_after_any_rename_ends_with_the_new_state_and_keeps_the_old() {
@@ -118,7 +111,9 @@ mod tests {
             }
 
             let staging = Staging::new(root.to_owned());
-            assert!(staging.is_written(), "{places:?}");
+            if !places[3].is_empty() {
+                assert_eq!(Stage::of(&staging, |_| false), Stage::Written, "{places:?}");
+            }
             staging.exchange().unwrap();
 
             let read = |path: PathBuf| fs::read_to_string(path).unwrap();

@@ -740,7 +740,7 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
     attended
         .answer("Give your share? [y/N] ", "y")
         .expect("is back, and unlocked");
-    assert_eq!(attended.end().code, 0);
+    assert_eq!(attended.end().ok().matches("takes the HSM").count(), 1);
 }
 
 #[test]
@@ -920,7 +920,12 @@ fn a_stale_copy_a_stale_anchor_and_a_restore_for_practice_cost_nothing() {
             .failed(WAITING),
         "not running yet",
     );
+    east.sh("cd var/lib/dta/east; rm -f state.db-*; echo broken >state.db")
+        .ok();
+    let again = east.sh(&format!("{restore} var/backups/dta/east --log-is-lost"));
+    says(&again.stdout, "the state on this machine is damaged");
     east.start();
+    says(east.findings("restore"), "next: it is not finished");
 
     // The holder comes later, and nobody runs the restore again.
     east.sh(&format!(
@@ -932,4 +937,10 @@ fn a_stale_copy_a_stale_anchor_and_a_restore_for_practice_cost_nothing() {
         east.sh("dta customer suspend acme").stderr,
         "The backup is in",
     );
+    assert_eq!(east.findings("restore"), "");
+
+    // The next restore does not take itself for that one.
+    east.servers.clear();
+    let next = format!("{restore} var/backups/dta/east");
+    says(east.sh(&next).failed(6), "pass --replace");
 }

@@ -1,0 +1,125 @@
+//! How far a restore has come.
+//!
+//! The marker `restoring` says only that a restore has begun. Holders can end one with `dta unlock`, which leaves the
+//! marker behind. So the stage follows from what the state directory holds.
+
+use std::fs::{File, TryLockError};
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use auditor::Filter;
+use control::logbook::AUDIT_DIR;
+use control::operator::AuthorityState;
+use site::socket::SocketArgs;
+use site::{Kind, RESTORING, Site};
+
+use super::ARRIVING;
+use super::staging::{STATE, Staging};
+
+/// The stage of a D-TA's restore whose marker exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The ceremony has yet to write the state.
+    Begun,
+    /// The new state awaits its first unlock.
+    Written,
+    /// The new state has been unlocked, or is lost again. Nothing is left to resume.
+    Over,
+}
+
+impl Stage {
+    /// `is_damaged` judges the state in a directory.
+    pub(super) fn of(staging: &Staging, is_damaged: impl Fn(&Path) -> bool) -> Self {
+        let has_state = |directory: &Path| directory.join(STATE).exists() && !is_damaged(directory);
+        let state_dir = &staging.state_dir;
+
+        if has_state(&staging.incoming) {
+            Self::Written
+        } else if staging.incoming.exists() {
+            Self::Begun
+        } else if staging.arrived.exists() || awaits_unlock(state_dir) && has_state(state_dir) {
+            Self::Written
+        } else {
+            Self::Over
+        }
+    }
+}
+
+/// Whether the log has a restore or a recovery that no unlock has followed.
+fn awaits_unlock(state_dir: &Path) -> bool {
+    let mut awaits = false;
+    // The authority's start says what is wrong with a log that cannot be read.
+    let _ = auditor::show(&state_dir.join(AUDIT_DIR), &Filter::default(), |entry| {
+        match entry.event {
+            "restored" | "ceremony-recover" => awaits = true,
+            "unlocked" => awaits = false,
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    });
+    awaits
+}
+
+/// Whether the operator has yet to finish a restore of this site.
+pub(crate) fn is_unfinished(site: &Site) -> bool {
+    if !site.etc(RESTORING).exists() {
+        return false;
+    }
+    // A login has only the marker, and so has a D-TA whose configuration is not back yet.
+    let Ok(state_dir) = site.path("authority", "state_dir") else {
+        return true;
+    };
+
+    // Asking the authority saves reading a long log.
+    let status = SocketArgs::at(site.operator_socket()).status();
+    if status.is_ok_and(|status| status.state == AuthorityState::Unlocked) {
+        return false;
+    }
+    // Opening the state would lock out an authority that is starting.
+    Stage::of(&Staging::new(site.directory().join(state_dir)), |_| false) != Stage::Over
+}
+
+/// Whether a restore is running, which makes its own backup, or has filled only a part of the backup folder.
+pub(crate) fn holds_the_folder(site: &Site, kind: Kind) -> bool {
+    let is_running = File::open(site.etc(RESTORING))
+        .is_ok_and(|marker| matches!(marker.try_lock_shared(), Err(TryLockError::WouldBlock)));
+    is_running || site.folder(kind).join(ARRIVING).exists()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn an_incoming_state_counts_as_written_only_if_it_is_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let staging = Staging::new(directory.path().to_owned());
+        assert_eq!(Stage::of(&staging, |_| false), Stage::Over);
+
+        fs::create_dir(&staging.incoming).unwrap();
+        assert_eq!(Stage::of(&staging, |_| false), Stage::Begun);
+
+        fs::write(staging.incoming.join(STATE), "").unwrap();
+        assert_eq!(Stage::of(&staging, |_| false), Stage::Written);
+        assert_eq!(Stage::of(&staging, |_| true), Stage::Begun);
+    }
+
+    #[test]
+    fn backups_wait_for_a_running_restore_and_a_partial_folder_but_not_for_the_marker() {
+        let root = tempfile::tempdir().unwrap();
+        let site = Site::at("east", root.path());
+        fs::create_dir_all(site.directory()).unwrap();
+        let marker = File::create(site.etc(RESTORING)).unwrap();
+        assert!(!holds_the_folder(&site, Kind::Dta));
+
+        marker.lock().unwrap();
+        assert!(holds_the_folder(&site, Kind::Dta));
+
+        marker.unlock().unwrap();
+        fs::create_dir_all(site.folder(Kind::Dta).join(ARRIVING)).unwrap();
+        assert!(holds_the_folder(&site, Kind::Dta));
+    }
+}
