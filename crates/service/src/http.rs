@@ -9,7 +9,7 @@ use futures_util::{Stream, StreamExt};
 use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::header::{
-    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
+    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT,
 };
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
@@ -223,9 +223,15 @@ pub async fn exchange(
 /// Sends one HTTP/1.1 request, and lets `read` take the reply as it arrives.
 pub async fn exchange_with<T, F: Future<Output = io::Result<T>>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: http::Request<Bytes>,
+    mut request: http::Request<Bytes>,
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> io::Result<T> {
+    // Common firewall rules refuse a request without this field.
+    request
+        .headers_mut()
+        .entry(USER_AGENT)
+        .or_insert(HeaderValue::from_static("dta"));
+
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(io::Error::other)?;

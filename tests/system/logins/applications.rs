@@ -93,6 +93,7 @@ fn a_logout_token_reaches_the_back_channel_after_a_failure_and_a_restart() {
             request.extend(&part[..length]);
         }
         assert!(request.starts_with(b"POST /out "));
+        assert!(String::from_utf8_lossy(&request).contains("\r\nuser-agent: dta\r\n"));
         write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n").unwrap();
     };
 
