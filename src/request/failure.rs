@@ -75,7 +75,7 @@ impl Facts {
                 return Self::of_problem(claim.kind(), claim.retry_after(), false);
             }
             DtaError::NoResponseKey => return Self::of_problem(ProblemType::Sealed, None, false),
-            DtaError::Unverified { status, .. } => *status >= 500,
+            DtaError::Unverified { .. } => error.is_balancer_outage(),
             // An untrusted certificate stays untrusted.
             DtaError::Tls(cause) => cause.kind() != ErrorKind::InvalidData,
             DtaError::Connect(_)

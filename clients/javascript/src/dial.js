@@ -13,6 +13,9 @@ import { isDistrust } from './tls.js';
 /** @import { Endpoint, Pins } from './config.js' */
 /** @typedef {{host: string, port: number, fields: Record<string, string>}} Proxy */
 
+/** Common firewall rules refuse a request without this header field. */
+export const USER_AGENT = { 'user-agent': 'dta-client' };
+
 /** How long to wait for one address before also trying the next. */
 const HEAD_START_MS = 2000;
 /** How long an unused connection is kept. */
@@ -160,7 +163,7 @@ function firstToAnswer(waiting, signal) {
  */
 async function tunnel(tcp, proxy, { shown, port }, signal) {
   const path = `${shown}:${port}`;
-  const headers = { host: path, connection: 'keep-alive', ...proxy.fields };
+  const headers = { host: path, connection: 'keep-alive', ...USER_AGENT, ...proxy.fields };
   const request = http.request({ method: 'CONNECT', path, headers, createConnection: () => tcp });
   // After an abort, closing the socket raises an error that nobody waits for.
   request.on('error', () => {}).end();

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Dialler, Final, programsAgent } from './dial.js';
 import { ConfigError, Refused, Unavailable } from './errors.js';
-import { send, signedPost, verify } from './http.js';
+import { send, signRequest, signedPost, verify } from './http.js';
 import { ed25519Key, keyid, sha256 } from './keys.js';
 import { mpin, mpinInThread } from './mpin.js';
 import { writeNote } from './notes.js';
@@ -103,6 +103,8 @@ export class Dta {
     const request = signedPost(this.pins, this.config.key, path, JSON.stringify(body));
     if (request.note) await writeNote(this.config.seenDir, request.note);
     const reply = await this.#send(request, signal);
+    // A D-TA never signs a failure.
+    if (!reply.fields.signature || reply.status >= 500) throw this.#unverified(reply);
     // Each unlock creates a new response key.
     if (!reply.fields['signature-input']?.includes(keyid(key))) key = await this.#fetchResponseKey(signal);
     await this.log.compare(before, verify(reply, request, key));
@@ -113,9 +115,9 @@ export class Dta {
   /** @param {AbortSignal} signal */
   async #fetchResponseKey(signal) {
     const before = await this.certificate.newest();
-    // While a D-TA is not issuing, it returns its response key only if the request has no extra header fields.
-    const request = { method: 'GET', path: '/v1/authority', fields: {} };
-    const reply = await this.#send(request, signal);
+    const { request, reply } = await this.#askForResponseKey(signal);
+    if (!reply.fields.signature || reply.status !== 200) throw this.#unverified(reply);
+
     const certificate = json(reply.body).response_key;
     this.log.meetResponseKey(await this.certificate.compare(before, JSON.stringify(certificate)));
     const key = ed25519Key(Buffer.from(certificate.statement.public_key, 'hex'));
@@ -124,16 +126,37 @@ export class Dta {
     return key;
   }
 
+  /**
+   * Signs the request: a D-TA that does not issue answers probes with 503, but still lets customers revoke.
+   * @param {AbortSignal} signal
+   */
+  async #askForResponseKey(signal) {
+    const unsigned = { method: 'GET', path: '/v1/authority', fields: { 'dta-authority': this.pins.authority } };
+    const signed = signRequest(this.pins, this.config.key, unsigned);
+    const reply = await this.#send(signed, signal);
+
+    // A refusal must not end the call: a copy of any of the customer's keys can use up this request's allowance.
+    if (reply.status >= 400 && reply.status < 500 && problemIn(reply)) {
+      const second = await this.#send(unsigned, signal);
+      if (second.status === 200) return { request: unsigned, reply: second };
+    }
+    return { request: signed, reply };
+  }
+
   /** @param {import('./http.js').Request} request @param {AbortSignal} signal */
-  async #send(request, signal) {
-    const reply = await send(this.pins, request, signal, this.agent ?? programsAgent() ?? this.dialler);
+  #send(request, signal) {
+    return send(this.pins, request, signal, this.agent ?? programsAgent() ?? this.dialler);
+  }
+
+  /** The error for a reply that anybody may have written. @param {import('./http.js').Reply} reply */
+  #unverified(reply) {
     const { name } = this.pins;
-    // A D-TA never signs a failure.
-    if (reply.fields.signature && reply.status < 500) return reply;
     const problem = problemIn(reply);
-    if (problem) throw new Refused(name, problem, false);
-    if (reply.status >= 500) throw new Unavailable(name, `a proxy or load balancer answered with status ${reply.status}`);
-    throw new Error(`its reply, with status ${reply.status}, is not signed`);
+    if (problem) return new Refused(name, problem, false);
+    if (reply.status >= 500 || [408, 429].includes(reply.status)) {
+      return new Unavailable(name, `a proxy or load balancer answered with status ${reply.status}`);
+    }
+    return new Error(`its reply, with status ${reply.status}, is not signed`);
   }
 }
 

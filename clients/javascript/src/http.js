@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import https from 'node:https';
 
-import { Final } from './dial.js';
+import { Final, USER_AGENT } from './dial.js';
 import { Unavailable, reason } from './errors.js';
 import { algorithm, hasSigned, keyid, sha256, sign } from './keys.js';
 
@@ -34,8 +34,20 @@ function signatureBase(covered, parameters) {
  * @returns {Request & {base: string, note?: Note}}
  */
 export function signedPost(pins, key, path, body) {
-  const content = { 'content-digest': digest(body), 'content-type': 'application/json', 'dta-authority': pins.authority };
-  const values = { '@method': 'POST', '@authority': pins.endpoint.signed, '@path': path, '@query': '?', ...content };
+  const content = { 'content-digest': digest(body), 'content-type': 'application/json' };
+  const request = signRequest(pins, key, { method: 'POST', path, fields: content, body });
+  // `prefer` asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
+  return { ...request, fields: { ...request.fields, prefer: 'proof=2' } };
+}
+
+/**
+ * @param {Pins} pins @param {Key} key @param {Request} request
+ * @returns {Request & {base: string, note?: Note}}
+ */
+export function signRequest(pins, key, request) {
+  const { method, path } = request;
+  const covered = { ...request.fields, 'dta-authority': pins.authority };
+  const values = { '@method': method, '@authority': pins.endpoint.signed, '@path': path, '@query': '?', ...covered };
   const now = unixSeconds();
   const nonce = randomBytes(16).toString('base64url');
   const note = { authority: pins.authority, keyid: keyid(key), nonce, expires: now + 60, path };
@@ -44,10 +56,11 @@ export function signedPost(pins, key, path, body) {
     `;created=${now};expires=${note.expires};nonce="${nonce}";keyid="${note.keyid}";alg="${algorithm(key)}";tag="dta-v1"`,
   );
   const signature = `dta=:${sign(key, base).toString('base64')}:`;
-  // `prefer` asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
-  const fields = { ...content, 'signature-input': `dta=${input}`, signature, prefer: 'proof=2' };
+  const fields = { ...covered, 'signature-input': `dta=${input}`, signature };
+
   // Permits are too many, so the log shows them only as counts.
-  return { method: 'POST', path, fields, body, base, note: path === '/v1/time-permits' ? undefined : note };
+  const isNoted = method === 'POST' && path !== '/v1/time-permits';
+  return { ...request, fields, base, note: isNoted ? note : undefined };
 }
 
 /**
@@ -91,7 +104,7 @@ export async function send({ name, endpoint, tls }, { method, path, fields, body
     port,
     method,
     path,
-    headers: { host: signed, ...fields },
+    headers: { host: signed, ...USER_AGENT, ...fields },
     agent,
     signal,
     dialSignal: signal,

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use zeroize::Zeroizing;
 
 use crate::config::Endpoint;
-use crate::dial::dial;
+use crate::dial::{PRODUCT, dial};
 use crate::error::DtaError;
 
 /// The size limit for a reply, in bytes. 256 permits take a tenth of it.
@@ -161,7 +161,10 @@ impl Connection {
 
 fn request(message: Message, uri: &str) -> Result<Request<Full<Bytes>>, DtaError> {
     let uri: Uri = uri.parse().map_err(|_| DtaError::Request)?;
-    let mut builder = Request::builder().method(message.method).uri(uri);
+    let mut builder = Request::builder()
+        .method(message.method)
+        .uri(uri)
+        .header(http::header::USER_AGENT, PRODUCT);
     for (name, value) in &message.headers {
         builder = builder.header(*name, value);
     }

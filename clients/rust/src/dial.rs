@@ -9,7 +9,7 @@ use base::error::causes;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use http::header::{HOST, PROXY_AUTHORIZATION};
+use http::header::{HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper_util::client::proxy::matcher::Intercept;
@@ -24,6 +24,9 @@ use crate::config::Endpoint;
 use crate::error::DtaError;
 use crate::outbound::Outbound;
 use crate::tls::Roots;
+
+/// The `User-Agent` of every request. Common firewall rules refuse a request without one.
+pub(crate) const PRODUCT: &str = "dta-client";
 
 /// How long to wait for one address before also trying the next.
 const HEAD_START: Duration = Duration::from_secs(2);
@@ -125,7 +128,9 @@ async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::R
         443 => format!("{}:443", endpoint.public_authority),
         _ => endpoint.public_authority.clone(),
     };
-    let mut request = http::Request::connect(&target).header(HOST, &target);
+    let mut request = http::Request::connect(&target)
+        .header(HOST, &target)
+        .header(USER_AGENT, PRODUCT);
     if let Some(credentials) = proxy.basic_auth() {
         request = request.header(PROXY_AUTHORIZATION, credentials);
     }

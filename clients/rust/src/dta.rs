@@ -109,7 +109,7 @@ impl Dta {
             timeout: self.timeout,
             retry: self.retry,
             seen_dir: Path::new(""),
-            signer: None,
+            signer: self.signer.as_ref(),
             notes: &self.notes,
         };
         Self::with_memory(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::failure::is_outage;
 use crate::seen::{LogError, ResponseKeyError};
 use mpin::{CombineError, DecodeError, ProofError, ShareMismatch};
 use wire::api::{CommitmentHex, FieldError, IdentityHex, KeyVersion, PermitDate, Suite};
@@ -215,7 +216,7 @@ pub enum DtaError {
     #[error("cannot get random bytes from the system")]
     Random,
     /// The reply has no valid signature, so anybody may have written it.
-    #[error("{}", unverified(source, claim.as_ref()))]
+    #[error("{}", unverified(source, *status, claim.as_ref()))]
     Unverified {
         /// What is wrong with the signature.
         source: ResponseError,
@@ -349,6 +350,12 @@ impl DtaError {
         })
     }
 
+    /// Whether a proxy or load balancer has answered that it cannot serve the request now. Its reply is
+    /// [`Unverified`](Self::Unverified), but means no more than a failed connection does.
+    pub fn is_balancer_outage(&self) -> bool {
+        matches!(self, DtaError::Unverified { status, claim: None, .. } if is_outage(*status))
+    }
+
     /// What the user can do about this error.
     pub fn remedy(&self) -> Option<String> {
         let fixed = match self {
@@ -361,6 +368,16 @@ impl DtaError {
             DtaError::Unverified {
                 claim: Some(claim), ..
             } => claim.remedy(),
+            _ if self.is_balancer_outage() => {
+                Some("try again later; if the outage lasts, tell the D-TA's operators")
+            }
+            DtaError::Unverified {
+                source: ResponseError::Unsigned,
+                status: 300..,
+                ..
+            } => Some(
+                "check the D-TA's URL, and ask its operators whether a firewall or load balancer refuses your requests",
+            ),
             DtaError::Unverified { source, .. } => source.remedy(),
             DtaError::Certificate(error) => error.remedy(),
             DtaError::Connect(_) | DtaError::Timeout(_) => {
@@ -405,11 +422,17 @@ fn misshapen(error: &FieldError) -> &'static str {
     }
 }
 
-fn unverified(source: &ResponseError, claim: Option<&Problem>) -> String {
+fn unverified(source: &ResponseError, status: u16, claim: Option<&Problem>) -> String {
     match claim {
         // A sealed D-TA has no key to sign with. We only report this claim and never act on it.
         Some(claim) if claim.kind() == wire::ProblemType::Sealed => {
             "is locked (sealed): nothing is issued until its holders unlock it".to_owned()
+        }
+        None if is_outage(status) => {
+            format!("is unavailable: a proxy or load balancer answered with status {status}")
+        }
+        None if status >= 300 && *source == ResponseError::Unsigned => {
+            format!("a firewall or another web server answered with status {status}")
         }
         None if matches!(source, ResponseError::Stale { .. }) => {
             "its reply cannot be trusted because the clocks differ too much".to_owned()

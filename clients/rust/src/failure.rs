@@ -21,11 +21,12 @@ pub fn client(error: ClientError) -> Error {
         _ => error.remedy(),
     };
     match (exit(&error), &error) {
-        // A locked D-TA cannot sign its reply, so leave that cause out.
-        (Exit::Sealed, ClientError::Dta { source, .. })
-            if matches!(**source, DtaError::Unverified { .. }) =>
+        // Neither a locked D-TA nor a load balancer can sign its reply, so leave that cause out.
+        (exit, ClientError::Dta { source, .. })
+            if source.is_balancer_outage()
+                || (exit == Exit::Sealed && matches!(**source, DtaError::Unverified { .. })) =>
         {
-            Error::new(Exit::Sealed, format!("{error} {source}"))
+            Error::new(exit, format!("{error} {source}"))
         }
         (exit, _) => Error::new(exit, error),
     }
@@ -36,6 +37,11 @@ pub fn client(error: ClientError) -> Error {
 pub fn is_final(error: &ClientError) -> bool {
     let kind = error.problem().map(|problem| problem.kind());
     kind.is_some_and(|kind| !kind.is_failure() && kind != ProblemType::RateLimited)
+}
+
+/// Whether a web server's error page with this status means that the same request may succeed later.
+pub fn is_outage(status: u16) -> bool {
+    matches!(status, 408 | 429 | 500..)
 }
 
 fn exit(error: &ClientError) -> Exit {
@@ -64,6 +70,7 @@ fn exit(error: &ClientError) -> Exit {
         ClientError::Dta { source, .. } => match &**source {
             DtaError::NoResponseKey => Exit::Sealed,
             DtaError::Log(error) if matches!(**error, LogError::Keep { .. }) => Exit::Failed,
+            _ if source.is_balancer_outage() => Exit::Failed,
             DtaError::Connect(_)
             | DtaError::Tls(_)
             | DtaError::Http(_)

@@ -108,8 +108,7 @@ fn wait_after(error: &DtaError, repeat: Repeat, number: u32) -> Option<Duration>
         DtaError::Unverified {
             claim: Some(claim), ..
         } => is_temporary(claim.kind()).then(|| own + asked_for(claim).min(LONGEST_UNSIGNED)),
-        // An intermediary in front of the D-TA answers with an ordinary HTTP error.
-        DtaError::Unverified { status, .. } if *status >= 500 => Some(own),
+        _ if error.is_balancer_outage() => Some(own),
         _ => None,
     }
 }
@@ -185,6 +184,7 @@ mod tests {
             (unsigned(ProblemType::RateLimited), (false, false)),
             (unsigned(ProblemType::BadSignature), (false, false)),
             (page(502), (true, false)),
+            (page(429), (true, false)),
             (page(200), (false, false)),
             (page(404), (false, false)),
             (DtaError::NoProof, (false, false)),

@@ -89,10 +89,11 @@ impl EvilProxy {
     }
 }
 
-/// Whether the request carries a signature or a ticket.
+/// Whether the request carries a signature or a ticket, and asks for more than the response key.
 fn matters(request: &Whole) -> bool {
     let fields = request.headers();
-    fields.contains_key("signature") || fields.contains_key("authorization")
+    request.uri().path() != "/v1/authority"
+        && (fields.contains_key("signature") || fields.contains_key("authorization"))
 }
 
 fn acceptor(dta: &Dta) -> TlsAcceptor {

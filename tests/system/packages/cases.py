@@ -87,10 +87,18 @@ def forwards_late(stream: socket.socket, request: bytes) -> None:
 
 def wants_the_second_proof(stream: socket.socket, request: bytes) -> None:
     """Refuses a call that prefers it, which shows that it did."""
-    if request.startswith(b"GET "):
-        return forwards(stream, request)
     prefers = b"\r\nprefer: proof=2\r\n" in request.lower()
     (problem(401, "unknown-key") if prefers else replies(400, ""))(stream, request)
+
+
+def wants(line: bytes, answer: Answer) -> Answer:
+    """A firewall that refuses every request without a header line that begins like this."""
+    return lambda stream, request: (answer if b"\r\n" + line in request.lower() else replies(403, ""))(stream, request)
+
+
+def answers_the_call(answer: Answer) -> Answer:
+    """Lets the client fetch the response key first. The D-TA refuses the signed request, which names this server."""
+    return lambda stream, request: (forwards if request.startswith(b"GET ") else answer)(stream, request)
 
 
 def tunnels(stream: socket.socket, request: bytes) -> None:
@@ -153,6 +161,8 @@ UNTRUSTED = "the TLS handshake failed"
 TIMED_OUT = "timed out|did not answer within"
 BY_PROXY = r"HTTPS_PROXY 127\.0\.0\.1:\d+: the proxy answered 403.*set NO_PROXY="
 NODE_KEY = repr(pinned("node_key"))
+OUTAGE = "(Unavailable: .*|is unavailable): a proxy or load balancer answered with status"
+USER_AGENT = b"user-agent: dta-client\r\n"
 ONCE = top("attempts = 1")
 A_SECOND = top("attempts = 1\ntimeout_seconds = 1")
 
@@ -195,7 +205,9 @@ def refused(name: str, edit: Edit, says: str) -> Case:
 
 
 def tls(name: str, says: str, server: Server, **environment: str) -> Case:
-    return Case(f"TLS: {name}", "failure", says, server=server, environment=environment, connections=1)
+    # After a refusal, a client asks for the response key once more, unsigned.
+    connections = 2 if says == REACHED else 1
+    return Case(f"TLS: {name}", "failure", says, server=server, environment=environment, connections=connections)
 
 
 def no_proxy(entries: str, host: str, says: str, variable: str = "no_proxy") -> Case:
@@ -321,13 +333,21 @@ CASES = [
     gives_up("a body that drips", Server(drips("HTTP/1.1 200 OK\r\ncontent-length: 9999\r\n\r\n", " "))),
     gives_up("a body without a length that drips", Server(drips("HTTP/1.1 200 OK\r\n\r\n", " "))),
     gives_up("chunks that drip", Server(drips("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", "1\r\n \r\n"))),
-    Case("proof: version 2 is asked for", "failure", REACHED, server=Server(wants_the_second_proof)),
+    Case("proof: version 2 is asked for", "failure", REACHED, server=Server(answers_the_call(wants_the_second_proof))),
     gives_up("two requests that each take less", Server(forwards_late), top("attempts = 1\ntimeout_seconds = 3")),
     gives_up("the deadline ends an attempt", Server(is_silent), top("timeout_seconds = 3600\ndeadline_seconds = 1")),
     Case("time-out: a proxy that drips", "failure", TIMED_OUT, A_SECOND, proxy=drips("HTTP/1.1 200 OK\r\nx: ", "x"),
          environment={"https_proxy": "{proxy}"}),
     Case("time-out: a silent first address", "failure", REACHED, top("timeout_seconds = 3600\ndeadline_seconds = 3600"),
          Server(host="two.test")),
+
+    Case("balancer: every request has a User-Agent, and the call times out", "failure", f"{OUTAGE} 504", ONCE,
+         Server(wants(USER_AGENT, answers_the_call(replies(504, ""))))),
+    Case("balancer: the request for the response key is signed", "failure", REACHED,
+         server=Server(wants(b"signature: ", problem(401, "unknown-key")))),
+    Case("balancer: the unsigned request names the authority", "failure", REACHED,
+         server=Server(wants(b"dta-authority: ", answers_the_call(problem(401, "unknown-key"))))),
+    Case("proxy: a User-Agent", "share", proxy=wants(USER_AGENT, tunnels), environment={"https_proxy": "{proxy}"}),
 
     retried("a failure", Server(problem(503, "overloaded")), 3, REACHED),
     retried("a failure, with more attempts", Server(problem(503, "overloaded")), 4, REACHED, top("attempts = 4")),
@@ -338,11 +358,11 @@ CASES = [
     retried("a sealed D-TA", Server(problem(503, "sealed")), 1, "is locked"),
     retried("a sealed D-TA, as plain JSON", Server(problem(503, "sealed", "", "application/json")), 1, "is locked"),
     retried("a lost HSM", Server(problem(503, "hsm-unavailable")), 1, REACHED),
-    retried("an unsigned rate limit", Server(problem(429, "rate-limited")), 1, REACHED),
-    retried("a load balancer's page", Server(replies(502, "<html>")), 3, "status 502|not signed"),
-    retried("a load balancer's problem", Server(replies(502, "{}", "application/problem+json")), 3,
-            "status 502|not signed"),
-    retried("a page that is not found", Server(replies(404, "<html>")), 1, "not signed"),
+    retried("an unsigned rate limit", Server(problem(429, "rate-limited")), 2, REACHED),
+    *(retried(f"a load balancer's {status}", Server(replies(status, "<html>")), 3, f"{OUTAGE} {status}")
+      for status in [429, 502]),
+    retried("a load balancer's problem", Server(replies(502, "{}", "application/problem+json")), 3, f"{OUTAGE} 502"),
+    retried("a page that is not found", Server(replies(404, "<html>")), 1, "status 404.* not signed"),
     retried("a redirect", Server(sends("HTTP/1.1 307 X\r\nlocation: /\r\ncontent-length: 0\r\n\r\n")), 1, "not signed"),
     retried("a reply that is too long", Server(replies(200, " " * ((1 << 20) + 1))), 1, "longer than 1048576 bytes"),
     retried("a reply that is cut short", Server(sends("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{")), 3,

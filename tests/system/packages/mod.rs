@@ -10,8 +10,10 @@ use std::process::Command;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::evil_proxy::{EvilProxy, Mischief};
 use crate::common::full_disk::on_a_full_disk;
-use crate::common::process::Ran;
+use crate::common::http::Connection;
+use crate::common::process::{Ran, wait_for};
 use crate::common::typed::{before_and_after_sudo, on_a_read_only_disk, says, shell, with_sudo};
+use crate::common::watched::append;
 use crate::common::{Dta, write_private};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -423,6 +425,46 @@ fn the_python_client_behaves_as_the_table_says() {
 #[test]
 fn the_javascript_client_behaves_as_the_table_says() {
     behaves_as_the_table_says("javascript");
+}
+
+#[test]
+fn every_client_starts_and_revokes_while_the_hsm_is_down_and_probes_get_503() {
+    let mut dta = Dta::found("east", 1, 1);
+    append(&dta.path("authority.toml"), "max_unsigned_seconds = 2\n");
+    dta.start();
+    dta.unlock(&[1]);
+    let customer = Customer::of(&[&dta], "acme");
+    dta.hsm.kill();
+    wait_for("the outage", || {
+        customer.client_share(&dta, &new_identity()).status == 503
+    });
+
+    let named = format!(
+        "x-forwarded-for: 192.0.2.1\r\ndta-authority: {}\r\n",
+        "5a".repeat(32)
+    );
+    for (fields, status) in [
+        ("", 200),
+        (named.as_str(), 200),
+        ("user-agent: probe\r\n", 503),
+    ] {
+        let head = format!("GET /v1/authority HTTP/1.1\r\nhost: localhost\r\n{fields}\r\n");
+        let answer = Connection::open(&dta.ca_pem, dta.port)
+            .unwrap()
+            .exchange(&head, &[]);
+        assert_eq!(answer.unwrap().status, status, "{fields}");
+    }
+
+    for revoke in [
+        "dta request revoke --config customer.toml --identity",
+        "PYTHONPATH=$ROOT/clients/python/src $ROOT/target/clients/bin/python -B \
+         $ROOT/clients/python/tests/drive.py customer.toml revoke",
+        "node $ROOT/clients/javascript/tests/drive.mjs customer.toml revoke",
+    ] {
+        let lost = new_identity();
+        sh(&customer.path("."), &format!("{revoke} {lost}")).ok();
+        says(customer.request(&["revocations"]).ok(), &lost);
+    }
 }
 
 #[test]

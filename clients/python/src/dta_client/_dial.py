@@ -73,7 +73,9 @@ def dial(endpoint: Endpoint, tls: ssl.SSLContext, end: float) -> ssl.SSLSocket:
 def exchange(
     stream: socket.socket, line: str, fields: dict[str, str], body: bytes, end: float
 ) -> Iterator[HTTPResponse]:
-    """Sends one request with exactly these header fields, and reads the head of its reply."""
+    """Sends one request, and reads the head of its reply."""
+    # Common firewall rules refuse a request without this field.
+    fields = {**fields, "user-agent": "dta-client"}
     head = f"{line} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in fields.items()) + "\r\n"
     unsent = memoryview(head.encode() + body)
     while unsent:

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from ._config import Config, MasterKey, Pins
 from ._errors import ConfigError, DtaError, Refused, Unavailable
-from ._http import Reply, Request, send, signed_post, verify
+from ._http import Reply, Request, send, signed_get, signed_post, verify
 from ._keys import keyid
 from ._mpin import mpin
 from ._seen import Seen, SeenLog, certificate_mark
@@ -75,7 +75,10 @@ class Dta:
         request = signed_post(self._pins, self._config.key, path, json.dumps(body).encode())
         if request.note:
             request.note.write(self._config.seen_dir)
-        reply = self._send(request, end)
+        reply = send(self._pins, request, end)
+        # A D-TA never signs a failure.
+        if "signature" not in reply.fields or reply.status >= 500:
+            raise self._unverified(reply)
         if keyid(key) not in reply.fields["signature-input"]:
             # Each unlock creates a new response key.
             key = self._fetch_response_key(end)
@@ -86,8 +89,10 @@ class Dta:
 
     def _fetch_response_key(self, end: float) -> Ed25519PublicKey:
         before = self._certificate.newest()
-        request = Request("GET", "/v1/authority")
-        reply = self._send(request, end)
+        request, reply = self._ask_for_response_key(end)
+        if "signature" not in reply.fields or reply.status != 200:
+            raise self._unverified(reply)
+
         certificate = json.loads(reply.body)["response_key"]
         self._log.meet_response_key(is_new=self._certificate.compare(before, json.dumps(certificate)))
         key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(certificate["statement"]["public_key"]))
@@ -95,16 +100,26 @@ class Dta:
         self._response_key = key
         return key
 
-    def _send(self, request: Request, end: float) -> Reply:
-        reply = send(self._pins, request, end)
-        # A D-TA never signs a failure.
-        if "signature" in reply.fields and reply.status < 500:
-            return reply
+    def _ask_for_response_key(self, end: float) -> tuple[Request, Reply]:
+        """Signs the request: a D-TA that does not issue answers probes with 503, but still lets customers revoke."""
+        signed = signed_get(self._pins, self._config.key, "/v1/authority")
+        reply = send(self._pins, signed, end)
+
+        # A refusal must not end the call: a copy of any of the customer's keys can use up this request's allowance.
+        if 400 <= reply.status < 500 and isinstance(self._unverified(reply), Refused):
+            unsigned = Request("GET", signed.path, {"dta-authority": self._pins.authority})
+            second = send(self._pins, unsigned, end)
+            if second.status == 200:
+                return unsigned, second
+        return signed, reply
+
+    def _unverified(self, reply: Reply) -> Exception:
+        """The error for a reply that anybody may have written."""
         with suppress(ValueError, LookupError, TypeError, AttributeError):
-            raise self._refusal(reply, signed=False)
-        if reply.status >= 500:
-            raise Unavailable(self.name, f"a proxy or load balancer answered with status {reply.status}")
-        raise ValueError(f"its reply, with status {reply.status}, is not signed")
+            return self._refusal(reply, signed=False)
+        if reply.status >= 500 or reply.status in (408, 429):
+            return Unavailable(self.name, f"a proxy or load balancer answered with status {reply.status}")
+        return ValueError(f"its reply, with status {reply.status}, is not signed")
 
     def _refusal(self, reply: Reply, *, signed: bool) -> Refused:
         problem = json.loads(reply.body)

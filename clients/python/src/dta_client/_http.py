@@ -4,7 +4,7 @@ import re
 import secrets
 import time
 from base64 import b64decode, b64encode
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from http.client import HTTPException
 
@@ -35,9 +35,21 @@ class Reply:
     body: bytes
 
 
+def signed_get(pins: Pins, key: _keys.PrivateKey, path: str) -> Request:
+    return _signed(pins, key, Request("GET", path))
+
+
 def signed_post(pins: Pins, key: _keys.PrivateKey, path: str, body: bytes) -> Request:
-    fields = {"content-digest": _digest(body), "content-type": "application/json", "dta-authority": pins.authority}
-    values = {"@method": "POST", "@authority": str(pins.endpoint), "@path": path, "@query": "?", **fields}
+    content = {"content-digest": _digest(body), "content-type": "application/json"}
+    request = _signed(pins, key, Request("POST", path, content, body))
+    # `prefer` asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
+    return replace(request, fields={**request.fields, "prefer": "proof=2", "content-length": str(len(body))})
+
+
+def _signed(pins: Pins, key: _keys.PrivateKey, request: Request) -> Request:
+    path = request.path
+    fields = {**request.fields, "dta-authority": pins.authority}
+    values = {"@method": request.method, "@authority": str(pins.endpoint), "@path": path, "@query": "?", **fields}
     covered = {f'"{name}"': value for name, value in values.items()}
     now = int(time.time())
     note = Note(pins.authority, _keys.keyid(key.public_key()), secrets.token_urlsafe(16), now + 60, path)
@@ -48,11 +60,10 @@ def signed_post(pins: Pins, key: _keys.PrivateKey, path: str, body: bytes) -> Re
     base = _base(covered, parameters)
     fields["signature-input"] = f"dta={parameters}"
     fields["signature"] = f"dta=:{b64encode(_keys.sign(key, base)).decode()}:"
-    # Asks for the cheaper proof, if the body asks for one. A D-TA without it ignores this.
-    fields["prefer"] = "proof=2"
-    fields["content-length"] = str(len(body))
+
     # Permits are too many, so the log shows them only as counts.
-    return Request("POST", path, fields, body, base, None if path == "/v1/time-permits" else note)
+    is_noted = request.method == "POST" and path != "/v1/time-permits"
+    return replace(request, fields=fields, signature_base=base, note=note if is_noted else None)
 
 
 def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:
@@ -83,7 +94,6 @@ def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:
 
 def send(pins: Pins, request: Request, end: float) -> Reply:
     """Gives up at `end`, a time of `time.monotonic()`."""
-    # While a D-TA is not issuing, it returns its response key only if the request has no extra header fields.
     line, fields = f"{request.method} {request.path}", {"host": str(pins.endpoint), **request.fields}
     try:
         with dial(pins.endpoint, pins.tls, end) as stream, exchange(stream, line, fields, request.body, end) as reply:

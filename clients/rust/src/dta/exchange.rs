@@ -16,7 +16,7 @@ use wire::keys::{SigningKey, VerifyingKey};
 use wire::problem::{MEDIA_TYPE, Problem};
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use wire::signature::{
-    Credential, RequestBinding, RequestToSign, ResponseError, ResponseParts, Stamp,
+    Credential, DTA_AUTHORITY, RequestBinding, RequestToSign, ResponseError, ResponseParts, Stamp,
     VerifiedResponse, sign_request, verify_response,
 };
 use wire::ticket::TicketDigest;
@@ -64,6 +64,15 @@ pub(super) struct AllowedRequest {
 pub(super) enum Claim {
     Signature(String),
     Ticket(TicketDigest),
+}
+
+impl Claim {
+    fn credential(&self) -> Credential<'_> {
+        match self {
+            Self::Signature(field) => Credential::Signature(field),
+            Self::Ticket(digest) => Credential::Ticket(*digest),
+        }
+    }
 }
 
 /// A successful, verified reply, and the context for opening it if it is sealed.
@@ -192,10 +201,7 @@ impl Dta {
         let binding = RequestBinding {
             method: method.as_str(),
             path,
-            credential: match &request.claim {
-                Claim::Signature(field) => Credential::Signature(field),
-                Claim::Ticket(digest) => Credential::Ticket(*digest),
-            },
+            credential: request.claim.credential(),
         };
         let verified = match verify(&reply, &binding, response_key) {
             // The D-TA was unlocked again since we fetched its response key. Verify once more with the current key.
@@ -294,15 +300,8 @@ impl Dta {
     /// Fetches the response key. A pinned node key must certify it, it must not be older than one seen before, and it
     /// must have signed this reply.
     pub(super) async fn fetch_response_key(&self) -> Result<VerifyingKey, DtaError> {
-        let message = Message {
-            method: Method::GET,
-            path: AUTHORITY_PATH,
-            query: None,
-            headers: Vec::new(),
-            body: Vec::new(),
-        };
         let (before, newest) = (self.log.before()?, self.seen_key.newest()?);
-        let reply = self.connection.send(message).await?;
+        let (reply, claim) = self.ask_for_response_key(before).await?;
         if reply.status != 200 {
             return Err(unverified(&reply, ResponseError::Unsigned));
         }
@@ -312,7 +311,7 @@ impl Dta {
         let binding = RequestBinding {
             method: "GET",
             path: AUTHORITY_PATH,
-            credential: Credential::None,
+            credential: claim.as_ref().map_or(Credential::None, Claim::credential),
         };
         let verified = verify(&reply, &binding, &key).map_err(|error| unverified(&reply, error))?;
         self.log.expect_news(newest.is_before(&certificate));
@@ -324,6 +323,40 @@ impl Dta {
         self.prove_first().await?;
         *self.response_key.lock().await = Some(key.clone());
         Ok(key)
+    }
+
+    /// Returns the unverified reply, and the credential that it must be bound to.
+    ///
+    /// The request is signed, because a D-TA that does not issue answers probes with 503, but still lets customers revoke.
+    async fn ask_for_response_key(
+        &self,
+        before: Before,
+    ) -> Result<(Reply, Option<Claim>), DtaError> {
+        let send = |headers| {
+            self.connection.send(Message {
+                method: Method::GET,
+                path: AUTHORITY_PATH,
+                query: None,
+                headers,
+                body: Vec::new(),
+            })
+        };
+        let unsigned = vec![(DTA_AUTHORITY, self.pins.authority.to_string())];
+        let Some(signer) = &self.signer else {
+            return Ok((send(unsigned).await?, None));
+        };
+
+        let signed = self.sign(signer, &Ask::get(AUTHORITY_PATH), before)?;
+        let reply = send(signed.headers).await?;
+
+        // A refusal must not end the call: a copy of any of the customer's keys can use up this request's allowance.
+        if Problem::from_json(&reply.body).is_ok_and(|problem| problem.status() < 500) {
+            let second = send(unsigned).await?;
+            if second.status == 200 {
+                return Ok((second, None));
+            }
+        }
+        Ok((reply, Some(signed.claim)))
     }
 }
 

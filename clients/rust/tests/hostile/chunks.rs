@@ -60,7 +60,11 @@ async fn a_long_list_comes_in_chunks_of_both_d_tas_and_all_at_once_when_asked_so
         .collect();
     assert_eq!(sizes, [(8, 248), (1, 31)]);
     assert_eq!(chunks[1].share.permits[0].identity, people()[8]);
-    assert_eq!(alpha.calls(), 2, "its limits, and one request for all");
+    assert_eq!(
+        alpha.calls(),
+        3,
+        "its key, its limits, and one request for all"
+    );
 
     let client = customer.client(&[&alpha, &beta]);
     let all = client
@@ -78,7 +82,11 @@ async fn a_stream_that_was_cut_short_is_gone_on_with_where_it_ended() {
     let (chunks, result) = fetch(&customer, &[&alpha]).await;
     result.unwrap();
     assert_eq!(chunks.len(), 2);
-    assert_eq!(alpha.calls(), 3, "limits, the request, and the rest");
+    assert_eq!(
+        alpha.calls(),
+        4,
+        "the key, limits, the request, and the rest"
+    );
 }
 
 #[tokio::test]

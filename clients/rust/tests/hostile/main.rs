@@ -116,12 +116,12 @@ async fn the_second_proof_is_asked_for_only_if_its_reader_knows_it_and_the_first
         .unwrap();
     let permits = client.time_permits(&[ALICE], two_days(), None, Source::All);
     assert_eq!(permits.await.unwrap().share.len(), 2);
-    assert_eq!((alpha.calls(), alpha.preferring()), (2, 2));
+    assert_eq!((alpha.calls(), alpha.preferring()), (3, 2));
 
     let device = wire::sealed::RecipientKey::derive(&[1; 32]).public();
     client.sealed_client_shares(&ALICE, device).await.unwrap();
     // The client cannot open this reply, so it asks once whether the key is a part.
-    assert_eq!((alpha.calls(), alpha.preferring()), (4, 2));
+    assert_eq!((alpha.calls(), alpha.preferring()), (5, 2));
     let newer = client::ForDevice {
         proof: mpin::ProofVersion::V2,
         is_patient: false,
@@ -130,7 +130,7 @@ async fn the_second_proof_is_asked_for_only_if_its_reader_knows_it_and_the_first
         .sealed_client_shares_for(&ALICE, device, newer)
         .await
         .unwrap();
-    assert_eq!((alpha.calls(), alpha.preferring()), (5, 3));
+    assert_eq!((alpha.calls(), alpha.preferring()), (6, 3));
 }
 
 #[tokio::test]

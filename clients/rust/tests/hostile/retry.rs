@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use base::Exit;
 use client::{Client, DtaError, Source};
 use wire::{Problem, ProblemType};
 
@@ -51,6 +52,37 @@ async fn attempts_end_and_the_last_failure_is_told_with_the_name_of_the_d_ta() {
     let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
     assert_eq!(error.to_string(), "overloaded: too much at once");
     assert_eq!(alpha.calls() - before, 3);
+}
+
+#[tokio::test]
+async fn a_used_up_allowance_does_not_keep_a_new_client_from_the_response_key() {
+    let used_up = Problem::new(ProblemType::RateLimited, "too fast").with_retry_after(3_600);
+    let (customer, alpha, _) = world(vec![Failure::Signed(used_up)]).await;
+    let client = customer.client(&[&alpha]);
+    client
+        .client_share(&ALICE, None, Source::All)
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_balancers_error_page_is_an_outage_and_a_page_that_claims_success_is_not() {
+    let (customer, alpha, _) = world(Vec::new()).await;
+    let client = customer.client(&[&alpha]);
+    client.server_share(None, Source::All).await.unwrap();
+
+    for (status, exit, remedy) in [
+        (502, Exit::Failed, "try again later"),
+        (429, Exit::Failed, "try again later"),
+        (403, Exit::Refused, "whether a firewall"),
+        (200, Exit::Refused, "do not use the reply"),
+    ] {
+        alpha.fail_next(vec![Failure::Page(status)]);
+        let error = client.server_share(None, Source::All).await.unwrap_err();
+        let shown = client::failure::client(error);
+        assert_eq!(shown.exit(), exit, "{status}");
+        assert!(shown.remedy().unwrap().contains(remedy), "{status}");
+    }
 }
 
 #[tokio::test]

@@ -245,7 +245,7 @@ impl TestDta {
         self.state.lock().unwrap().trick = trick;
     }
 
-    /// How many signed requests were answered.
+    /// How many signed requests were answered, including those for the response key.
     pub(crate) fn calls(&self) -> usize {
         self.state.lock().unwrap().calls
     }
@@ -385,6 +385,11 @@ impl State {
                 self.signed(problem.status(), MEDIA_TYPE, &body, &parts, signature)
             }
         };
+        // The client gets its response key, so that the trick meets the call under test.
+        if parts.path == AUTHORITY_PATH {
+            return Some(reply);
+        }
+
         let body = String::from_utf8(reply.body.clone()).unwrap();
         self.bodies.push(body);
         let first = self
@@ -488,7 +493,7 @@ impl State {
         request: &RequestParts<'_>,
         signature: Option<&str>,
     ) -> Reply {
-        let body = if self.trick == Trick::OtherForm && signature.is_some() {
+        let body = if self.trick == Trick::OtherForm && request.path != AUTHORITY_PATH {
             b"{}"
         } else {
             body

@@ -37,7 +37,7 @@ use wire::api::{
     AuthorityInfo, CustomerInfo, Introduction, LogBeginning, NodeKeyInfo, RevocationInfo,
 };
 use wire::keys::VerifyingKey;
-use wire::signature::{SKEW_SECONDS, claimed_keyid};
+use wire::signature::{DTA_AUTHORITY, SKEW_SECONDS, claimed_keyid};
 use wire::ticket::claimed_ticket_keyid;
 use wire::{Problem, ProblemType};
 
@@ -471,9 +471,9 @@ impl Issuer {
             Call::Log | Call::LogEntries => Ok(()),
             Call::Authority => match self.status().hindrance() {
                 // Fetching the response key must not wait for the HSM or the clock either, because a client needs that
-                // key in order to revoke. The `client` crate fetches it without any headers.
+                // key in order to revoke.
                 Some(Hindrance::Unsigned | Hindrance::ClockFault | Hindrance::Stalled)
-                    if head.headers.is_empty() || is_signed(head) =>
+                    if is_from_a_client(head) =>
                 {
                     Ok(())
                 }
@@ -615,6 +615,13 @@ impl Issuer {
         }
         introduction
     }
+}
+
+/// Tells a client's request for the response key from a monitor's probe. The key is public, so this guards nothing.
+///
+/// Clients sign the request, or at least name the authority. Up to 0.6.0 they sent only `Host`, which the proxy removes.
+fn is_from_a_client(head: &Parts) -> bool {
+    is_signed(head) || head.headers.contains_key(DTA_AUTHORITY) || head.headers.is_empty()
 }
 
 /// Burns a nonce from the log. Returns whether there was room.
