@@ -315,8 +315,9 @@ impl Portal {
         let request =
             after_hash(&end, "request").filter(|_| end.origin() == self.origin.url().origin());
         request.ok_or_else(|| {
+            let is_down = client::failure::is_outage(page.status().as_u16());
             Error::new(
-                Exit::Refused,
+                if is_down { Exit::Failed } else { Exit::Refused },
                 format!(
                     "the application led to {} ({}) instead of the PIN page",
                     &end[..url::Position::AfterPath],

@@ -163,26 +163,47 @@ pub(crate) fn back_up(common: &Common, out: &Path) -> Result {
 
 fn check_page(origin: &Origin, mut agent: Agent) -> Result {
     let mut get = |path: &str| wait(agent.get(&origin.url().join(path).map_err(failed)?))?;
-    let is_ours = |reply: &http::Response<bytes::Bytes>, content: &[u8]| {
-        reply.body() == content
-            && reply
-                .headers()
-                .get("content-security-policy")
-                .is_some_and(|policy| policy == POLICY)
-    };
+
     // The files are checked where the served page loads them, and where the page of an earlier release did.
     let first = get("/")?;
     let epoch = epoch_of(&String::from_utf8_lossy(first.body())).unwrap_or(Epoch(login::random()));
-    let mut differing =
-        Vec::from_iter((!is_ours(&first, page(epoch, "").as_bytes())).then_some("/"));
+    let mut served = vec![("/", bytes::Bytes::from(page(epoch, "")), vec![first])];
     for (path, file) in &*FILES {
         let moved = format!("{}{}", epoch.path(), &path[1..]);
-        if !is_ours(&get(path)?, &file.content) || !is_ours(&get(&moved)?, &file.content) {
+        let replies = vec![get(path)?, get(&moved)?];
+        served.push((path.as_str(), file.content.clone(), replies));
+    }
+
+    let all = served.len();
+    let mut same = 0;
+    let mut differing = Vec::new();
+    let mut outage = None;
+    for (path, content, mut replies) in served {
+        replies.retain(|reply| {
+            let policy = reply.headers().get("content-security-policy");
+            *reply.body() != content || policy.is_none_or(|policy| policy != POLICY)
+        });
+        if replies.is_empty() {
+            same += 1;
+        } else if replies
+            .iter()
+            .all(|reply| client::failure::is_outage(reply.status().as_u16()))
+        {
+            outage = Some(replies[0].status());
+        } else {
             differing.push(path);
         }
     }
-    let all = FILES.len() + 1;
-    let same = all - differing.len();
+
+    // An outage does not excuse another file that differs.
+    if let Some(status) = outage.filter(|_| differing.is_empty()) {
+        return Err(
+            failed(format!("cannot check the page: {origin} answered {status}")).remedy_is(
+                "check that the portal runs, and do not trust the page until this check passes",
+            ),
+        );
+    }
+
     output::print(&json!({ "same": same, "differing": differing }), |_| {
         println!("{same} of {all} files and their policy match this release")
     })?;

@@ -1,13 +1,16 @@
 //! Verifier and portal as processes: limits, health, reload, and the doctor.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 use rustix::process::Signal;
 
 use crate::common::clock::{Clock, Monotonic};
 use crate::common::login_site::{DATABASE, ETC, LoginSite};
 use crate::common::pki;
-use crate::common::process::wait_for;
+use crate::common::process::{self, Ran, wait_for};
 use crate::common::visitor::Visitor;
 use crate::sites::monitoring::{metrics_under, words};
 
@@ -60,6 +63,26 @@ fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
         site.issuer
     ))
     .failed(4);
+}
+
+#[test]
+fn a_balancers_error_page_is_no_break_in_and_hides_none() {
+    for (first, exit, said) in [(502, 1, "502 Bad Gateway"), (200, 4, "these differ: /\n")] {
+        let balancer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://localhost:{}", balancer.local_addr().unwrap().port());
+        std::thread::spawn(move || {
+            for status in std::iter::once(first).chain(std::iter::repeat(502)) {
+                let mut stream = balancer.accept().unwrap().0;
+                let mut head = BufReader::new(&stream).lines();
+                head.find(|line| line.as_ref().unwrap().is_empty());
+                write!(stream, "HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n").unwrap();
+            }
+        });
+
+        let checked = process::dta().args(["login", "check-page", &url]).output();
+        let error = Ran::from(checked.unwrap()).failed(exit);
+        assert!(error.contains(said), "{error}");
+    }
 }
 
 #[test]
@@ -161,4 +184,32 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
         ["/", "/authorize"].map(|path| Visitor::of(&site).get(path).status),
         [200, 503]
     );
+}
+
+#[test]
+fn a_reload_raises_the_portals_limit_and_names_a_new_state_directory() {
+    let mut site = LoginSite::prepare("http").running();
+    site.configure("portal", "max_connections_per_address = 2");
+    site.start_portal();
+    let serves_ten = || {
+        let open = [(); 10].map(|()| TcpStream::connect(("127.0.0.1", site.port)).unwrap());
+        open.iter().all(|mut one| {
+            let request = b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n";
+            one.write_all(request).is_ok() && one.read_exact(&mut [0]).is_ok()
+        })
+    };
+    assert!(!serves_ten());
+
+    site.configure("portal", "max_connections_per_address = 99");
+    site.configure("portal", "listen = '127.0.0.1:0'");
+    site.portal.as_ref().unwrap().reload_names("listen");
+    assert!(serves_ten());
+
+    // Every reload names the key, until a restart.
+    site.configure("verifier", "state_dir = 'moved'");
+    for _ in 0..2 {
+        site.verifier.as_ref().unwrap().reload_names("state_dir");
+    }
+    site.run("user add alice").ok();
+    assert!(!site.path(ETC).join("moved").exists());
 }
