@@ -308,7 +308,7 @@ fn run(command: Command) -> Result {
 }
 
 fn run_hsm(config: &Path, last_try: hsm::LastTry) -> Result {
-    service::process::begin(service::process::carry_on)?;
+    service::process::begin(service::reload::name_changes(config))?;
     Ok(hsm::run_process(config, last_try)?)
 }
 
@@ -318,6 +318,9 @@ mod command_line_tests;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod reference_tests;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod reload_tests;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod sample_tests;

@@ -53,6 +53,7 @@ use service::listen::Inherited;
 use service::monitor;
 use service::owner::refuse_root_in;
 use service::process::{self, Shutdown};
+use service::reload::ConfigFile;
 use service::unix::{AllowedUsers, BoundSocket};
 use tokio::sync::watch;
 use wire::api::AuthorityIdHex;
@@ -84,7 +85,7 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
-    let (config, source): (Config, _) = service::config::load_with_source(&file)?;
+    let (file, config) = ConfigFile::<Config>::open(file)?;
     refuse_root_in(&config.state_dir)?;
     process::check_file_limit(NEEDED_FILES);
     state::try_locking(1).map_err(|error| {
@@ -92,8 +93,8 @@ pub fn run(file: PathBuf) -> Result {
         Error::new(Exit::Failed, error).remedy_is(remedy)
     })?;
     let remote = serve::remote::Setup::configured(&config)?;
-    let found = start::open(&config, start::digests(source.hash)?)?;
-    let reloader = Reloader::new(file, source, hangups);
+    let found = start::open(&config, start::digests(file.hash_at_start())?)?;
+    let reloader = Reloader::new(file, hangups);
     let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
     let served = runtime.block_on(serve(config, remote, found, inherited, reloader));
     // A thread may still be waiting for a hanging disk.
@@ -135,7 +136,7 @@ async fn serve(
         Arc::clone(&parts.issuer),
         &parts.controller.shared.node,
         link,
-        Arc::clone(&reloader.has_failed),
+        Arc::clone(&reloader.file),
     );
     tokio::spawn(reloader.run(Arc::clone(&parts.controller)));
     tokio::spawn(monitor::serve(

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 use service::config::{HostPort, Loopback, OTHER_FILES, PublicAuthority, UpTo};
+use service::reload::Reloadable;
 
 /// `proxy.toml`. `docs/samples/proxy.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]
@@ -48,6 +49,26 @@ pub struct Config {
     /// How long an idle connection stays open.
     #[serde(default = "idle_seconds")]
     pub idle_seconds: UpTo<3_600>,
+}
+
+impl Reloadable for Config {
+    const RELOADED: &[&str] = &[
+        "public_authority",
+        "tls_cert",
+        "tls_key",
+        "authority_socket",
+        "authority_address",
+        "authority_ca",
+        "authority_cert",
+        "authority_key",
+        "max_connections",
+        "max_connections_per_address",
+        "request_memory_mib",
+        "handshake_seconds",
+        "header_seconds",
+        "body_seconds",
+        "idle_seconds",
+    ];
 }
 
 impl Config {

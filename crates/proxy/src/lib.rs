@@ -22,10 +22,8 @@ mod upstream;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use base::error::causes;
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
 use service::config::Loopback;
@@ -33,6 +31,7 @@ use service::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
 use service::listen::Inherited;
 use service::monitor;
 use service::process::{self, Shutdown};
+use service::reload::ConfigFile;
 use thiserror::Error;
 use tokio::sync::watch;
 use wire::signature::SKEW_SECONDS;
@@ -60,13 +59,13 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
-    let settings = Settings::read(&file)?;
+    let (file, config) = ConfigFile::<Config>::open(file)?;
+    let settings = Settings::new(file.path(), config)?;
     let reloader = Reloader {
-        path: file,
+        file: Arc::new(file),
         hangups,
         targets: watch::Sender::new(Arc::clone(&settings.target)),
         settings: watch::Sender::new(Arc::new(settings)),
-        has_failed: Arc::default(),
     };
     let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
     runtime.block_on(serve(reloader, inherited))
@@ -119,7 +118,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
         settings: settings.clone(),
         views: views.clone(),
         tallies: Arc::clone(&tallies),
-        reload_failed: Arc::clone(&reloader.has_failed),
+        file: Arc::clone(&reloader.file),
     };
     tokio::spawn(monitor::serve(
         for_monitor,
@@ -159,37 +158,30 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
 
 /// Reloads the configuration on SIGHUP.
 struct Reloader {
-    path: PathBuf,
+    file: Arc<ConfigFile<Config>>,
     hangups: watch::Receiver<()>,
     settings: watch::Sender<Arc<Settings>>,
     targets: watch::Sender<Arc<Target>>,
-    has_failed: Arc<AtomicBool>,
 }
 
 impl Reloader {
     async fn run(mut self) {
         while self.hangups.changed().await.is_ok() {
-            let served = Arc::clone(&self.settings.borrow().tls);
-            let read = tokio::task::block_in_place(|| -> Result<_> {
-                let new = Settings::read(&self.path)?;
-                new.tls.may_replace(&served)?;
-                Ok(new)
-            });
-            self.has_failed.store(read.is_err(), Ordering::Relaxed);
-            match read {
-                Ok(new) => {
-                    self.targets.send_replace(Arc::clone(&new.target));
-                    self.settings
-                        .send_modify(|old| *old = Arc::new(new.after(old)));
-                    tracing::info!("SIGHUP received: reloaded the configuration and certificate");
-                }
-                Err(error) => tracing::error!(
-                    error = causes(&error),
-                    remedy = error.remedy(),
-                    "SIGHUP received: keeping the old configuration"
-                ),
-            }
+            let outcome = tokio::task::block_in_place(|| self.reload());
+            self.file.report(&outcome);
         }
+    }
+
+    /// Returns the keys that wait.
+    fn reload(&self) -> Result<Vec<String>> {
+        let reread = self.file.read_again()?;
+        let new = Settings::new(self.file.path(), reread.config)?;
+        let old = Arc::clone(&self.settings.borrow());
+        new.tls.may_replace(&old.tls)?;
+
+        self.targets.send_replace(Arc::clone(&new.target));
+        self.settings.send_replace(Arc::new(new.after(&old)));
+        Ok(reread.waiting)
     }
 }
 

@@ -1,15 +1,14 @@
 //! The proxy's reports to Prometheus and a load balancer. The authority itself reports whether the D-TA is issuing.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::time::unix_seconds;
 use hyper::{Request, StatusCode};
-use service::certificates::measure_reload;
 use service::http::read_body;
 use service::link::{HEALTH_PATH, Health};
 use service::monitor::{Monitored, Scrape};
+use service::reload::ConfigFile;
 use tokio::sync::watch;
 use wire::ProblemType;
 
@@ -24,7 +23,7 @@ pub(crate) struct Metrics {
     pub(crate) settings: watch::Receiver<Arc<Settings>>,
     pub(crate) views: watch::Receiver<Arc<View>>,
     pub(crate) tallies: Arc<Tallies>,
-    pub(crate) reload_failed: Arc<AtomicBool>,
+    pub(crate) file: Arc<ConfigFile<crate::Config>>,
 }
 
 impl Monitored for Metrics {
@@ -44,7 +43,7 @@ impl Monitored for Metrics {
         self.tallies.meters.measure(scrape);
         scrape.clock_difference(self.tallies.clocks.difference(unix_seconds()));
         scrape.file_limit(settings.config.needed_files());
-        measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
+        self.file.measure(scrape);
         settings.tls.measure(scrape);
         if let Way::Remote(remote) = &settings.target.way {
             remote.tls.measure(scrape);

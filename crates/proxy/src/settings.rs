@@ -8,7 +8,6 @@ use base::Result;
 use listener::Terms;
 use listener::party::Party;
 use service::certificates::{Callers, Certificate, Renewed};
-use service::config::load;
 use service::fair::Fair;
 use service::tls::PublicServer;
 
@@ -25,9 +24,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Reads the configuration, and the files that it names.
-    pub(crate) fn read(file: &Path) -> Result<Self> {
-        let config: Config = load(file)?;
+    /// Reads the files that the configuration names.
+    pub(crate) fn new(file: &Path, config: Config) -> Result<Self> {
         let target = Target {
             way: Way::configured(&config)?,
             public_authority: config.public_authority.as_str().to_owned(),
@@ -70,9 +68,6 @@ impl Settings {
         }
         if new.request_memory_mib == before.request_memory_mib {
             self.memory = old.memory.clone();
-        }
-        if (new.listen, new.monitor_listen) != (before.listen, before.monitor_listen) {
-            tracing::warn!("`listen` and `monitor_listen` change only with a restart");
         }
         self
     }

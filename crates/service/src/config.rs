@@ -32,6 +32,26 @@ pub struct Source {
 
 /// Like [`load`], and also describes the file.
 pub fn load_with_source<T: DeserializeOwned>(path: &Path) -> Result<(T, Source), ConfigError> {
+    read_with(path, |text, hash| {
+        let table = text.parse().unwrap_or_default();
+        Ok((parse(text, path)?, Source { table, hash }))
+    })
+}
+
+/// Reads `path` as TOML with any keys.
+pub(crate) fn load_table(path: &Path) -> Result<toml::Table, ConfigError> {
+    let invalid = |error: toml::de::Error| ConfigError::Invalid {
+        path: path.to_owned(),
+        message: error.message().to_owned(),
+    };
+    read_with(path, |text, _| text.parse().map_err(invalid))
+}
+
+/// Gives `parser` the file's text, and the SHA-256 of its bytes.
+fn read_with<T>(
+    path: &Path,
+    parser: impl Fn(&str, [u8; 32]) -> Result<T, ConfigError>,
+) -> Result<T, ConfigError> {
     let unread = |source| ConfigError::Read {
         path: path.to_owned(),
         source,
@@ -40,10 +60,7 @@ pub fn load_with_source<T: DeserializeOwned>(path: &Path) -> Result<(T, Source),
     let text = base::text::decode(&bytes)
         .map_err(|error| unread(io::Error::new(io::ErrorKind::InvalidData, error)))?;
     let hash = base::sha256(&bytes).0;
-    base::text::parse(&text, |text| {
-        let table = text.parse().unwrap_or_default();
-        Ok((parse(text, path)?, Source { table, hash }))
-    })
+    base::text::parse(&text, |text| parser(text, hash))
 }
 
 /// `host[:port]` as customers write it in their URL and sign it in `@authority`: lower case, and no port if it is 443.

@@ -18,6 +18,7 @@ pub mod monitor;
 pub mod owner;
 pub mod process;
 pub mod refusals;
+pub mod reload;
 pub mod routes;
 pub mod seldom;
 pub mod tls;

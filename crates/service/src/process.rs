@@ -44,13 +44,6 @@ pub fn begin(on_hangup: impl Fn() + Send + 'static) -> Result {
     Ok(())
 }
 
-/// The SIGHUP handler for a process that has nothing to reload.
-pub fn carry_on() {
-    tracing::info!(
-        "SIGHUP received, carrying on: this process reads its configuration only at start-up"
-    );
-}
-
 /// How many files this process may have open.
 pub fn file_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)

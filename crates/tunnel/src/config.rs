@@ -7,7 +7,8 @@ use base::Result;
 use base::error::usage;
 use mpin::ServerShare;
 use serde::Deserialize;
-use service::config::{HostPort, Loopback, UpTo, load};
+use service::config::{HostPort, Loopback, UpTo};
+use service::reload::Reloadable;
 use url::Url;
 use wire::keys::{KEYID_LEN, VerifyingKey};
 
@@ -133,33 +134,40 @@ impl TryFrom<String> for Denied {
     }
 }
 
-impl Config {
-    pub(crate) fn read(file: &Path) -> Result<Self> {
-        let mut config: Self = load(file)?;
-        let pass = match &mut config.pass {
+impl Reloadable for Config {
+    const RELOADED: &[&str] = &[
+        "allow",
+        "deny",
+        "max_connections_per_peer",
+        "key",
+        "pass",
+        "ca_file",
+    ];
+
+    fn complete(mut self, file: &Path) -> Result<Self> {
+        let pass = match &mut self.pass {
             Source::File(path) => Some(path),
             Source::Web(_) => None,
         };
-        for path in [&mut config.key]
+        for path in [&mut self.key]
             .into_iter()
-            .chain(&mut config.ca_file)
+            .chain(&mut self.ca_file)
             .chain(pass)
         {
             *path = file.with_file_name("").join(&*path);
         }
-        if config.tls == Side::To
-            && !config.listen.ip().is_loopback()
-            && !config.anybody_may_connect
-        {
-            return Err(usage(format!("whoever reaches {} would speak in this machine's name", config.listen))
+        if self.tls == Side::To && !self.listen.ip().is_loopback() && !self.anybody_may_connect {
+            return Err(usage(format!("whoever reaches {} would speak in this machine's name", self.listen))
                 .remedy_is("set `listen` to a loopback address; if a firewall guards it, set `anybody_may_connect = true`"));
         }
-        if config.allow.is_empty() {
+        if self.allow.is_empty() {
             tracing::warn!("`allow` is empty, so every peer is refused");
         }
-        Ok(config)
+        Ok(self)
     }
+}
 
+impl Config {
     pub(crate) fn peers(&self) -> Peers {
         let most = self.max_connections_per_peer;
         Peers {
@@ -177,19 +185,5 @@ impl Config {
             usage("`public` is not a public key")
                 .remedy_is("copy the 192 digits that `dta machine public` prints")
         })
-    }
-
-    pub(crate) fn needs_restart_after(&self, old: &Self) -> bool {
-        let fixed = |one: &Self| {
-            (
-                one.listen,
-                one.to.clone(),
-                one.tls,
-                one.public.clone(),
-                one.max_connections,
-                one.monitor_listen,
-            )
-        };
-        fixed(self) != fixed(old)
     }
 }

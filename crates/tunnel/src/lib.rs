@@ -22,6 +22,7 @@ use service::link::Health;
 use service::listen::Inherited;
 use service::monitor::{self, Monitored, Scrape};
 use service::process::{self, Shutdown};
+use service::reload::ConfigFile;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
@@ -36,6 +37,7 @@ const RETRY: Duration = Duration::from_secs(10);
 const GLANCE: Duration = Duration::from_secs(1);
 
 struct Tunnel {
+    file: ConfigFile<Config>,
     /// As at the start. The judge has the current peers.
     config: Config,
     judge: Arc<Judge>,
@@ -67,10 +69,10 @@ pub fn run(file: PathBuf) -> Result {
 
 /// Returns only if it cannot start. `hangup` makes it read `file` and its pass again.
 pub async fn serve(file: &Path, hangup: &Notify) -> Result {
-    let config = Config::read(file)?;
+    let (file, config) = ConfigFile::<Config>::open(file.to_owned())?;
     let (listen, most) = (config.listen, config.max_connections.get());
     let judge = Arc::new(Judge::new(config.public_key()?, config.peers()));
-    let last_pass = LastPass::of(file);
+    let last_pass = LastPass::of(file.path());
     let (own, is_stale) = match Own::fetch(&config, &config.pass, &judge).await {
         Ok(own) => (own, false),
         Err(error) => match Own::fetch(&config, &last_pass.source(), &judge).await {
@@ -88,6 +90,7 @@ pub async fn serve(file: &Path, hangup: &Notify) -> Result {
         places: Arc::new(Semaphore::new(most as usize)),
         meters: relay::Meters::default(),
         is_stale: AtomicBool::new(is_stale),
+        file,
         last_pass,
         judge,
         config,
@@ -113,7 +116,7 @@ pub async fn serve(file: &Path, hangup: &Notify) -> Result {
     tokio::join!(
         tunnel.accept(listeners),
         tunnel.watch_the_day(),
-        tunnel.heed_hangups(file, hangup, reloaded),
+        tunnel.heed_hangups(hangup, reloaded),
         tunnel.keep_fresh(current)
     );
     Ok(())
@@ -150,10 +153,10 @@ impl Tunnel {
     }
 
     /// Apart from `keep_fresh`, so that a web server that hangs cannot hold up `deny`.
-    async fn heed_hangups(&self, file: &Path, hangup: &Notify, current: watch::Sender<Config>) {
+    async fn heed_hangups(&self, hangup: &Notify, current: watch::Sender<Config>) {
         loop {
             hangup.notified().await;
-            current.send_modify(|config| self.reload(file, config));
+            current.send_modify(|config| self.file.report(&self.reload(config)));
         }
     }
 
@@ -189,20 +192,12 @@ impl Tunnel {
         tracing::info!(name = %pass.name, last_day = %pass.last_day, "has a new pass");
     }
 
-    fn reload(&self, file: &Path, config: &mut Config) {
-        match Config::read(file) {
-            Ok(new) => {
-                if new.needs_restart_after(&self.config) {
-                    tracing::warn!(
-                        "only `allow`, `deny`, `max_connections_per_peer`, `key`, `pass` and `ca_file` were reloaded; the other changes need a restart"
-                    );
-                }
-                self.judge.set_peers(new.peers());
-                *config = new;
-                tracing::info!("reloaded the configuration");
-            }
-            Err(error) => tracing::error!(error = causes(&error), "keeping the old configuration"),
-        }
+    /// Returns the keys that wait.
+    fn reload(&self, config: &mut Config) -> Result<Vec<String>> {
+        let reread = self.file.read_again()?;
+        *config = reread.config;
+        self.judge.set_peers(config.peers());
+        Ok(reread.waiting)
     }
 }
 
@@ -231,6 +226,7 @@ impl Monitored for Tunnel {
             self.open_connections(),
         );
         scrape.file_limit(self.needed_files());
+        self.file.measure(scrape);
         scrape.add(&self.judge.checks);
         self.meters.measure(scrape);
     }

@@ -104,7 +104,7 @@ impl Config {
 /// Runs the process until it is told to stop.
 pub fn run(file: &Path) -> Result {
     let inherited = Inherited::take();
-    process::begin(process::carry_on)?;
+    process::begin(service::reload::name_changes(file))?;
     let config = Config::read(file)?;
     login_server::web::use_proxy_beside(file);
     process::runtime()

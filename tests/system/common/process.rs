@@ -154,6 +154,16 @@ impl Server {
             .expect("our own child");
     }
 
+    /// Sends SIGHUP, and waits until the log says that exactly these keys wait for a restart.
+    #[track_caller]
+    pub fn reload_names(&self, keys: &str) {
+        let line = format!("wait for a restart keys=\"{keys}\"");
+        let count = || self.log().matches(&line).count();
+        let before = count();
+        self.signal(rustix::process::Signal::HUP);
+        wait_for(&line, || count() > before);
+    }
+
     /// Waits until its `log` thread has nothing left to write.
     pub fn flush_log(&self) {
         let is_writing = |task: std::fs::DirEntry| {

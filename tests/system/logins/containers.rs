@@ -132,7 +132,7 @@ fn plain_http_is_for_the_listed_proxies_alone_and_no_reload_opens_it_to_others()
     wait_for("the refusal of the reload", || {
         portal
             .log()
-            .contains("neither `tls_cert` nor `plain_http` is set")
+            .contains("the new settings do not fit the old listen")
     });
     only_the_proxy_is_served();
     assert!(portal.log().contains("refused plain HTTP"));

@@ -82,7 +82,7 @@ fn the_signals_of_logrotate_and_of_a_closed_terminal_end_no_process() {
     wait_for("the line", || {
         site.dta
             .authority_log()
-            .contains("SIGHUP received, carrying on")
+            .contains("reloaded the configuration")
     });
     site.issues();
     assert_eq!(site.dta.status()["hsm"], "ready");

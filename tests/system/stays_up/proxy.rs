@@ -38,7 +38,7 @@ fn a_new_certificate_is_taken_together_with_its_key_and_no_connection_is_dropped
     logs(&site, "but callers trust another CA");
     site.issues();
     site.proxy().signal(Signal::HUP);
-    logs(&site, "reloaded the configuration and certificate");
+    logs(&site, "reloaded the configuration");
     assert_eq!(open.exchange(GREETING, &[]).unwrap().status, 200);
     site.dta.ca_pem = ca;
     site.issues();

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::time::unix_seconds;
@@ -13,6 +12,7 @@ use service::certificates::Renewed;
 use service::link::Health;
 use service::monitor::{Monitored, Scrape};
 use service::process::free_bytes;
+use service::reload::ConfigFile;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
@@ -38,7 +38,7 @@ pub(crate) struct Metrics {
     link: Option<Arc<Renewed<TlsAcceptor>>>,
     backups: FolderMetrics,
     lacks_memory: bool,
-    reload_failed: Arc<AtomicBool>,
+    file: Arc<ConfigFile<Config>>,
 }
 
 impl Metrics {
@@ -47,7 +47,7 @@ impl Metrics {
         issuer: Arc<Issuer>,
         node: &ThisNode,
         link: Option<Arc<Renewed<TlsAcceptor>>>,
-        reload_failed: Arc<AtomicBool>,
+        file: Arc<ConfigFile<Config>>,
     ) -> Self {
         let memory = state::try_locking(NEEDED_KEYS).inspect_err(|error| {
             tracing::warn!(
@@ -72,7 +72,7 @@ impl Metrics {
             link,
             backups: FolderMetrics::of(&config.state_dir),
             lacks_memory: memory.is_err(),
-            reload_failed,
+            file,
         }
     }
 
@@ -171,8 +171,7 @@ impl Monitored for Metrics {
         }
         scrape.clock_difference(status.clock_difference());
         scrape.file_limit(NEEDED_FILES);
-        let has_failed = self.reload_failed.load(Ordering::Relaxed);
-        service::certificates::measure_reload(scrape, "config", has_failed);
+        self.file.measure(scrape);
         scrape.limit("locked-memory", self.lacks_memory);
         if let Some(link) = &self.link {
             link.measure(scrape);

@@ -8,6 +8,7 @@ use http::uri::Authority;
 use serde::Deserialize;
 use service::config::{ConfigError, UpTo, load};
 use service::monitor;
+use service::reload::Reloadable;
 use service::tls::Oldest;
 use wire::address::IpRange;
 
@@ -55,6 +56,26 @@ struct Internal {
     callers: Vec<IpRange>,
 }
 
+impl Reloadable for Config {
+    const RELOADED: &[&str] = &[
+        "serves",
+        "tls_cert",
+        "tls_key",
+        "allow_tls12",
+        "plain_http",
+        "verifier_socket",
+        "behind",
+        "internal",
+        "requests_per_minute",
+        "max_connections",
+        "max_connections_per_address",
+    ];
+
+    fn complete(self, path: &Path) -> base::Result<Self> {
+        Ok(self.resolved(path)?)
+    }
+}
+
 impl Config {
     pub fn oldest_tls(&self) -> Oldest {
         if self.allow_tls12 {
@@ -66,20 +87,34 @@ impl Config {
 
     /// Paths are relative to the file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        let mut config: Self = load(path)?;
-        for file in config
+        load::<Self>(path)?.resolved(path)
+    }
+
+    fn resolved(mut self, path: &Path) -> Result<Self, ConfigError> {
+        for file in self
             .tls_cert
             .iter_mut()
-            .chain(&mut config.tls_key)
-            .chain([&mut config.verifier_socket])
+            .chain(&mut self.tls_key)
+            .chain([&mut self.verifier_socket])
         {
             *file = path.with_file_name("").join(&*file);
         }
-        config.check().map_err(|message| ConfigError::Invalid {
+        self.check().map_err(|message| ConfigError::Invalid {
             path: path.to_owned(),
             message,
         })?;
-        Ok(config)
+        Ok(self)
+    }
+
+    /// How many connections may be open in all, and from one address.
+    pub(super) fn connection_limits(&self) -> (u32, u32) {
+        // Behind a reverse proxy, all connections come from the same address.
+        let each = if self.behind.is_some() {
+            self.max_connections
+        } else {
+            self.max_connections_per_address
+        };
+        (self.max_connections.get(), each.get())
     }
 
     /// Whether the portal may listen on an address that other machines reach.

@@ -2,23 +2,23 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::Result;
-use base::error::{causes, failed};
+use base::error::failed;
 use base::sync::lock;
 use bytes::Bytes;
 use http::Request;
 use listener::Terms;
 use listener::party::Party;
 use prometheus::IntCounterVec;
-use service::certificates::{Callers, Renewed, measure_reload};
+use service::certificates::{Callers, Renewed};
 use service::config::OTHER_FILES;
 use service::fair::{Fair, Limits};
 use service::link::Health;
 use service::monitor::{Monitored, Scrape, counter};
+use service::reload::ConfigFile;
 use service::seldom::Seldom;
 use service::tls::PublicServer;
 
@@ -42,15 +42,13 @@ const ENROLLING: Limits = Limits {
 const READY_FOR: Duration = Duration::from_millis(500);
 
 pub(super) struct Portal {
-    path: PathBuf,
+    file: ConfigFile<Config>,
     settings: Mutex<Arc<Settings>>,
     site: Mutex<Option<Arc<Site>>>,
     ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
-    reload_failed: AtomicBool,
     /// One of the listeners' addresses that is not on loopback.
     facing: OnceLock<SocketAddr>,
     pub(super) strangers: Seldom,
-    connections: Arc<Fair<Party>>,
     pub(super) in_work: Arc<Fair<Party>>,
     pub(super) enrolling: Arc<Fair<Party>>,
     pub(super) upstream: Upstream,
@@ -60,11 +58,12 @@ pub(super) struct Portal {
 
 pub(super) struct Settings {
     pub(super) config: Config,
+    connections: Arc<Fair<Party>>,
     tls: Option<Arc<Renewed<Arc<PublicServer>>>>,
 }
 
 impl Settings {
-    fn new(file: &Path, config: Config, site: Option<&Site>) -> Result<Arc<Self>> {
+    fn new(file: &Path, config: Config, site: Option<&Site>) -> Result<Self> {
         let host = site.map(|site| site.origin(config.serves[0]).host());
         let files = config.tls_cert.as_ref().zip(config.tls_key.as_ref());
         let tls = files
@@ -77,26 +76,24 @@ impl Settings {
                 )
             })
             .transpose()?;
-        Ok(Arc::new(Self { config, tls }))
+
+        let (all, each) = config.connection_limits();
+        Ok(Self {
+            config,
+            connections: listener::places(all, each),
+            tls,
+        })
     }
 }
 
 impl Portal {
     pub(super) fn new(path: PathBuf) -> Result<Self> {
-        let config = Config::read(&path)?;
-        // Behind a reverse proxy, all connections come from the same address.
-        let each = if config.behind.is_some() {
-            config.max_connections
-        } else {
-            config.max_connections_per_address
-        };
+        let (file, config) = ConfigFile::<Config>::open(path)?;
         Ok(Self {
-            connections: listener::places(config.max_connections.get(), each.get()),
-            settings: Mutex::new(Settings::new(&path, config, None)?),
-            path,
+            settings: Mutex::new(Arc::new(Settings::new(file.path(), config, None)?)),
+            file,
             site: Mutex::default(),
             ready: tokio::sync::Mutex::default(),
-            reload_failed: AtomicBool::default(),
             facing: OnceLock::new(),
             strangers: Seldom::default(),
             in_work: Fair::new(IN_WORK),
@@ -136,9 +133,10 @@ impl Portal {
     }
 
     pub(super) fn terms(&self) -> Terms {
+        let settings = self.settings();
         Terms {
-            connections: Arc::clone(&self.connections),
-            tls: self.settings().tls.as_ref().map(|tls| tls.get()),
+            connections: Arc::clone(&settings.connections),
+            tls: settings.tls.as_ref().map(|tls| tls.get()),
             opening: Duration::from_secs(10),
             header: Duration::from_secs(30),
             idle: Duration::from_secs(60),
@@ -146,31 +144,28 @@ impl Portal {
     }
 
     pub(super) fn reload(&self) {
+        let outcome = tokio::task::block_in_place(|| self.try_reload());
+        self.file.report(&outcome);
+    }
+
+    /// Returns the keys that wait.
+    fn try_reload(&self) -> Result<Vec<String>> {
+        let reread = self.file.read_again()?;
+        self.suits_the_listeners(&reread.config)?;
+
         let site = lock(&self.site).clone();
-        let read = tokio::task::block_in_place(|| {
-            let config = Config::read(&self.path)?;
-            self.suits_the_listeners(&config)?;
-            let (new, old) = (
-                Settings::new(&self.path, config, site.as_deref())?,
-                self.settings(),
-            );
-            if let Some((new, served)) = new.tls.as_ref().zip(old.tls.as_ref()) {
-                new.may_replace(served)?;
-            }
-            Ok::<_, base::Error>(new)
-        });
-        self.reload_failed.store(read.is_err(), Ordering::Relaxed);
-        match read {
-            Ok(settings) => {
-                *lock(&self.settings) = settings;
-                tracing::info!("reloaded the configuration and certificate");
-            }
-            Err(error) => tracing::error!(
-                error = causes(&error),
-                remedy = error.remedy(),
-                "keeping the old configuration"
-            ),
+        let mut new = Settings::new(self.file.path(), reread.config, site.as_deref())?;
+        let old = self.settings();
+        if let Some((new, served)) = new.tls.as_ref().zip(old.tls.as_ref()) {
+            new.may_replace(served)?;
         }
+
+        // Unchanged limits keep their counts.
+        if new.config.connection_limits() == old.config.connection_limits() {
+            new.connections = Arc::clone(&old.connections);
+        }
+        *lock(&self.settings) = Arc::new(new);
+        Ok(reread.waiting)
     }
 
     /// The verifier's latest report. If there is none yet, asks the verifier now.
@@ -245,7 +240,7 @@ impl Monitored for Portal {
         let settings = self.settings();
         scrape.add(&self.replies);
         scrape.file_limit(u64::from(settings.config.max_connections.get()) + OTHER_FILES);
-        measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
+        self.file.measure(scrape);
         if let Some(tls) = &settings.tls {
             tls.measure(scrape);
         }

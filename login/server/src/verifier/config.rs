@@ -22,6 +22,7 @@ use serde::Deserialize;
 use service::certificates::{pem_of, read_certificates};
 use service::config::{ConfigError, UpTo, load};
 use service::monitor;
+use service::reload::Reloadable;
 use service::tls::Pem;
 use wire::address::IpRange;
 use zeroize::Zeroizing;
@@ -145,7 +146,7 @@ fn quoted_or_not<'de, D: serde::Deserializer<'de>>(from: D) -> Result<PermitDate
 }
 
 /// PostgreSQL, in place of `login.db`.
-#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Database {
     url: String,
@@ -210,6 +211,58 @@ enum Permits {
     Off,
 }
 
+impl Reloadable for Config {
+    const RELOADED: &[&str] = &[
+        "issuer",
+        "page",
+        "portal_users",
+        "customer",
+        "server_share",
+        "previous",
+        "id_token_keys",
+        "pin_digits",
+        "permits",
+        "session_idle_minutes",
+        "session_hours",
+        "refresh_days",
+        "refresh_idle_days",
+        "application_ca_file",
+        "site_name",
+        "logo",
+        "help_contact",
+        "words",
+        "event_days",
+        "verify_at",
+        "mail_command",
+        "mail_from",
+        "sms_command",
+        "phone_networks",
+        "third_factor",
+        "mail_recovery",
+        "mails_per_hour",
+        "require_proof",
+        "stock_clients",
+        "stock_customer",
+        "stock_server_share",
+        "help_desk",
+        "app",
+    ];
+
+    fn check_file(path: &Path) -> Result<(), ConfigError> {
+        if base::text::read(path).is_ok_and(|text| has_a_password(&text)) {
+            return Err(ConfigError::Invalid {
+                path: path.to_owned(),
+                message: "everybody can read this file, so put the database's password in `database.password_file`".to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    fn complete(self, path: &Path) -> Result<Self> {
+        Ok(self.resolved(path)?)
+    }
+}
+
 impl Config {
     /// A customer for machines publishes its server share, which would give away the PIN of every stolen token.
     pub fn expect_people(customer: &client::Config) -> Result<()> {
@@ -225,36 +278,31 @@ impl Config {
 
     /// Paths are relative to the file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        let invalid = |message| ConfigError::Invalid {
-            path: path.to_owned(),
-            message,
-        };
-        // First, because an error of the TOML reader would quote it.
-        if base::text::read(path).is_ok_and(|text| has_a_password(&text)) {
-            return Err(invalid("everybody can read this file, so put the database's password in `database.password_file`".to_owned()));
-        }
-        let mut config: Self = load(path)?;
+        Self::check_file(path)?;
+        load::<Self>(path)?.resolved(path)
+    }
+
+    fn resolved(mut self, path: &Path) -> Result<Self, ConfigError> {
         let always = [
-            &mut config.portal_socket,
-            &mut config.operator_socket,
-            &mut config.state_dir,
-            &mut config.customer,
-            &mut config.server_share,
+            &mut self.portal_socket,
+            &mut self.operator_socket,
+            &mut self.state_dir,
+            &mut self.customer,
+            &mut self.server_share,
         ];
         for file in always
             .into_iter()
-            .chain(&mut config.id_token_keys)
+            .chain(&mut self.id_token_keys)
             .chain(
-                config
-                    .previous
+                self.previous
                     .iter_mut()
                     .flat_map(|key| [&mut key.customer, &mut key.server_share]),
             )
-            .chain(&mut config.logo)
-            .chain(&mut config.application_ca_file)
-            .chain(&mut config.stock_customer)
-            .chain(&mut config.stock_server_share)
-            .chain(config.database.iter_mut().flat_map(|database| {
+            .chain(&mut self.logo)
+            .chain(&mut self.application_ca_file)
+            .chain(&mut self.stock_customer)
+            .chain(&mut self.stock_server_share)
+            .chain(self.database.iter_mut().flat_map(|database| {
                 database
                     .password_file
                     .iter_mut()
@@ -263,8 +311,12 @@ impl Config {
         {
             *file = path.with_file_name("").join(&*file);
         }
-        config.check().map_err(invalid)?;
-        Ok(config)
+
+        self.check().map_err(|message| ConfigError::Invalid {
+            path: path.to_owned(),
+            message,
+        })?;
+        Ok(self)
     }
 
     pub fn page(&self) -> &Origin {
@@ -558,7 +610,10 @@ pub struct Loaded {
 
 impl Loaded {
     pub fn read(path: &Path) -> Result<Self> {
-        let config = Config::read(path)?;
+        Self::new(Config::read(path)?)
+    }
+
+    pub(super) fn new(config: Config) -> Result<Self> {
         let permits = match config.permits {
             Permits::Required => PermitPolicy::Required,
             Permits::Off => PermitPolicy::NotRequired,

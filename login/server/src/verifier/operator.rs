@@ -525,7 +525,9 @@ fn compare(context: &Context, how: fn(&KnownApps, &[App], bool) -> Comparison) -
     let verifier = &context.verifier;
     change_apps(context, AppChange::None)?;
     block_in_place(|| {
-        let loaded = verifier.read_again().map_err(Error::Mistake)?;
+        let (loaded, _) = verifier
+            .read_again()
+            .map_err(|error| Error::Mistake(base::error::causes(&error)))?;
         let standing = lock(&verifier.standing);
         let is_alone = standing.recent.iter().all(|one| one.name == verifier.name);
         Ok(Answer::Comparison(how(

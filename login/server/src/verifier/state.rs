@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use base::error::causes;
+use base::error::{causes, failed};
 use base::sync::lock;
 use base::time::unix_seconds;
 use base::{Hash, Result};
@@ -19,15 +19,15 @@ use login::{Database, Durability, Login, Refusal, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use service::backups::FolderMetrics;
-use service::certificates::measure_reload;
 use service::fair::{Fair, Limits};
 use service::link::Health;
 use service::monitor::{Monitored, Scrape, counter};
+use service::reload::ConfigFile;
 use tokio::sync::watch;
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::timeout;
 
-use super::config::Loaded;
+use super::config::{Config, Loaded};
 use super::database;
 use super::logs::{Logs, Unchecked};
 use super::revocations::Hearing;
@@ -46,7 +46,7 @@ const AT_DTAS: Limits = Limits {
 const COMMIT_WITHIN: Duration = Duration::from_secs(4);
 
 pub(super) struct Verifier {
-    path: PathBuf,
+    file: ConfigFile<Config>,
     /// The files, and the settings that they make with the site's applications.
     pub(super) current: Mutex<(Arc<Loaded>, Arc<Settings>)>,
     pub(super) standing: Mutex<Standing>,
@@ -58,7 +58,6 @@ pub(super) struct Verifier {
     pub(super) name: String,
     pub(super) database: Database,
     reloading: tokio::sync::Mutex<()>,
-    reload_failed: AtomicBool,
     /// The database has failed, and no check has succeeded since.
     pub(super) store_failed: AtomicBool,
     /// Held by the check of the health that is at the database.
@@ -144,8 +143,9 @@ pub fn now() -> Seconds {
 
 impl Verifier {
     pub(super) fn open(path: PathBuf) -> Result<Arc<Self>> {
-        let loaded = Loaded::read(&path)?;
-        let (database, name) = (database::open(&loaded, &path)?, own_name(&loaded));
+        let (file, config) = ConfigFile::<Config>::open(path)?;
+        let loaded = Loaded::new(config)?;
+        let (database, name) = (database::open(&loaded, file.path())?, own_name(&loaded));
         let take_up = || {
             let login = Login::new(&database, &loaded.settings, "import")?;
             login.dismiss(&name)?;
@@ -156,7 +156,7 @@ impl Verifier {
         let (era, epoch, apps) = take_up().map_err(database::explained)?;
         let settings = Arc::new(loaded.settings.clone());
         let verifier = Arc::new(Self {
-            path,
+            file,
             backups: FolderMetrics::of(&loaded.config.state_dir),
             current: Mutex::new((Arc::new(loaded), settings)),
             standing: Mutex::new(Standing::new(apps)),
@@ -167,7 +167,6 @@ impl Verifier {
             name,
             database,
             reloading: tokio::sync::Mutex::default(),
-            reload_failed: AtomicBool::default(),
             store_failed: AtomicBool::default(),
             probing: Arc::default(),
             hearing: Mutex::new(Arc::new(Hearing::new(era))),
@@ -213,7 +212,7 @@ impl Verifier {
         }
     }
 
-    /// Reloads everything except the sockets, `state_dir` and the keys of `[database]`. On error, keeps the old configuration.
+    /// Reloads the configuration, and the files that it names. On error, keeps the old configuration.
     ///
     /// With `seen`, the file's tables become the site's applications, if both are still as in that comparison.
     pub(super) async fn reload(
@@ -223,35 +222,36 @@ impl Verifier {
     ) -> Result<(), String> {
         let _one_at_a_time = self.reloading.lock().await;
         let read = block_in_place(|| self.read_again());
-        if let (Ok(loaded), Some(seen)) = (&read, seen) {
+        if let (Ok((loaded, _)), Some(seen)) = (&read, seen) {
             let tables = &loaded.config.app;
             let apply = Occasion::Change(AppChange::ApplyAsSeen { tables, seen });
             block_in_place(|| self.step(apply, by)).map_err(|error| error.to_string())?;
         }
-        let read = block_in_place(|| {
-            let loaded = read?;
+
+        let outcome = block_in_place(|| -> Result<_> {
+            let (loaded, waiting) = read?;
             (loaded.server.iter())
                 .try_for_each(|server| self.database.follow(server))
                 .and_then(|()| self.take_notes(&loaded))
                 .and_then(|()| self.step(Occasion::Reload(&Arc::new(loaded)), by))
-                .map_err(|error| error.to_string())
+                .map_err(|error| failed(error.to_string()))?;
+            Ok(waiting)
         });
-        self.reload_failed.store(read.is_err(), Ordering::Relaxed);
-        read.inspect_err(|error| tracing::error!(error, "keeping the old configuration"))?;
-        self.context("").try_key().await;
-        self.wake_up();
-        tracing::info!("reloaded the configuration");
-        Ok(())
+        if outcome.is_ok() {
+            self.context("").try_key().await;
+            self.wake_up();
+        }
+
+        self.file.report(&outcome);
+        outcome.map(drop).map_err(|error| causes(&error))
     }
 
-    pub(super) fn read_again(&self) -> Result<Loaded, String> {
-        let loaded = Loaded::read(&self.path).map_err(|error| causes(&error))?;
-        super::database::check_secret_files(&self.database, &loaded)
-            .map_err(|error| causes(&error))?;
-        match loaded.config.database == self.current().0.config.database {
-            true => Ok(loaded),
-            false => Err("`[database]` has changed, which needs a restart".to_owned()),
-        }
+    /// What a reload would put in force, and the keys that would wait.
+    pub(super) fn read_again(&self) -> Result<(Loaded, Vec<String>)> {
+        let reread = self.file.read_again()?;
+        let loaded = Loaded::new(reread.config)?;
+        database::check_secret_files(&self.database, &loaded)?;
+        Ok((loaded, reread.waiting))
     }
 
     /// Starts the chores and the mailers now.
@@ -472,10 +472,10 @@ impl Monitored for Verifier {
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
         scrape.add(&self.logins);
         scrape.add(&self.mails);
-        let path = self.path.clone();
-        let fingerprint = move || super::Config::read(&path).ok()?.fingerprint().ok();
+        let path = self.file.path().to_owned();
+        let fingerprint = move || Config::read(&path).ok()?.fingerprint().ok();
         self.backups.measure(scrape, fingerprint).await;
-        measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
+        self.file.measure(scrape);
         let Ok(Status {
             counts,
             dtas,
