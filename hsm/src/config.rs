@@ -25,6 +25,8 @@ pub struct Config {
     /// The token's serial number, needed if two tokens share a label. It also identifies a token that has no serial
     /// number.
     pub token_serial: Option<String>,
+    /// The serial number of the device whose vendor's backup this token holds. `dta hsm` reports it instead of the token's.
+    pub replaces_serial: Option<String>,
     /// Where the user PIN is.
     pub pin_file: PinSource,
     /// The Unix socket to listen on.
@@ -41,6 +43,7 @@ struct Raw {
     module: PathBuf,
     token_label: String,
     token_serial: Option<String>,
+    replaces_serial: Option<String>,
     pin_file: String,
     socket: PathBuf,
     #[serde(default)]
@@ -75,15 +78,15 @@ impl Config {
                 "`token_label` must be 1 to 32 bytes long".to_owned(),
             ));
         }
-        if raw
-            .token_serial
-            .as_ref()
-            .is_some_and(|s| s.is_empty() || s.len() > 16)
-        {
+
+        let token_serial = serial_number("token_serial", raw.token_serial.as_deref())?;
+        let replaces_serial = serial_number("replaces_serial", raw.replaces_serial.as_deref())?;
+        if replaces_serial.is_some() && replaces_serial == token_serial {
             return Err(Problem(
-                "`token_serial` must be 1 to 16 bytes long".to_owned(),
+                "`token_serial` must be the new device's serial number, and `replaces_serial` the old one's".to_owned(),
             ));
         }
+
         let is_bare_name = raw.module.parent() == Some(Path::new(""));
         let module = if is_bare_name {
             raw.module
@@ -93,7 +96,8 @@ impl Config {
         Ok(Self {
             module,
             token_label,
-            token_serial: raw.token_serial.as_deref().map(plain_name),
+            token_serial,
+            replaces_serial,
             last_try: LastTry::Spare,
             pin_file: PinSource::parse(&raw.pin_file, directory),
             socket: directory.join(raw.socket),
@@ -107,6 +111,11 @@ impl Config {
         })
     }
 
+    /// The serial number under which manifests and plans list the token, if the file has it.
+    pub fn listed_serial(&self) -> Option<String> {
+        self.replaces_serial.clone().or(self.token_serial.clone())
+    }
+
     /// This configuration as TOML for a private process, with another socket, no other users, and absolute paths.
     pub fn to_private_toml(&self, socket: &Path) -> String {
         let mut table = toml::Table::new();
@@ -115,6 +124,9 @@ impl Config {
         set("token_label", self.token_label.clone());
         if let Some(serial) = &self.token_serial {
             set("token_serial", serial.clone());
+        }
+        if let Some(serial) = &self.replaces_serial {
+            set("replaces_serial", serial.clone());
         }
         set("pin_file", self.pin_file.to_string());
         set("socket", socket.display().to_string());
@@ -127,6 +139,13 @@ impl Config {
         name.push(".login");
         name.into()
     }
+}
+
+fn serial_number(key: &str, text: Option<&str>) -> Result<Option<String>, Problem> {
+    if text.is_some_and(|text| text.trim().is_empty() || text.len() > 16) {
+        return Err(Problem(format!("`{key}` must be 1 to 16 bytes long")));
+    }
+    Ok(text.map(plain_name))
 }
 
 struct Problem(String);
@@ -223,6 +242,22 @@ mod tests {
         let problem =
             parse(&GOOD.replace("\"acme\"", &format!("{:?}", "x".repeat(33)))).unwrap_err();
         assert_eq!(problem, "`token_label` must be 1 to 32 bytes long");
+    }
+
+    #[test]
+    fn a_replaced_serial_number_has_1_to_16_bytes_and_is_not_the_tokens_own() {
+        for (replaced, wanted) in [
+            (" ", "`replaces_serial` must be 1 to 16 bytes long"),
+            (
+                "12345678901234567",
+                "`replaces_serial` must be 1 to 16 bytes long",
+            ),
+            ("7", "`token_serial` must be the new device's"),
+        ] {
+            let text = format!("{GOOD}\ntoken_serial = \"7\"\nreplaces_serial = {replaced:?}");
+            let problem = parse(&text).unwrap_err();
+            assert!(problem.starts_with(wanted), "{problem}");
+        }
     }
 
     #[test]

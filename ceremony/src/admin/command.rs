@@ -175,6 +175,8 @@ fn run_status(machine: &Machine) -> Result {
         let info = hsm.look()?;
         let agrees = if standing.is_settled() {
             "follows it"
+        } else if hsm.is_new_device(chain.authority())? {
+            "a replacement with its own SO PIN: run dta ceremony admin finish --so-pin-file FILE"
         } else {
             "not settled: run dta ceremony admin finish"
         };

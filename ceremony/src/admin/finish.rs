@@ -80,16 +80,21 @@ struct Running<'a> {
 
 impl Running<'_> {
     fn settle(&mut self, at: usize, standing: &Standing) -> Result<String> {
+        if self.order.first_pin.is_none() {
+            self.order.hsms[at].refuse_new_device(self.chain.authority())?;
+        }
+
         if self.newest.is_none() {
             let quorum = self.collect(self.chain.number(), Wanted::Newest)?;
             self.announce(self.chain.number(), &quorum)?;
             self.newest = Some(quorum);
         }
         let serial = self.order.hsms[at].serial().to_owned();
-        let to = self.pin_of_newest(&serial);
+        let device = self.order.hsms[at].device_serial().to_owned();
+        let to = self.pin_of_newest(&device);
         let in_force = self.may_be_in_force(standing) && self.is_in_force(at, &to)?;
         if !in_force {
-            let from = self.pin_before(standing.before(), &serial)?;
+            let from = self.pin_before(standing.before(), &device)?;
             let change = Change {
                 authority: self.chain.authority(),
                 from: &from,

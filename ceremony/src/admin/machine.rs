@@ -117,22 +117,32 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> Result<OpenL
 pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> Result<Vec<AdminHsm>> {
     let mut hsms: Vec<AdminHsm> = Vec::new();
     for path in machine.hsm_configs() {
-        let token = token_of(path, chain)?;
+        let config = Config::read(path)?;
+        let token = token_of(path, &config, chain)?;
         if hsms.iter().any(|hsm| hsm.serial() == token.serial) {
             let message = format!("HSM {} is named twice", token.serial);
             return Err(usage(message));
         }
         let officer = spawn_officer(path, &token, Vec::new())?;
-        hsms.push(AdminHsm::new(officer));
+        hsms.push(match (config.replaces_serial, config.token_serial) {
+(None, _) => AdminHsm::new(officer),
+(Some(_), Some(device)) => AdminHsm::replacing(officer, device),
+(Some(_), None) => {
+let message = format!("{} has replaces_serial, but no token_serial", path.display());
+return Err(usage(message).remedy_is("set token_serial to the new device's serial number, on which its SO PIN depends"));
+}
+});
     }
     Ok(hsms)
 }
 
 /// Finds the manifest's HSM that a configuration refers to, by label and, if present, by serial number.
-fn token_of(path: &Path, chain: &ManifestChain) -> Result<TokenId> {
-    let config = Config::read(path)?;
+fn token_of(path: &Path, config: &Config, chain: &ManifestChain) -> Result<TokenId> {
     let keys = &chain.current().hsm_keys;
     let mut fitting = keys.iter().filter(|key| {
+        if let Some(replaced) = &config.replaces_serial {
+            return replaced == key.hsm.as_str();
+        }
         key.token_label.as_str() == config.token_label
             && config
                 .token_serial
@@ -141,7 +151,7 @@ fn token_of(path: &Path, chain: &ManifestChain) -> Result<TokenId> {
     });
     match (fitting.next(), fitting.next()) {
         (Some(key), None) => Ok(TokenId {
-            label: config.token_label,
+            label: config.token_label.clone(),
             serial: key.hsm.to_string(),
         }),
         (None, _) => {

@@ -124,7 +124,8 @@ impl Run<'_> {
     fn perform(mut self, written: &mut Vec<PathBuf>) -> Result<AdminReport> {
         self.check_coverage()?;
         let (mut chain, standings) = standing(self.order.state, self.order.hsms)?;
-        for (standing, hsm) in standings.iter().zip(self.order.hsms.iter()) {
+        for (standing, hsm) in standings.iter().zip(self.order.hsms.iter_mut()) {
+            hsm.refuse_new_device(chain.authority())?;
             if !standing.is_settled() {
                 let message = format!(
                     "the SO PIN of HSM {} is not settled: a change of the admin set was interrupted, or state.db is an \
@@ -321,8 +322,8 @@ impl Run<'_> {
             let serial = hsm.serial().to_owned();
             let change = Change {
                 authority: record.record.authority,
-                from: &so_pin(&old.secret, before, &serial),
-                to: &so_pin(&fresh.secret, set, &serial),
+                from: &so_pin(&old.secret, before, hsm.device_serial()),
+                to: &so_pin(&fresh.secret, set, hsm.device_serial()),
                 number,
                 records: chain.records(),
                 user_pin,

@@ -68,12 +68,17 @@ pub fn standing(state: &StateDir, hsms: &mut [AdminHsm]) -> Result<(AdminChain, 
     let known = |number: &u32| *number <= newest;
     let mut standings = Vec::new();
     for hsm in hsms {
+        // What the disk and the copied records say is about the device that this one replaces.
+        let has_history = !hsm.is_new_device(chain.authority())?;
         standings.push(Standing {
             newest,
             // Ignore a set number that has no record.
             token: hsm.note(chain.authority())?.filter(known),
-            disk: disk.get(hsm.serial()).copied().filter(known),
-            begun: hsm.has_begun(&chain)?,
+            disk: disk
+                .get(hsm.serial())
+                .copied()
+                .filter(|number| has_history && known(number)),
+            begun: has_history && hsm.has_begun(&chain)?,
         });
     }
     Ok((chain, standings))

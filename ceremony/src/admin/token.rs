@@ -2,6 +2,7 @@
 //! PIN.
 
 use base::Result;
+use base::error::conflict;
 use hsm::{HsmError, LastTry, Officer, OfficerInfo, Pin};
 use quorum::{AdminChain, AuthorityId, QuorumSecret, SetDescription, SignedAdminRecord};
 use state::{AdminNote, admin_record_label};
@@ -11,6 +12,9 @@ use zeroize::Zeroizing;
 #[derive(Debug)]
 pub struct AdminHsm {
     officer: Officer,
+    /// The device's own serial number, if it holds a vendor's backup of the manifest's HSM. Such a backup may bring the
+    /// original's notes, but not its SO PIN. So this device has a note and SO PINs of its own.
+    replacement: Option<String>,
 }
 
 /// The changes to make in one security officer login.
@@ -33,12 +37,49 @@ impl AdminHsm {
     /// The HSM behind this officer.
     #[must_use]
     pub fn new(officer: Officer) -> Self {
-        Self { officer }
+        Self {
+            officer,
+            replacement: None,
+        }
+    }
+
+    /// The HSM behind this officer, which replaces the manifest's and has the serial number `device`.
+    pub(super) fn replacing(officer: Officer, device: String) -> Self {
+        Self {
+            officer,
+            replacement: Some(device),
+        }
     }
 
     #[must_use]
     pub fn serial(&self) -> &str {
         &self.officer.token().serial
+    }
+
+    /// The serial number from which this device's SO PINs are derived.
+    pub(super) fn device_serial(&self) -> &str {
+        self.replacement.as_deref().unwrap_or(self.serial())
+    }
+
+    /// Whether this is a replacement device whose SO PIN no admin set has begun to take over.
+    pub(super) fn is_new_device(&mut self, authority: AuthorityId) -> Result<bool, HsmError> {
+        Ok(self.replacement.is_some() && self.note(authority)?.is_none())
+    }
+
+    /// Refuses a replacement device that still has its own SO PIN. A set's PIN would cost it a try.
+    pub(super) fn refuse_new_device(&mut self, authority: AuthorityId) -> Result {
+        if !self.is_new_device(authority)? {
+            return Ok(());
+        }
+        let message = format!(
+            "the device {} replaces HSM {}, and still has its own SO PIN; no PIN was tried",
+            self.device_serial(),
+            self.serial()
+        );
+        Err(conflict(message).remedy_is(
+            "put that SO PIN into a file, and have the admin set take it over with `dta ceremony admin finish \
+             --so-pin-file FILE`",
+        ))
     }
 
     /// What the token reports about its PINs.
@@ -51,7 +92,7 @@ impl AdminHsm {
 
     /// The set number noted on the token. `None` if the token has no note for `authority`.
     pub(super) fn note(&mut self, authority: AuthorityId) -> Result<Option<u32>, HsmError> {
-        let value = self.value(&AdminNote::label(&authority))?;
+        let value = self.value(&self.note_label(authority))?;
         let note = value.and_then(|value| AdminNote::decode(&value, authority));
         Ok(note.map(|note| note.number))
     }
@@ -95,7 +136,7 @@ impl AdminHsm {
         (secret, set): (&QuorumSecret, &SetDescription),
         last_try: LastTry,
     ) -> Result<(), HsmError> {
-        let pin = so_pin(secret, set, self.serial());
+        let pin = so_pin(secret, set, self.device_serial());
         self.officer.log_in(&pin, last_try).map(drop)
     }
 
@@ -114,7 +155,8 @@ impl AdminHsm {
         let Change {
             authority, number, ..
         } = *change;
-        let note_label = AdminNote::label(&authority);
+        let note_label = self.note_label(authority);
+        let is_new_device = self.is_new_device(authority)?;
         let mut missing = Vec::new();
         for record in change.records {
             let label = admin_record_label(&authority, record.record.number());
@@ -127,7 +169,7 @@ impl AdminHsm {
         for (label, json) in &missing {
             session.put_note(label, json)?;
         }
-        if change.records.is_empty() {
+        if change.records.is_empty() || is_new_device {
             session.put_note(&note_label, &AdminNote::new(authority, 0).encode())?;
         }
         if let Some(pin) = change.user_pin {
@@ -146,9 +188,19 @@ impl AdminHsm {
         (authority, number): (AuthorityId, u32),
         last_try: LastTry,
     ) -> Result<(), HsmError> {
+        let label = self.note_label(authority);
         let mut session = self.officer.log_in(pin, last_try)?;
         let note = AdminNote::new(authority, number).encode();
-        session.put_note(&AdminNote::label(&authority), &note)
+        session.put_note(&label, &note)
+    }
+
+    fn note_label(&self, authority: AuthorityId) -> String {
+        let label = AdminNote::label(&authority);
+        match &self.replacement {
+            // A serial number may have characters that a label may not.
+            Some(device) => format!("{label}-on-{}", hex::encode(device)),
+            None => label,
+        }
     }
 
     fn value(&mut self, label: &str) -> Result<Option<Vec<u8>>, HsmError> {

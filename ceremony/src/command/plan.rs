@@ -262,12 +262,12 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
         seal: SealWay::AesGcm,
     };
     // A later admin set creates no keys, and may be planned when the user PIN is lost.
-    if let (Some(_), Some(serial)) = (&args.follows, &config.token_serial) {
-        return Ok(untried(config.token_label, serial.clone()));
+    if let (Some(_), Some(serial)) = (&args.follows, config.listed_serial()) {
+        return Ok(untried(config.token_label, serial));
     }
     let trial = match (
         Trial::begin(&file, last_try(args.spend_last_try)),
-        config.token_serial,
+        config.listed_serial(),
     ) {
         (Ok(trial), _) if args.follows.is_some() => {
             return Ok(untried(trial.info.label, trial.info.serial));

@@ -152,11 +152,7 @@ impl Run<'_> {
         let mut keys = chain.current().hsm_keys.iter();
         let key = keys
             .find(|key| key.hsm.as_str() == token.serial)
-            .ok_or_else(|| {
-                other_token(format!(
-                    "token {token} is not listed in the backup's manifest"
-                ))
-            })?;
+            .ok_or_else(|| self.not_listed(&token, chain))?;
         match compare_anchor(hsm, chain, key)? {
             Ok(_) => {}
             Err(AnchorError::RolledBack { token, disk }) => return Err(outdated(disk, token)),
@@ -175,6 +171,29 @@ impl Run<'_> {
             )));
         }
         Ok((key, node))
+    }
+
+    /// The refusal of an unknown serial number. A token that has a listed node key holds a vendor's backup.
+    fn not_listed(&self, token: &hsm::TokenId, chain: &ManifestChain) -> base::Error {
+        let error = refused(format!(
+            "token {token} is not listed in the backup's manifest"
+        ));
+
+        let manifest = chain.current();
+        let is_on_token = |node: &NodeKey| {
+            let found = self.restore.hsm.find_node_key(node.node.as_str());
+            found.is_ok_and(|found| found.public_key == node.public_key())
+        };
+        let mut keys = manifest.hsm_keys.iter();
+        match keys.find(|key| node_on(manifest, &key.hsm).is_some_and(is_on_token)) {
+            None => error.remedy_is(CHECK_TOKEN),
+            Some(HsmKey { hsm: old, .. }) => error.remedy_is(format!(
+                "this token has the node key of HSM {old}. If it replaces that device, wipe the old one, put \
+                 `token_serial = \"{}\"` and `replaces_serial = \"{old}\"` into hsm.toml, and run the same command \
+                 again (docs/reference/hsm.md)",
+                token.serial
+            )),
+        }
     }
 
     /// Tests the wrap by opening it as every unlock will.

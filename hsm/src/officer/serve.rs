@@ -23,7 +23,7 @@ const FRAME_WITHIN: Duration = Duration::from_secs(5);
 /// When standard input is not a socket. Errors from the token go to the peer instead.
 pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     let stream = standard_input()?;
-    let mut token = match OfficerToken::load(&config.module) {
+    let mut token = match OfficerToken::load(config) {
         Ok(token) => token,
         Err(error) => {
             // Best effort: the peer may have left already.

@@ -112,9 +112,13 @@ impl Token<'_> {
     }
 
     pub(crate) fn info(&self) -> Result<TokenInfo, HsmError> {
-        self.with(Repeat::IfLost, |login, module| {
+        let mut info = self.with(Repeat::IfLost, |login, module| {
             module.token_info(login.slot, &login.id)
-        })
+        })?;
+        if let Some(replaced) = &self.shared.config.replaces_serial {
+            info.serial.clone_from(replaced);
+        }
+        Ok(info)
     }
 
     /// How long requests have been failing to find the token, or hanging in its library.

@@ -1,7 +1,5 @@
 //! The officer's calls on the token: log in as `CKU_SO`, `C_InitPIN`, `C_SetPIN`, public data objects.
 
-use std::path::Path;
-
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, UserType};
 use cryptoki::slot::Slot;
@@ -11,6 +9,7 @@ use super::fault::{Fault, answer, to_error};
 use super::login::{Login, Offers, never_saw_the_pin, spare_last_try};
 use super::module::{Module, node_key_algs};
 use super::{keys, nodekey};
+use crate::config::Config;
 use crate::pin::{Pin, PinMark};
 use hsm_client::HsmError;
 use hsm_client::types::{KeyLabel, LastTry, OfficerInfo, PinState, TokenId};
@@ -20,6 +19,7 @@ pub(crate) struct OfficerToken {
     // Declared before the module, so the session closes before the library is dropped.
     login: Option<OfficerLogin>,
     module: Module,
+    config: Config,
     /// The last SO PIN that may have cost a try.
     refused: Option<(PinMark, HsmError)>,
 }
@@ -32,12 +32,13 @@ struct OfficerLogin {
 }
 
 impl OfficerToken {
-    pub(crate) fn load(module: &Path) -> Result<Self, HsmError> {
-        let mut module = Module::load(module)?;
+    pub(crate) fn load(config: &Config) -> Result<Self, HsmError> {
+        let mut module = Module::load(&config.module)?;
         module.start()?;
         Ok(Self {
             login: None,
             module,
+            config: config.clone(),
             refused: None,
         })
     }
@@ -242,7 +243,12 @@ impl OfficerToken {
     }
 
     fn slot(&self, token: &TokenId) -> Result<Slot, Fault> {
-        let found = self.module.find_token(&token.label, Some(&token.serial));
+        let serial = if self.config.replaces_serial.as_ref() == Some(&token.serial) {
+            self.config.token_serial.as_deref()
+        } else {
+            Some(token.serial.as_str())
+        };
+        let found = self.module.find_token(&token.label, serial);
         found.map(|(slot, _)| slot)
     }
 

@@ -168,11 +168,21 @@ impl DtaRestore<'_> {
             keys.push(self.ask_setting("token_label", "label of its token", label)?);
         }
 
+        // A vendor's backup stands in for its original only on the device for which that was set.
+        let names_another = keys
+            .iter()
+            .any(|(key, given)| *key != "module" && self.site.setting("hsm", key).pop() != *given);
+        let leaves_replacement = (self.flags.new_hsm || names_another)
+            && !self.site.setting("hsm", "replaces_serial").is_empty();
+        if leaves_replacement {
+            keys.push(("replaces_serial", None));
+        }
+
         // The serial number of the earlier token would hide the one that is meant now.
         let serial = self.site.setting("hsm", "token_serial");
         let mut earlier = self.backup.chain().current().hsm_keys.iter();
         if self.flags.token.token_serial.is_none()
-            && earlier.any(|key| serial == [key.hsm.as_str()])
+            && (leaves_replacement || earlier.any(|key| serial == [key.hsm.as_str()]))
         {
             keys.push(("token_serial", None));
         }

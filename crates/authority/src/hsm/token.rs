@@ -227,7 +227,11 @@ impl TokenError {
                 "nothing was destroyed; whoever wrote that note knows the HSM's user PIN, so change the PIN, then \
                  delete the object `dta-reshare-...` with the vendor's tool",
             ),
-            Self::NotListed(_) | Self::OtherNodeKey(_) => {
+            Self::NotListed(_) => Some(
+                "check in hsm.toml that this is the right token for this D-TA. If it holds a vendor's backup of that \
+                 token, set `replaces_serial` (docs/reference/hsm.md)",
+            ),
+            Self::OtherNodeKey(_) => {
                 Some("check in hsm.toml that this is the right token for this D-TA")
             }
         }

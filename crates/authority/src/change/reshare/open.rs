@@ -67,8 +67,10 @@ impl Controller {
             return Err(Problem::new(ProblemType::Conflict, detail));
         }
         let mut tokens = Vec::new();
-        for (_, token) in &hsms {
-            let described = describe(token.client())?;
+        for (key, token) in &hsms {
+            // A transcript names each HSM as the manifest does, but a replacement device may have another label.
+            let mut described = describe(token.client())?;
+            described.label = key.token_label.to_string();
             order.note(change::steps::token(&described))?;
             tokens.push(described);
         }
