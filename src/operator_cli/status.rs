@@ -2,8 +2,8 @@
 
 use base::{Error, Exit, Result};
 use control::operator::{
-    AuditState, AuthorityState, DrillStatus, Hindrance, HsmState, Op, OpenDrill, OwedKey,
-    StatusReport,
+    AuditState, AuthorityState, DrillStatus, Hindrance, HsmCheckpoint, HsmState, Op, OpenDrill,
+    OwedKey, StatusReport,
 };
 use quorum::Timestamp;
 use service::link::{Health, clock_warning};
@@ -131,7 +131,12 @@ fn describe(report: &StatusReport) -> String {
 
 fn describe_hsm(report: &StatusReport) -> String {
     match (report.hsm, &report.hsm_reason) {
-        (HsmState::Ready, _) => "ready".to_owned(),
+        (HsmState::Ready, _) => match &report.hsm_checkpoint {
+            Some(HsmCheckpoint::Failed { reason }) => {
+                format!("ready, but did not store the last checkpoint: {reason}")
+            }
+            _ => "ready".to_owned(),
+        },
         (HsmState::Unavailable, None) => "unavailable".to_owned(),
         (HsmState::Unavailable, Some(reason)) => format!("unavailable: {reason}"),
     }
@@ -262,6 +267,7 @@ mod tests {
             clock_difference: None,
             last_backup: None,
             fingerprint: None,
+            hsm_checkpoint: None,
             binary: None,
             version: "0.1.0".into(),
         }

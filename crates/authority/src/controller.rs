@@ -143,16 +143,27 @@ impl Controller {
                 | Op::KeyRevoke { .. }
         );
         let effect = Effect::of(&op);
-        let done = self.perform_now(op, operator)?;
+        let before = self.shared.status.fingerprint();
+        let done = self.perform_now(op, operator);
+        let has_changed = self.shared.status.fingerprint() != before;
+
         let checkpointer = &self.shared.checkpointer;
-        match effect {
-            Effect::Gives | Effect::Forgives => checkpointer.cover_done()?,
-            // The backup itself is good even if this fails. After a crash, a split would then ask for a new one.
-            Effect::BacksUp => drop(checkpointer.cover()),
-            Effect::Restricts => checkpointer.after_restriction(),
-            Effect::Locks => checkpointer.keep_at_once(),
-            Effect::Other => {}
+        let done = done.and_then(|done| {
+            match effect {
+                Effect::Gives | Effect::Forgives => checkpointer.cover_done()?,
+                // The backup itself is good even if this fails. After a crash, a split would then ask for a new one.
+                Effect::BacksUp => drop(checkpointer.cover()),
+                Effect::Restricts if !has_changed => checkpointer.after_restriction(),
+                Effect::Restricts | Effect::Locks | Effect::Other => {}
+            }
+            Ok(done)
+        });
+        // An older snapshot would lose the change unnoticed. Even an operation that failed may have made one.
+        if has_changed || effect == Effect::Locks {
+            checkpointer.keep_at_once();
         }
+        let done = done?;
+
         if waits {
             // The controller stays free during this wait.
             let number = self.shared.snapshots.borrow().number;

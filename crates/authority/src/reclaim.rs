@@ -50,8 +50,13 @@ impl Controller {
         self.log(tokens.event(operator))?;
         shared.checkpointer.cover()?;
 
-        let _alone = shared.checkpointer.pause_keeping();
-        Ok(tokens.take(&shared.owner, chain)?)
+        let alone = shared.checkpointer.pause_keeping();
+        let reclaimed = tokens.take(&shared.owner, chain)?;
+        drop(alone);
+
+        // The status may still report a write that was refused while the token was taken.
+        shared.checkpointer.keep_at_once();
+        Ok(reclaimed)
     }
 }
 

@@ -11,8 +11,8 @@ use audit::{Event, Log, LogState};
 use base::sync::lock;
 use base::time::unix_seconds;
 use control::operator::{
-    AcceptedShare, AuditReport, AuditState, AuthorityState, Hindrance, HsmState, OpenDrill,
-    SessionReport, SetReport, StatusReport,
+    AcceptedShare, AuditReport, AuditState, AuthorityState, Hindrance, HsmCheckpoint, HsmState,
+    OpenDrill, SessionReport, SetReport, StatusReport,
 };
 use control::session::QuorumSession;
 use quorum::ManifestChain;
@@ -51,6 +51,7 @@ pub(crate) struct StatusSource {
     drills: Mutex<DrillBook>,
     drilling: Mutex<Option<Session>>,
     keys: Mutex<KeyBook>,
+    hsm_checkpoint: Mutex<HsmCheckpoint>,
     state_displaced: AtomicBool,
     /// Unix seconds.
     last_backup: Mutex<Option<u64>>,
@@ -113,6 +114,7 @@ impl StatusSource {
             hsm: Probe::new(token, owner),
             owner: Arc::clone(owner),
             state_displaced: AtomicBool::new(false),
+            hsm_checkpoint: Mutex::default(),
             last_backup: Mutex::default(),
             fingerprint: Mutex::default(),
             clock_difference: Mutex::default(),
@@ -220,6 +222,15 @@ impl StatusSource {
         *lock(&self.fingerprint) = fingerprint;
     }
 
+    pub(crate) fn fingerprint(&self) -> Option<base::Hash> {
+        *lock(&self.fingerprint)
+    }
+
+    /// Records how a write of the checkpoint to the HSM ended. Returns whether the previous one ended otherwise.
+    pub(crate) fn note_hsm_checkpoint(&self, outcome: &HsmCheckpoint) -> bool {
+        std::mem::replace(&mut *lock(&self.hsm_checkpoint), outcome.clone()) != *outcome
+    }
+
     /// Records the largest clock error among this host and the proxies.
     pub(crate) fn note_clocks(&self, report: ClockReport) {
         let [own, proxy] = [unix_seconds().cast_signed(), report.proxy]
@@ -285,6 +296,7 @@ impl StatusSource {
                 .and_then(|one| rescue.or(one.remedy))
                 .map(str::to_owned),
             hsm_reason: not_ready.map(|one| one.reason),
+            hsm_checkpoint: Some(lock(&self.hsm_checkpoint).clone()),
             must_keep_running: rescue.is_some(),
             restored_from: self
                 .owner
@@ -299,7 +311,7 @@ impl StatusSource {
                 .clock_difference()
                 .filter(|ahead| ahead.unsigned_abs() > SKEW_SECONDS),
             last_backup: *lock(&self.last_backup),
-            fingerprint: *lock(&self.fingerprint),
+            fingerprint: self.fingerprint(),
             drills: lock(&self.drills).report(&chain, unix_seconds()),
             drilling: drilling.map(|(accepted, session)| OpenDrill { session, accepted }),
             owed: lock(&self.keys).report(&chain),

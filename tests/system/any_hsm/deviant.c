@@ -214,7 +214,7 @@ static CK_RV create(CK_SESSION_HANDLE session, CK_ATTRIBUTE *template, CK_ULONG 
     }
     if (has("no-data") || has("nethsm")) /* CloudHSM, YubiKey */
         return CKR_ATTRIBUTE_VALUE_INVALID;
-    if (has("no-data-memory"))
+    if (has("no-data-memory") || recall("full"))
         return CKR_DEVICE_MEMORY;
     if (logged_in == CKU_SO && has("no-notes"))
         return CKR_USER_NOT_LOGGED_IN;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use audit::{Checkpoint, CheckpointError, Log, RotateError};
 use base::error::causes;
 use base::sync::lock;
+use control::operator::HsmCheckpoint;
 use wire::{Problem, ProblemType};
 
 use super::token::{self, Token, TokenError, compare_log, with_remedy};
@@ -97,16 +98,24 @@ impl Checkpointer {
         })
     }
 
-    /// Call after a revocation or a suspension, which a rolled-back disk would undo.
+    /// Call after a restriction that leaves the fingerprint alone, such as a revocation, which a rolled-back disk would undo.
     pub(crate) fn after_restriction(&self) {
         lock(&self.schedule).soon = Some(self.log.tree_head().size);
         self.cover_and_keep_in_haste();
     }
 
-    /// Call after `dta lock`, and after the unlock with which a restored machine takes the token.
+    /// Call after a change of the state's fingerprint, after `dta lock`, and when this machine takes the token. A failure
+    /// refuses nothing, and shows in the status.
     pub(crate) fn keep_at_once(&self) {
-        lock(&self.schedule).at_once = Some(self.log.tree_head().size);
+        self.make_keeping_due();
         self.cover_and_keep_in_haste();
+    }
+
+    /// Has [`Checkpointer::keep`] write as soon as the log's present entries are signed, even after a recent failure.
+    pub(crate) fn make_keeping_due(&self) {
+        let mut schedule = lock(&self.schedule);
+        schedule.at_once = Some(self.log.tree_head().size);
+        schedule.failed = None;
     }
 
     /// Call after the process logs its last entry.
@@ -136,21 +145,26 @@ impl Checkpointer {
             return;
         }
         let signed = self.log.last_checkpoint().head().size;
-        match self.write_to_token() {
-            Ok(()) => lock(&self.schedule).note_written(signed, Instant::now()),
-            Err(error) => {
-                if lock(&self.schedule)
-                    .failed
-                    .replace(Instant::now())
-                    .is_none()
-                {
-                    tracing::warn!(%error, "could not store the last checkpoint on the HSM; only the anchor directory has it");
-                }
-            }
+        let outcome = self
+            .write_to_token()
+            .unwrap_or_else(|error| HsmCheckpoint::Failed {
+                reason: error.to_string(),
+            });
+        let is_news = self.status.note_hsm_checkpoint(&outcome);
+
+        let HsmCheckpoint::Failed { reason } = outcome else {
+            return lock(&self.schedule).note_written(signed, Instant::now());
+        };
+        lock(&self.schedule).failed = Some(Instant::now());
+        if is_news {
+            tracing::warn!(
+                error = reason,
+                "could not store the last checkpoint on the HSM; only the anchor directory has it"
+            );
         }
     }
 
-    fn write_to_token(&self) -> Result<(), TokenError> {
+    fn write_to_token(&self) -> Result<HsmCheckpoint, TokenError> {
         let chain = self.status.manifests();
         let owner = &self.status.owner;
         let token = owner

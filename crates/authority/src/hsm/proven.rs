@@ -6,6 +6,7 @@
 //! elsewhere at any time, so a proof holds for one connection. Each step of a change proves afresh.
 #![allow(clippy::disallowed_methods)]
 
+use control::operator::HsmCheckpoint;
 use hsm_client::{HsmClient, HsmError, Pinned};
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name, NodeKey, Purpose};
 use state::{
@@ -218,11 +219,24 @@ impl<'a> Proven<'a> {
     }
 
     /// Stores the log's last checkpoint.
-    pub(crate) fn write_checkpoint(&self, authority: AuthorityId) -> Result<(), HsmError> {
+    pub(crate) fn write_checkpoint(
+        &self,
+        authority: AuthorityId,
+    ) -> Result<HsmCheckpoint, HsmError> {
         let label = checkpoint_label(&authority);
         let earlier = read_object(self.client(), &label)?;
-        self.client()
-            .put_data(&label, &self.owner.log.keepsake_after(earlier.as_slice()))
+        let keepsake = self.owner.log.keepsake_after(earlier.as_slice());
+
+        match self.client().put_data(&label, &keepsake) {
+            // A full token refuses a new label as one without data objects does, but it has an anchor.
+            Err(HsmError::NoDataObjects { problem }) => Ok(
+                match read_object(self.client(), &AnchorObject::label(&authority))? {
+                    Some(_) => HsmCheckpoint::Failed { reason: problem },
+                    None => HsmCheckpoint::Unsupported,
+                },
+            ),
+            written => written.map(|()| HsmCheckpoint::Ready),
+        }
     }
 
     /// Notes which seal key will be made, or that none is being made.

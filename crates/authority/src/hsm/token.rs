@@ -25,13 +25,16 @@ pub(crate) const PATIENCE: Timeouts = Timeouts {
 /// The remedy for a disk that is behind its HSM or its anchor. A machine that comes back after a move sees the same as
 /// one whose disk was rolled back, and a restore there would fork the log of the machine that serves.
 pub(crate) const MAYBE_REPLACED: &str = "this machine may have been replaced. If the D-TA now runs on another one, \
-    do not restore it here, and keep this one off (docs/guide/site/move.md). Otherwise put back the latest copy of the \
-    state directory, or see docs/reference/dta/repair.md. If a copy has taken the HSM by mistake, see \
+    do not restore it here, and keep this one off (docs/guide/site/move.md). If this one went back to a snapshot, its \
+    backup folder did too, so restore from your copy off the machine: `dta restore COPY --replace --log-is-lost` \
+    (docs/reference/dta/repair.md). If a practice restore has taken the HSM by mistake, see \
     docs/guide/site/practice.md";
 
 /// The remedy for an unlocked authority whose token is taken. Its memory may hold the only live secrets.
-const TAKEN: &str = "Do not restart or lock. Keep both machines' files, and find out which one customers use. If this \
-    one, and it is no older snapshot, stop the other and run `dta hsm reclaim` (docs/guide/site/practice.md)";
+const TAKEN: &str = "Do not restart or lock. If you know that this machine went back to a snapshot, restore from your \
+    copy off the machine: `dta restore COPY --replace --log-is-lost` (docs/reference/dta/repair.md). Otherwise keep both \
+    machines' files, and find out which one customers use. If this one, stop the other and run \
+    `dta hsm reclaim` (docs/guide/site/practice.md)";
 
 /// The remedy for an unlocked authority whose seal key is lost.
 const RESHARE_NOW: &str = "Do not restart or lock. Reshare now, because that makes a new seal key. A reshare needs \

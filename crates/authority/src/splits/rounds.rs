@@ -50,7 +50,12 @@ impl Controller {
             Wanted::Round(request) => {
                 // A round may fail after it has stored a part.
                 let says = self.take_round(controller, call, request);
+                let before = self.shared.status.fingerprint();
                 self.shared.status.note_state(&controller.state);
+                if self.shared.status.fingerprint() != before {
+                    self.shared.checkpointer.make_keeping_due();
+                }
+
                 Ok(Unsigned {
                     split: request.order.hash(),
                     says: says?,
@@ -73,7 +78,10 @@ impl Controller {
         match says {
             Says::Waiting(_) => {}
             Says::Finished => self.shared.checkpointer.after_restriction(),
-            _ => self.shared.checkpointer.cover().map_err(for_the_customer)?,
+            _ => {
+                self.shared.checkpointer.cover().map_err(for_the_customer)?;
+                self.shared.checkpointer.keep();
+            }
         }
         let authority = id_of(&self.shared.status.manifests());
         let answer = says.signed(split, authority, |bytes| self.sign_as_node(bytes));

@@ -39,8 +39,8 @@ pub use op::{Op, OrderApproval};
 pub use reshare::{ReshareDone, ResharePapersReply, ReshareProgress, ReshareReply, WaiverReport};
 pub use splits::{ConsentReport, JoinedSplit, SplitReport};
 pub use status::{
-    AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmState, OpenDrill,
-    OwedKey, SessionReply, SessionReport, SetReport, ShareReply, StatusReport,
+    AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmCheckpoint, HsmState,
+    OpenDrill, OwedKey, SessionReply, SessionReport, SetReport, ShareReply, StatusReport,
 };
 
 /// The version of this protocol.

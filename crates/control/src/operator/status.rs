@@ -27,6 +27,9 @@ pub struct StatusReport {
     /// What to do about that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hsm_remedy: Option<String>,
+    /// Whether the HSM stores the log's checkpoint. Releases up to 0.6.0 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hsm_checkpoint: Option<HsmCheckpoint>,
     /// Whether the unlocked authority could not be unlocked again, because its HSM is taken or has lost the seal key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub must_keep_running: bool,
@@ -177,6 +180,20 @@ pub enum HsmState {
     Ready,
     /// The HSM does not answer, or not with the right key.
     Unavailable,
+}
+
+/// The outcome of the last attempt to store a checkpoint on the HSM. That checkpoint reveals an older snapshot of the machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "kebab-case")]
+pub enum HsmCheckpoint {
+    /// The attempt succeeded, or none was due yet.
+    #[default]
+    Ready,
+    /// The token has no data objects.
+    Unsupported,
+    Failed {
+        reason: String,
+    },
 }
 
 /// The audit log's state.

@@ -185,6 +185,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         clock_difference: None,
         last_backup: None,
         fingerprint: None,
+        hsm_checkpoint: None,
         binary: None,
         version: "0.1.0".into(),
     };
@@ -247,6 +248,7 @@ fn the_status_report_has_the_documented_members() {
         clock_difference: None,
         last_backup: None,
         fingerprint: None,
+        hsm_checkpoint: None,
         binary: None,
         version: "0.1.0".into(),
     };
