@@ -92,6 +92,8 @@ pub(crate) struct ControllerState {
     pub(crate) retire_again: Option<Instant>,
     /// The seal key of the last reshare that this process opened. It stands in for the note that a token without data objects cannot keep.
     pub(crate) newest_key: Option<quorum::Name>,
+    /// Spare HSMs that an operator has declared gone while the HSM in use had no seal key.
+    pub(crate) dead_spares: Vec<quorum::HsmKey>,
     /// An open drill, or a backup that was uploaded for a drill.
     pub(crate) drills: Drills,
     /// Each customer's split, until that split has given this D-TA a part.
@@ -116,6 +118,7 @@ impl Controller {
                 // The previous process may have died during a reshare.
                 retire_again: Some(Instant::now()),
                 newest_key: None,
+                dead_spares: Vec::new(),
                 drills: Drills::default(),
                 splits: BTreeMap::new(),
             }),

@@ -57,6 +57,15 @@ pub(super) fn run(args: &GoneArgs) -> Result {
         return print_json(&reply);
     }
     say_destroyed(&reply.destroyed);
+    // Only a spare that is not removed yet has no owed key.
+    if reply.given_up.is_empty() && reply.destroyed.is_empty() {
+        let next = format!(
+            "remove HSM {} with `dta hsm remove`, and reshare at once. Until then, do not restart or lock, and keep \
+             every earlier backup.",
+            reply.hsm
+        );
+        print_wrapped("Next: ", &next);
+    }
     for key in &reply.given_up {
         let line = format!(
             "HSM {} is declared gone. Nobody could confirm that its seal key {key} was destroyed. Destroy every copy \

@@ -213,7 +213,7 @@ impl Controller {
 }
 
 /// Whether the seal key is lost while the authority is unlocked. A reshare can then replace that key.
-fn is_lost<T>(opened: &Result<T, TokenError>, controller: &ControllerState) -> bool {
+pub(super) fn is_lost<T>(opened: &Result<T, TokenError>, controller: &ControllerState) -> bool {
     matches!(opened, Err(TokenError::SealKeyLost(_))) && controller.phase.unlocked().is_ok()
 }
 

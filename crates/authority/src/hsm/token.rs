@@ -38,7 +38,8 @@ const TAKEN: &str = "Do not restart or lock. If you know that this machine went 
 
 /// The remedy for an unlocked authority whose seal key is lost.
 const RESHARE_NOW: &str = "Do not restart or lock. Reshare now, because that makes a new seal key. A reshare needs \
-    every HSM, and none can be removed meanwhile (docs/guide/site/practice.md)";
+    every HSM. If a spare one is dead for good, first run `dta hsm gone` and `dta hsm remove` for it \
+    (docs/guide/site/practice.md)";
 
 /// A connection to the HSM. It connects on first use, and reconnects after `dta hsm` restarts.
 #[derive(Clone, Debug)]

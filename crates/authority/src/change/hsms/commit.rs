@@ -30,6 +30,7 @@ impl Controller {
             unreachable!("it was open a line before");
         };
         let comes = changing.comes();
+        let is_rescue = controller.dead_spares.contains(&changing.hsm);
         let socket = changing
             .reached
             .as_ref()
@@ -53,6 +54,10 @@ impl Controller {
         });
         let mut retired = Retired::default();
         let unfinished = match anchored {
+            Err(problem) if is_rescue => Some(format!(
+                "{}. Reshare now, and keep even the earlier backups until then",
+                problem.detail()
+            )),
             Err(problem) => Some(problem.detail().to_owned()),
             Ok(()) if comes => None,
             Ok(()) => {
@@ -92,20 +97,21 @@ impl Controller {
         changing: &Changing,
         taken: &mut Steps,
     ) -> Result<Vec<Wrap>, Problem> {
-        // A removal opens the wrap too, so that it never takes away the only HSM that works.
         let chain = controller.state.chain();
         let socket = changing.reached.as_ref().map(|reached| &*reached.socket);
-        let k_hsm = self.own_all(chain, socket)?.open_wrap(&controller.state)?;
+        let in_use = self.own_all(chain, socket)?;
 
         let wraps = controller.state.wraps().iter();
         let reached = changing.reached.as_ref().filter(|_| changing.comes());
         let Some(reached) = reached else {
+            self.check_removable(controller, &in_use, changing.hsm.hsm.as_str(), socket)?;
             return Ok(wraps
                 .filter(|wrap| wrap.key != changing.hsm)
                 .cloned()
                 .collect());
         };
 
+        let k_hsm = in_use.open_wrap(&controller.state)?;
         let token = self.prove_newcomer(changing, reached, chain)?;
         taken.note(steps::proof(&changing.node.node), now()?);
         let context = SealContext::of(chain);

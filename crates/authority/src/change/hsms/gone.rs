@@ -6,6 +6,8 @@
 //!
 //! The authority first tries the HSM once more. If it answers, now or later, its keys are destroyed. If it is unclear
 //! whether the HSM is there, the declaration is refused.
+//!
+//! One HSM can be declared gone before its removal: a dead spare that holds up the reshare which replaces a lost seal key.
 
 use std::path::Path;
 
@@ -14,9 +16,10 @@ use control::operator::HsmGoneReply;
 use wire::{Problem, ProblemType};
 
 use crate::change::conflict;
-use crate::change::retire::Retired;
+use crate::change::retire::{Retired, is_lost};
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::other_hsms::Member;
+use crate::hsm::proven::Proven;
 use crate::hsm::token::with_remedy;
 
 impl Controller {
@@ -32,13 +35,10 @@ impl Controller {
         (serial, socket): (&str, Option<&Path>),
         operator: Operator,
     ) -> Result<HsmGoneReply, Problem> {
-        let mut in_force = controller.state.chain().current().hsm_keys.iter();
-        if in_force.any(|key| key.hsm.as_str() == serial) {
-            let detail = format!("HSM {serial} belongs to this D-TA");
-            let remedy =
-                "remove it with `dta hsm remove` first; the HSM need not be reachable for that";
-            return Err(conflict(detail, Some(remedy)));
+        if let Some(member) = member_with(serial, controller) {
+            return self.give_up_spare(controller, member, socket, operator);
         }
+
         // An HSM added back within the same epoch gets a seal key with the owed key's label.
         controller.refuse_open_change()?;
         controller.settle_manifest()?;
@@ -85,9 +85,79 @@ impl Controller {
         })
     }
 
+    /// Lets the holders remove a spare HSM although the one in use has lost its seal key. The spare's key is then owed.
+    fn give_up_spare(
+        &self,
+        controller: &mut ControllerState,
+        spare: Member,
+        socket: Option<&Path>,
+        operator: Operator,
+    ) -> Result<HsmGoneReply, Problem> {
+        let hsm = spare.key.hsm.to_string();
+        let in_use = self.shared.owner.in_use(controller.state.chain());
+        let holds_up_rescue = in_use.is_ok_and(|token| {
+            *token.serial() != spare.key.hsm
+                && is_lost(&token.open_wrap(&controller.state), controller)
+        });
+        if !holds_up_rescue {
+            let detail = format!("HSM {hsm} belongs to this D-TA");
+            let remedy =
+                "remove it with `dta hsm remove` first; the HSM need not be reachable for that";
+            return Err(conflict(detail, Some(remedy)));
+        }
+
+        let tried = self.confirm_dead(&spare, socket)?;
+        self.log(Event::HsmDeclaredGone {
+            hsm: hsm.clone(),
+            keys: Vec::new(),
+            tried: tried.clone(),
+            operator,
+        })?;
+        controller.dead_spares.push(spare.key);
+        Ok(HsmGoneReply {
+            hsm,
+            given_up: Vec::new(),
+            tried,
+            destroyed: Vec::new(),
+        })
+    }
+
+    /// Refuses to remove what may be the only HSM that opens the state. Either the HSM in use opens it, or the HSM `serial`
+    /// was declared gone and still does not answer.
+    pub(super) fn check_removable(
+        &self,
+        controller: &ControllerState,
+        in_use: &Proven<'_>,
+        serial: &str,
+        socket: Option<&Path>,
+    ) -> Result<(), Problem> {
+        let opened = in_use.open_wrap(&controller.state);
+        match member_with(serial, controller) {
+            Some(spare)
+                if controller.dead_spares.contains(&spare.key) && is_lost(&opened, controller) =>
+            {
+                self.confirm_dead(&spare, socket).map(drop)
+            }
+            _ => opened.map(drop).map_err(Problem::from),
+        }
+    }
+
+    /// Looks for a spare HSM's seal key behind every socket, and returns what is there instead.
+    fn confirm_dead(&self, spare: &Member, socket: Option<&Path>) -> Result<Vec<String>, Problem> {
+        let remedy = "if that HSM works, keep it, because it may have the last seal key. If it is dead, stop its `dta hsm`";
+        let tried = self.shared.other_hsms.with(socket).absent(spare);
+        tried.map_err(|found| conflict(found, Some(remedy)))
+    }
+
     fn owed_on(&self, serial: &str) -> Vec<Member> {
         let mut owed = self.shared.status.owed_keys();
         owed.retain(|member| member.key.hsm.as_str() == serial);
         owed
     }
+}
+
+/// The current manifest's HSM with this serial number.
+fn member_with(serial: &str, controller: &ControllerState) -> Option<Member> {
+    let mut members = Member::all(controller.state.chain()).into_iter();
+    members.find(|member| member.key.hsm.as_str() == serial)
 }

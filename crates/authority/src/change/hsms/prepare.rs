@@ -43,7 +43,15 @@ impl Controller {
         // Otherwise a live key might be mistaken for a leftover.
         controller.settle_manifest()?;
         let in_use = self.own_all(controller.state.chain(), socket.as_deref())?;
-        in_use.open_wrap(&controller.state)?;
+        match order.plan.change {
+            PlannedChange::Add => drop(in_use.open_wrap(&controller.state)?),
+            PlannedChange::Remove => self.check_removable(
+                controller,
+                &in_use,
+                &order.plan.token.serial,
+                socket.as_deref(),
+            )?,
+        }
 
         let reached = socket.map(|socket| reach(socket, &mut order));
         let (connection, reached) = reached.transpose()?.unzip();
