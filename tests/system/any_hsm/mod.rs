@@ -2,6 +2,7 @@
 
 mod largest;
 mod life;
+mod losses;
 mod makers;
 mod owners;
 mod pin_pad;

@@ -101,7 +101,7 @@ fn forget_histories(rig: &Rig) {
     }
 }
 
-fn reshare(rig: &Rig, out: &str) -> String {
+pub(super) fn reshare(rig: &Rig, out: &str) -> String {
     let shares = [rig.share("out", "holder-1"), rig.share("out", "holder-2")].join(" ");
     format!("ceremony reshare plan.toml --out {out} {shares} {HOLDERS}")
 }
@@ -122,7 +122,7 @@ fn contents(rig: &Rig) -> Vec<String> {
 }
 
 /// An unlocked D-TA with a customer and the plan of a reshare. Also returns a share that it has issued.
-fn production(habits: &str) -> (Rig, Customer, String) {
+pub(super) fn production(habits: &str) -> (Rig, Customer, String) {
     let mut rig = Rig::unlocked(habits);
     rig.dta.start_proxy();
     let customer = Customer::of(&[&rig.dta], "shop");
