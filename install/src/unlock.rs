@@ -46,12 +46,12 @@ impl Unlock<'_> {
                 return Ok(());
             }
             // `dta restore` has asked whether this machine may take the HSM.
-            let yes = if status.restored_from.is_some() {
-                " --yes"
+            let confirmed = if status.restored_from.is_some() {
+                " --confirmed"
             } else {
                 ""
             };
-            let unlock = Dta::new(&format!("unlock --no-wait{yes}"))?
+            let unlock = Dta::new(&format!("unlock --no-wait{confirmed}"))?
                 .with("--socket", [self.socket.path()?]);
             let at_hand =
                 |one: &Scripted| Some((one.clone(), self.awaited_share(&status, &one.0)?));

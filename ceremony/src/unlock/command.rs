@@ -17,7 +17,7 @@ use wire::Problem;
 
 use super::answering::{Outbox, ShareHolder};
 use super::watch::{self, WaitArgs};
-use super::{SeenFile, asking};
+use super::{SeenFile, asking, restored};
 use crate::cli::share_args::ShareArgs;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{OpenedShare, ShareFileError, ShareFileName};
@@ -57,6 +57,9 @@ pub struct UnlockArgs {
     /// Do not ask before a restored machine takes the HSM.
     #[arg(long)]
     yes: bool,
+    /// For `dta restore`, which has asked already: neither ask nor warn.
+    #[arg(long, hide = true)]
+    confirmed: bool,
     #[command(flatten)]
     pub(crate) socket: SocketArgs,
     #[command(flatten)]
@@ -91,7 +94,10 @@ pub fn run_unlock(args: UnlockArgs) -> Result {
     if remote.is_none()
         && let Ok(Ok(status)) = args.socket.ask(Op::Status {})
     {
-        super::restored::announce(&status, args.yes || args.passphrase_file.is_some())?;
+        restored::tell_of_restore(&status);
+        if !args.confirmed {
+            restored::ask_before_taking(&status, args.yes || args.passphrase_file.is_some())?;
+        }
     }
 
     match (&args.holder_key, args.source.is_named(), &remote) {

@@ -27,8 +27,14 @@ pub fn ask_before_taking(status: &StatusReport, is_given: bool) -> Result {
     )
 }
 
-/// Tells each person who unlocks a restored D-TA, because a restore can undo a revocation.
+/// Tells of the restore, and then asks.
 pub(super) fn announce(status: &StatusReport, is_consent_given: bool) -> Result {
+    tell_of_restore(status);
+    ask_before_taking(status, is_consent_given)
+}
+
+/// Tells each person who unlocks a restored D-TA, because a restore can undo a revocation.
+pub(super) fn tell_of_restore(status: &StatusReport) {
     if let Some(made) = status.restored_from.and_then(Timestamp::from_unix_seconds) {
         let note = format!(
             "this D-TA was restored from its backup of {made}. Later changes are undone, so a signing key that was \
@@ -36,5 +42,4 @@ pub(super) fn announce(status: &StatusReport, is_consent_given: bool) -> Result 
         );
         print_complaint("note: ", &note);
     }
-    ask_before_taking(status, is_consent_given)
 }
