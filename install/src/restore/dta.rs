@@ -28,7 +28,7 @@ use super::source::Source;
 use super::stage::Stage;
 use super::staging::{STATE, Staging};
 use super::{Restore, RestoreArgs, layout, say_lost};
-use crate::backup::{Configuration, Set};
+use crate::backup::{Configuration, Set, say_what_to_keep};
 use crate::steps::{self, Dta, heading};
 use crate::unlock::{Scripted, Unlock, pair_up};
 
@@ -583,6 +583,7 @@ impl DtaRestore<'_> {
             "\nThe D-TA {} is back, and unlocked.",
             self.site.name
         ));
+        say_what_to_keep(self.site, Kind::Dta);
         steps::say_what_is_open(self.site);
 
         match beginning {
