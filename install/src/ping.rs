@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,6 +17,8 @@ use site::{BY_PATH, Site, SiteArgs};
 
 use base::error::failed;
 use service::process::wait;
+
+use crate::steps::START_WITH;
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -79,6 +81,32 @@ pub fn ping(args: &PingArgs) -> Result {
     }
     println!("dta {role} answers");
     Ok(())
+}
+
+/// Where a command reaches the `role` that has bound `listen`. Under Compose, the two are in different networks, and a
+/// variable has the address. `None` if this command has no way there.
+pub(crate) fn address_of(
+    role: &str,
+    listen: SocketAddr,
+    public_port: Option<u16>,
+) -> Option<Result<SocketAddr>> {
+    let variable = format!("DTA_{}_ADDRESS", role.to_uppercase());
+    if let Ok(name) = std::env::var(&variable) {
+        // The name of a stopped container has no address.
+        let found = name.to_socket_addrs().ok().and_then(|mut all| all.next());
+        return Some(found.ok_or_else(|| {
+            failed(format!(
+                "no {role} answers on {name:?}: cannot resolve that HOST:PORT of {variable}"
+            ))
+        }));
+    }
+    if std::env::var_os(START_WITH).is_none() {
+        return Some(Ok(listen));
+    }
+
+    // The Compose file of release 0.6.0 lacks the variable. It publishes the proxy, usually on the public port.
+    let published = SocketAddr::new(listen.ip(), public_port?);
+    Some(Ok(connect_tcp(published).map_or(listen, |_| published)))
 }
 
 pub(crate) fn knock_at(role: &str, address: SocketAddr) -> Result {

@@ -91,12 +91,20 @@ cp -r ~/tls ~/containers/login
 # The second D-TA shares this machine, so it has another port.
 cp -a ~/containers/dta ~/containers/west
 printf 'DTA_NAME=west\nDTA_PORT=7443\n' >~/containers/west/.env
-sed -i 's/:8443"/:7443"/' ~/containers/west/compose.yaml
-as_west='s/found east/found west/; s/east.answer/west.answer/; s/8443/7443/g; s,containers/dta,containers/west,'
+as_west='s/found east/found west/; s/east.answer/west.answer/; s/example:8443/example:7443/; s,containers/dta,containers/west,'
 guide "A D-TA" 1 "$as_west"
+dta doctor >"$log" 2>&1
 guide "A D-TA" 1
 dta doctor >"$log" 2>&1
 ok "two D-TAs are founded and unlocked with $(docker-compose version --short), and the doctor is content: $(dta --version 2>/dev/null)"
+
+# East answers on the port that west's proxy has inside its container.
+cd ~/containers/west
+docker compose stop proxy >"$log" 2>&1
+says "FAIL service *no proxy answers on 127.0.0.1:7443" dta doctor
+docker compose start proxy >"$log" 2>&1
+await dta doctor
+ok "the doctor fails without the proxy on DTA_PORT"
 
 # Each D-TA answers the request in the current directory.
 answer() {
@@ -162,6 +170,7 @@ podman rm --force --time 0 wiki >/dev/null
 for role in console portal verifier proxy authority hsm; do
   podman stop "$(container "$role")" >/dev/null
   says '^0$' podman inspect --format '{{.State.ExitCode}}' "$(container "$role")"
+  [ "$role" != portal ] || says "FAIL service *no portal answers" dta doctor
 done
 docker compose down >"$log" 2>&1
 cd ~/containers/dta

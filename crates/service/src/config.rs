@@ -76,9 +76,16 @@ impl PublicAuthority {
 
     /// Without the port.
     pub fn host(&self) -> String {
+        self.endpoint().host
+    }
+
+    pub fn port(&self) -> u16 {
+        self.endpoint().port
+    }
+
+    fn endpoint(&self) -> wire::address::Endpoint {
         wire::address::Endpoint::parse(&format!("https://{}", self.0))
             .expect("it was parsed before")
-            .host
     }
 }
 

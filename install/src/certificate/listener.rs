@@ -16,7 +16,7 @@ use service::certificates::{Callers, Certificate, Chain, read_certificates};
 use service::config::load;
 use service::tls::{Identity, Pem};
 
-use crate::ping::connect_tcp;
+use crate::ping::{address_of, connect_tcp};
 
 pub(crate) struct Listener {
     /// `proxy`, `portal` or `console`
@@ -24,6 +24,8 @@ pub(crate) struct Listener {
     pub(crate) user: &'static str,
     pub(crate) callers: Callers,
     pub(crate) listen: SocketAddr,
+    /// The port in a proxy's public name.
+    public_port: Option<u16>,
     /// The chain and the key.
     pub(crate) files: [PathBuf; 2],
 }
@@ -46,6 +48,7 @@ impl Listener {
                     user: "dta-proxy",
                     callers: Callers::of(role, &file, Some(config.public_authority.host())),
                     listen: config.listen,
+                    public_port: Some(config.public_authority.port()),
                     files: [config.tls_cert, config.tls_key],
                 })
             }
@@ -64,6 +67,7 @@ impl Listener {
                     user: "dta-portal",
                     callers: Callers::of(role, &file, host),
                     listen: config.listen,
+                    public_port: None,
                     files: files.into(),
                 })
             }
@@ -74,6 +78,7 @@ impl Listener {
                     user: "dta-console",
                     callers: Callers::of(role, &file, Some(config.url.host())),
                     listen: config.listen,
+                    public_port: None,
                     files: files.into(),
                 })
             }
@@ -111,7 +116,9 @@ impl Listener {
 
     /// What it serves in a handshake. `None` if it is not running.
     pub(crate) fn served(&self) -> Option<io::Result<Certificate>> {
-        let chain = served_at(self.listen, self.host().unwrap_or("localhost"))?;
+        let address =
+            address_of(self.role, self.listen, self.public_port).unwrap_or(Ok(self.listen));
+        let chain = served_at(address.ok()?, self.host().unwrap_or("localhost"))?;
         Some(chain.map(|chain| self.callers.judge(&chain)))
     }
 }

@@ -41,7 +41,7 @@ impl Visit<'_> {
             let say = |error| {
                 let what = format!("a handshake with the {role} fails: {error}");
                 self.say(
-                    Level::Warn,
+                    self.outage,
                     TOPIC,
                     what,
                     format!("read the log of `dta {role}`"),

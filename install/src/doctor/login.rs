@@ -10,16 +10,10 @@ use login_server::verifier::operator::{Apps, Order};
 use login_server::verifier::{self, Cluster, Loaded, Status, database, standing, summary};
 use site::Kind;
 
+use super::outages::silence;
 use super::{Level, Visit};
 use crate::certificate::{Listener, is_trusted};
-use crate::ping;
 use crate::setup::key_set;
-use crate::steps::START_WITH;
-
-/// Whether the login runs, and its ports can be tried from here. Under Compose, each container has its own health check.
-fn shares_the_network(verifier: &verifier::Config) -> bool {
-    verifier.operator_socket.exists() && std::env::var_os(START_WITH).is_none()
-}
 
 impl Visit<'_> {
     pub(super) fn login_service(&mut self) {
@@ -60,16 +54,17 @@ impl Visit<'_> {
         let (Some(verifier), user) = (verifier, self.user("console")) else {
             return;
         };
-        if shares_the_network(verifier) && ping::knock_at("console", config.listen).is_err() {
-            let start = match user {
-                Some(_) => format!("systemctl enable --now dta-console@{}", self.name),
-                None => format!(
-                    "dta console --config {}/console.toml",
-                    self.directory.display()
-                ),
-            };
-            self.say(Level::Next, "console", "it is off", start);
+        if verifier.operator_socket.exists()
+            && let Some(why) = silence("console", config.listen, None)
+        {
+            if self.is_disabled("console") {
+                let start = format!("systemctl enable --now dta-console@{}", self.name);
+                self.say(Level::Next, "console", "it is off", start);
+            } else {
+                self.does_not_answer(self.level_when_down(true), "console", why);
+            }
         }
+
         let (id, desk) = (config.client_id(), verifier.help_desk.as_ref());
         if let Some(named) = desk
             .map(|desk| desk.settings().application)
@@ -127,6 +122,14 @@ impl Visit<'_> {
     fn portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
         self.public_certificate("portal");
         self.socket_unit("portal", "listen", config.listen);
+        if verifier.is_none_or(|verifier| verifier.operator_socket.exists())
+            && let Some(why) = silence("portal", config.listen, None)
+        {
+            // Not even a guided command may go on, since it would invite people to a dead page.
+            let level = verifier.map_or(self.outage, |_| Level::Fail);
+            self.does_not_answer(level, "portal", why);
+        }
+
         let Some(verifier) = verifier else { return };
         if absolute(&config.verifier_socket).ok() != absolute(&verifier.portal_socket).ok() {
             self.say(
@@ -151,14 +154,6 @@ impl Visit<'_> {
             && verifier.page().is_https()
         {
             self.certificate_in_front(verifier.page());
-        }
-        if shares_the_network(verifier) && ping::connect_tcp(config.listen).is_err() {
-            self.say(
-                Level::Fail,
-                "service",
-                format!("no portal listens on {}", config.listen),
-                "start `dta portal`, or check its log",
-            );
         }
     }
 
@@ -214,12 +209,10 @@ impl Visit<'_> {
         if status.is_none() {
             let start = match self.user("verifier") {
                 Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
-                None => format!(
-                    "start `dta ROLE --config {}/ROLE.toml` for verifier and portal",
-                    self.directory.display()
-                ),
+                None => self.start_by_hand("verifier and portal"),
             };
-            self.say(Level::Next, "service", "the verifier is not running", start);
+            let level = self.level_when_down(config.state_dir.join(database::SEEN).exists());
+            self.say(level, "service", "the verifier is not running", start);
         } else if let Some(status) = status.and_then(|status| self.attempt("service", status)) {
             self.logins(&status);
             if status.dtas.values().any(Option::is_some) {

@@ -34,7 +34,7 @@ use site::output::{is_json, print_json};
 use site::socket::{SocketArgs, manifest_chain};
 use site::{Kind, Site, SiteArgs};
 
-use crate::{ping, units};
+use crate::units;
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -155,7 +155,7 @@ struct Visit<'a> {
     installed: Option<&'a Site>,
     name: String,
     directory: PathBuf,
-    /// The level of a failed unit, and of an authority that cannot start.
+    /// The level of a failed unit, and of a service that does not serve.
     outage: Level,
     findings: Vec<Finding>,
 }
@@ -237,13 +237,9 @@ impl Visit<'_> {
         }
         if let Some(authority) = &authority {
             self.authority(authority);
-            if let Some(proxy) = proxy.filter(|proxy| proxy.listen.port() != 0)
-                && authority.operator_socket.exists()
-                && let Err(error) = ping::knock_at("proxy", proxy.listen)
-            {
-                let remedy = "customers get nothing until it answers; start it, or check its log";
-                self.say(Level::Warn, "service", error, remedy);
-            }
+        }
+        if let Some(proxy) = &proxy {
+            self.proxy_answers(proxy, authority.as_ref());
         }
     }
 
@@ -435,7 +431,7 @@ impl Visit<'_> {
         let socket = SocketArgs::at(config.operator_socket.clone());
         match socket.status() {
             Ok(status) => {
-                self.running(&status);
+                self.running(config, &status);
                 self.program(&status);
                 match self.site() {
                     Some(site) => self.backup_folder(&site, Kind::Dta),
@@ -468,7 +464,6 @@ impl Visit<'_> {
         }
 
         let name = self.name.clone();
-        let etc = self.directory.display().to_string();
         let database = config.state_dir.join("state.db");
         if matches!(in_time(move || database.try_exists()), Some(Ok(false))) {
             let remedy = match self.site() {
@@ -485,24 +480,22 @@ impl Visit<'_> {
 
         let start = match self.user("authority") {
             Some(_) => format!("systemctl enable --now dta@{name}.target"),
-            None => {
-                format!("start `dta ROLE --config {etc}/ROLE.toml` for hsm, authority and proxy")
-            }
+            None => self.start_by_hand("hsm, authority and proxy"),
         };
         self.say(
-            Level::Next,
+            self.level_when_down(outages::was_unlocked(config)),
             "service",
             "the authority is not running; backups are checked later",
             start,
         );
     }
 
-    fn running(&mut self, status: &StatusReport) {
+    fn running(&mut self, config: &authority::Config, status: &StatusReport) {
         match status.hindrance() {
             None => self.ok("service", "it is issuing"),
             Some(one) => self.say(
                 if one == Hindrance::Sealed {
-                    Level::Next
+                    self.level_when_down(outages::was_unlocked(config))
                 } else {
                     Level::Fail
                 },

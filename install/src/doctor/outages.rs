@@ -1,5 +1,8 @@
-//! Finds services that are down although nobody has stopped them: failed units, and an authority that cannot start.
+//! Finds what does not serve: failed units, listeners that do not answer, and an authority that cannot start.
+//!
+//! Once a site has served, each of these is an outage, whether or not somebody has stopped the service on purpose.
 
+use std::net::SocketAddr;
 use std::path::{Path, absolute};
 use std::process::Command;
 
@@ -13,10 +16,70 @@ use control::operator::Hindrance;
 use site::files::entries;
 
 use super::{Level, Visit, in_time};
+use crate::ping;
+use crate::steps::START_WITH;
 
 const TOPIC: &str = "units";
 
 impl Visit<'_> {
+    /// A service that is down is only a next step in a new site, in a restore, and for a guided command.
+    pub(super) fn level_when_down(&self, has_served: bool) -> Level {
+        if has_served && self.outage == Level::Fail && !self.is_being_restored() {
+            Level::Fail
+        } else {
+            Level::Next
+        }
+    }
+
+    /// How to start these roles without systemd.
+    pub(super) fn start_by_hand(&self, roles: &str) -> String {
+        let etc = self.directory.display();
+        std::env::var(START_WITH)
+            .unwrap_or_else(|_| format!("start `dta ROLE --config {etc}/ROLE.toml` for {roles}"))
+    }
+
+    /// Whether systemd runs this site, and is not meant to start `role`.
+    pub(super) fn is_disabled(&self, role: &str) -> bool {
+        let mut ask = Command::new("systemctl");
+        ask.args(["is-enabled", &self.unit(role, "service")]);
+        self.installed.is_some_and(|site| site.has_systemd())
+            && !ask.output().is_ok_and(|said| said.status.success())
+    }
+
+    pub(super) fn proxy_answers(
+        &mut self,
+        proxy: &proxy::Config,
+        authority: Option<&authority::Config>,
+    ) {
+        let level = match authority {
+            // The authority's own finding says how to start all three.
+            Some(authority) if !authority.operator_socket.exists() => return,
+            // Proxies on other hosts may be serving, and their doctors know.
+            Some(authority) if authority.proxy_listen.is_some() => Level::Warn,
+            _ => self.outage,
+        };
+
+        if let Some(why) = silence("proxy", proxy.listen, Some(proxy.public_authority.port())) {
+            self.does_not_answer(level, "proxy", why);
+        }
+    }
+
+    pub(super) fn does_not_answer(&mut self, level: Level, role: &str, why: base::Error) {
+        let remedy = if self.installed.is_some_and(|site| site.has_systemd()) {
+            let unit = self.unit(role, "service");
+            format!("read `journalctl -u {unit}`, and run `systemctl restart {unit}`")
+        } else {
+            let start = std::env::var(START_WITH).unwrap_or_else(|_| {
+                format!(
+                    "dta {role} --config {}/{role}.toml",
+                    self.directory.display()
+                )
+            });
+            format!("read its log, and start it with `{start}`")
+        };
+        self.say(level, "service", why, remedy);
+    }
+
     pub(super) fn failed_units(&mut self) {
         if !self.installed.is_some_and(|site| site.has_systemd()) {
             return;
@@ -72,6 +135,42 @@ impl Visit<'_> {
         );
         true
     }
+}
+
+/// Why this listener does not answer. `None` if it answers, or if the doctor has no way to it.
+pub(super) fn silence(
+    role: &str,
+    listen: SocketAddr,
+    public_port: Option<u16>,
+) -> Option<base::Error> {
+    // Only the listener's log knows which port it has picked.
+    if listen.port() == 0 {
+        return None;
+    }
+
+    let address = ping::address_of(role, listen, public_port)?;
+    address
+        .and_then(|address| ping::knock_at(role, address))
+        .err()
+}
+
+/// Whether the audit log shows an unlock. A log that is past its first shard is no new D-TA's either.
+pub(super) fn was_unlocked(config: &authority::Config) -> bool {
+    let log = config.state_dir.join(AUDIT_DIR);
+    let look = move || {
+        let mut journal = Shard::open(&log).and_then(Shard::read).ok()?;
+        while let Step::Entry(entry) = journal.step().ok()? {
+            if matches!(
+                entry.event(),
+                Ok(Event::Unlocked { .. } | Event::ShardOpened { .. })
+            ) {
+                return Some(true);
+            }
+        }
+        Some(false)
+    };
+    // A log that cannot be read is no reason to excuse an outage.
+    in_time(look).flatten().unwrap_or(true)
 }
 
 /// The name of a unit with these properties, and how it has failed.

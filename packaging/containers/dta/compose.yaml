@@ -67,7 +67,8 @@ services:
     healthcheck: { disable: true }
     environment:
       DTA_START_WITH: docker compose up --detach
-    # `dta doctor` looks for the proxy on the published port.
+      # `dta doctor` looks for the proxy on the published port.
+      DTA_PROXY_ADDRESS: "127.0.0.1:${DTA_PORT:-8443}"
     network_mode: host
     volumes:
       - .:/root

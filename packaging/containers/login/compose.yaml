@@ -70,6 +70,8 @@ services:
     healthcheck: { disable: true }
     environment:
       DTA_START_WITH: docker compose up --detach
+      # `dta doctor` looks for the portal here.
+      DTA_PORTAL_ADDRESS: portal:8080
     networks: [apps]
     volumes:
       - .:/root

@@ -1,8 +1,7 @@
 //! Verifier and portal as processes: limits, health, reload, and the doctor.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::io::{Read, Write};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 
 use rustix::process::Signal;
@@ -10,7 +9,7 @@ use rustix::process::Signal;
 use crate::common::clock::{Clock, Monotonic};
 use crate::common::login_site::{DATABASE, ETC, LoginSite};
 use crate::common::pki;
-use crate::common::process::{self, Ran, wait_for};
+use crate::common::process::{self, Server, dta, free_port, wait_for};
 use crate::common::visitor::Visitor;
 use crate::sites::monitoring::{metrics_under, words};
 
@@ -79,8 +78,7 @@ fn a_balancers_error_page_is_no_break_in_and_hides_none() {
             }
         });
 
-        let checked = process::dta().args(["login", "check-page", &url]).output();
-        let error = Ran::from(checked.unwrap()).failed(exit);
+        let error = process::run(&["login", "check-page", &url], &[]).failed(exit);
         assert!(error.contains(said), "{error}");
     }
 }
@@ -212,4 +210,35 @@ fn a_reload_raises_the_portals_limit_and_names_a_new_state_directory() {
     }
     site.run("user add alice").ok();
     assert!(!site.path(ETC).join("moved").exists());
+}
+
+#[test]
+fn each_service_of_a_login_that_is_down_fails_the_doctor() {
+    let mut site = LoginSite::start();
+    let fails = |site: &LoginSite, what: &str| {
+        let ran = site.run("doctor --root .");
+        let line = format!("FAIL service       {what}");
+        assert!(ran.code == 1 && ran.stdout.contains(&line), "{ran:?}");
+    };
+
+    let listen = format!("127.0.0.1:{}", free_port());
+    let keys = format!(
+        "listen = '{listen}'\nurl = 'http://{listen}'\nissuer = '{}'",
+        site.issuer
+    );
+    site.write(&format!("{ETC}/console.toml"), &keys);
+    site.configure("console", "verifier_socket = 'console.sock'");
+    let command = site.command(dta(), &format!("console --config {ETC}/console.toml"));
+    let mut console = Server::start(command, &site.path("console.log"));
+    console.wait_until("listening", || TcpStream::connect(&listen).is_ok());
+    site.run("doctor --root .").ok();
+
+    site.configure("console", "client_id = 'desk'");
+    console.reload_names("client_id");
+    drop(console);
+    fails(&site, "no console answers");
+    site.portal = None;
+    fails(&site, "no portal answers");
+    site.verifier.take().unwrap().terminate();
+    fails(&site, "the verifier is not running");
 }

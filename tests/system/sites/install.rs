@@ -46,7 +46,8 @@ pub fn typed(root: &Path, line: &str) -> Ran {
 fn setup_and_the_steps_that_it_names_lead_to_a_share() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
-    let said = setup(root, free_port()).ok();
+    let port = free_port();
+    let said = setup(root, port).ok();
     write_private(&root.join("pass"), PASSPHRASE);
     let steps: Vec<_> = said
         .lines()
@@ -68,6 +69,12 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         });
         server
     });
+    let doctor_says = |variables: &[(&str, &str)], code: i32, line: &str| {
+        let mut doctor = command(root, "doctor --root .");
+        let ran = Ran::from(doctor.envs(variables.iter().copied()).output().unwrap());
+        assert!(ran.code == code && ran.stdout.contains(line), "{ran:?}");
+    };
+    doctor_says(&[], 0, "next service");
     typed(root, &format!("unlock --share ceremony/*.share {alice}")).ok();
     typed(root, "request new-key --out acme.key").ok();
     typed(root, "customer add acme --key acme.pub --key-file acme.key --ca-file etc/dta/east/ca.pem >customer.toml").ok();
@@ -91,21 +98,49 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
             .stdout
             .contains("it is issuing")
     });
-    let misses_the_proxy = || {
-        let doctor = typed(root, "doctor --root .");
-        doctor.stdout.contains("no proxy answers on")
-    };
-    assert!(!misses_the_proxy());
+    typed(root, "backup east --root .").ok();
+    doctor_says(&[], 0, "is served");
+
+    // Under Compose, the published port need not be that of `listen`.
+    let file = root.join("etc/dta/east/proxy.toml");
+    let published = format!("127.0.0.1:{port}");
+    let inner = format!("127.0.0.1:{}", free_port());
+    fs::write(
+        &file,
+        fs::read_to_string(&file)
+            .unwrap()
+            .replace(&published, &inner),
+    )
+    .unwrap();
+    fs::remove_dir_all(root.join("etc/systemd/system/dta-proxy@east.socket.d")).unwrap();
+    proxy.reload_names("listen");
+    typed(root, "backup east --root .").ok();
+    let compose = [
+        ("DTA_START_WITH", "docker compose up --detach"),
+        ("DTA_PROXY_ADDRESS", published.as_str()),
+    ];
+    for variables in [&compose[..1], &compose[..]] {
+        doctor_says(variables, 0, "is served");
+    }
+
     drop(proxy);
-    assert!(misses_the_proxy());
+    for known in 0..=compose.len() {
+        doctor_says(&compose[..known], 1, "FAIL service       no proxy answers");
+    }
+    typed(root, "lock").ok();
+    let said = typed(root, "doctor --root .").stdout;
+    assert!(
+        said.lines()
+            .any(|line| line.contains("FAIL service") && line.contains("sealed")),
+        "{said}"
+    );
 
     typed(root, "ping authority --site east --root .").ok();
     let refused = typed(root, "ping authority --site west --root .").failed(2);
     assert!(refused.contains("name one of: east"), "{refused}");
 
-    // An authority that was stopped is no failure, unless it could not start again.
     authority.terminate();
-    typed(root, "doctor --root .").ok();
+    doctor_says(&[], 1, "FAIL service       the authority is not running");
     for (disk, why) in [
         (
             "dta-anchor/east",
