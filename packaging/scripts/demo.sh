@@ -240,7 +240,8 @@ certificates() {
 
 # A SoftHSM2 token and the three configuration files of the D-TA in $DEMO/$1. With --root $DEMO, commands know it by name.
 prepare() {
-  local dir=$DEMO/$1 port=$2 pin so_pin
+  local dir=$DEMO/$1 port=$2 pin so_pin full
+  full=$(realpath "$DEMO") # a command from another directory reads these files too
   mkdir -p "$dir/tokens" "$dir/anchor" "$DEMO/etc/dta"
   ln -s "../../$1" "$DEMO/etc/dta/$1"
   pin=$(openssl rand -hex 16) so_pin=$(openssl rand -hex 16)
@@ -251,18 +252,18 @@ prepare() {
   printf 'module = "%s"\ntoken_label = "dta-%s"\npin_file = "pin"\nsocket = "%s"\n' \
     "$MODULE" "$1" "$SHORT/$1/hsm.sock" >"$dir/hsm.toml"
   cat >"$dir/authority.toml" <<TOML
-state_dir = "$dir/state"
+state_dir = "$full/$1/state"
 hsm_socket = "$SHORT/$1/hsm.sock"
 operator_socket = "$SHORT/$1/operator.sock"
 proxy_socket = "$SHORT/$1/authority.sock"
-anchor_dir = "$dir/anchor"
+anchor_dir = "$full/$1/anchor"
 public_authority = "127.0.0.1:$port"
 TOML
   cat >"$dir/proxy.toml" <<TOML
 listen = "127.0.0.1:$port"
 public_authority = "127.0.0.1:$port"
-tls_cert = "$DEMO/tls.pem"
-tls_key = "$DEMO/tls.key"
+tls_cert = "$full/tls.pem"
+tls_key = "$full/tls.key"
 authority_socket = "$SHORT/$1/authority.sock"
 TOML
 }
