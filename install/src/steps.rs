@@ -118,6 +118,9 @@ pub(crate) fn read<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
 /// Shows the doctor's findings of these levels, and fails if a check has failed.
 pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
     let mut findings = doctor::examine(site);
+    // The command's last screen lists what to keep.
+    findings.retain(|finding| finding.topic != "kept");
+
     // An outdated backup keeps no site from starting, and a later step may be the one that renews it.
     for finding in &mut findings {
         if finding.level == Level::Fail && ["backup", "copy"].contains(&finding.topic) {

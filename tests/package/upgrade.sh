@@ -46,6 +46,8 @@ works
 ok "the tutorial of $release has led to a person at an application"
 
 if [ "$release" = 0.5.0 ]; then
+  # The program in those notes does not check its destination.
+  OF_A_TRIAL+='|^copy: .* without checking it'
   step east "mkdir /mnt/backups; $(sed -n '/^# printf/,/^# dta backup/ s/^# //p' "$work/earlier/usr/share/doc/dta/operations/backups.md")"
   follow east $NOTES "Replace the copy program"
 fi

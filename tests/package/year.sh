@@ -43,8 +43,8 @@ all_is_well() {
     on "$name" "rm -f /var/backups/dta*/$name/last-copy; systemctl start" $timers
     await on "$name" "test -e /var/backups/dta*/$name/last-copy"
     await on "$name" "diff -r --exclude 'last-*' /var/backups/dta*/$name /mnt/backups/$name" >"$work/copy.log"
-    # The doctor also fails for a failed unit. North is a trial, and nobody holds a drill in this story.
-    local excused="^backup: the domain set's drill is overdue"
+    # The doctor also fails for a failed unit. North is a trial, and nobody holds a drill or records an item in this story.
+    local excused="^backup: the domain set's drill is overdue|^kept: nothing shows"
     [ "$name" != north ] || excused=$OF_A_TRIAL
     await is_content "$name" "$excused"
   done
@@ -98,7 +98,7 @@ found_for_real() {
 have_backups_copied() {
   local all line
   all=$(lines guide/site/backup.md "Copy the folder")
-  while read -r line; do follow "$1" "${line/--check/--check ${2:-}}" </dev/null; done <<<"$all"
+  while read -r line; do follow "$1" "${line/%--check/--check ${2:-}}" </dev/null; done <<<"$all"
 }
 
 found_for_real east

@@ -35,6 +35,16 @@ pub fn make(socket: &SocketArgs, out: &Path) -> Result<Backup> {
         return Err(Error::new(Exit::Refused, message));
     }
     files::create(out, backup.to_bytes(), Privacy::Secret)?;
+
+    if let Ok(status) = socket.status()
+        && status.must_keep_running
+    {
+        eprintln!(
+            "warning: this backup may not restore, so keep the authority running: {}\n  try: {}",
+            status.hsm_reason.unwrap_or_default(),
+            status.hsm_remedy.unwrap_or_default()
+        );
+    }
     Ok(backup)
 }
 

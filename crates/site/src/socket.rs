@@ -29,6 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
 
 static TOUCHED: Mutex<Option<Touched>> = Mutex::new(None);
+static NEW_MANIFEST: Mutex<Option<Site>> = Mutex::new(None);
 
 /// A D-TA whose backup folder may be outdated when this command ends.
 #[derive(Clone, Debug)]
@@ -41,6 +42,11 @@ pub struct Touched {
 /// The D-TA that this command has tried to change or to unlock, if that D-TA has a backup folder.
 pub fn touched() -> Option<Touched> {
     lock(&TOUCHED).clone()
+}
+
+/// The D-TA at which this command has committed a reshare or a change of HSMs, if that D-TA has a backup folder.
+pub fn site_with_new_manifest() -> Option<Site> {
+    lock(&NEW_MANIFEST).clone()
 }
 
 /// Whether `op` changes keys, customers or holders.
@@ -151,6 +157,7 @@ impl SocketArgs {
     /// Sends `op`, and notes for [`touched`] what it may have done.
     fn send<T: DeserializeOwned>(&self, path: &Path, op: Op) -> Result<Reply<T>, SocketError> {
         let changes = is_a_change(&op);
+        let commits = matches!(op, Op::ReshareCommit {} | Op::HsmCommit {});
         // What a ceremony has changed while the authority was stopped can be backed up only after an unlock.
         let unlocks = matches!(op, Op::ShareSubmit { .. });
         let reply = ask_as(path, op, login_uid(), TIMEOUT);
@@ -163,7 +170,11 @@ impl SocketArgs {
                 site,
                 is_changed: false,
             });
-            touched.is_changed |= changes && reply.as_ref().is_ok_and(|it| it.result.is_ok());
+            let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
+            touched.is_changed |= changes && is_confirmed;
+            if commits && is_confirmed {
+                *lock(&NEW_MANIFEST) = Some(touched.site.clone());
+            }
         }
         reply
     }

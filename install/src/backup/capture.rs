@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
@@ -72,6 +72,16 @@ impl Configuration {
         }
         capture.expect(&needed_files(site, kind)?)?;
         capture.leave_out_the_rest(&site.directory());
+
+        // The state may lie in the site's directory, and has its own backup. No restore needs the anchor.
+        for key in ["state_dir", "anchor_dir"] {
+            if let Ok(directory) = site.path(kind.role(), key) {
+                let directory = real(&directory);
+                capture
+                    .left_out
+                    .retain(|entry| real(&entry.path) != directory);
+            }
+        }
 
         let mut units = Vec::new();
         for path in entries(&site.root.join(UNITS)) {
@@ -157,8 +167,30 @@ fn is_passing(path: &Path) -> bool {
     name.starts_with('.') || name.ends_with(".new") || [FOUNDING, RESTORING].contains(&&*name)
 }
 
+/// The files without which a restored D-TA may not reach its HSM, apart from those that every backup holds.
+pub(super) fn files_for_the_hsm(site: &Site) -> BTreeSet<PathBuf> {
+    let mut files = BTreeSet::from([site.etc("hsm.env")]);
+    for instance in [site.name.as_str(), ""] {
+        let drop_ins = entries(
+            &site
+                .root
+                .join(UNITS)
+                .join(format!("dta-hsm@{instance}.service.d")),
+        );
+        files.extend(
+            drop_ins
+                .into_iter()
+                .filter(|it| name_of(it).ends_with(".conf")),
+        );
+    }
+    files.extend(added_files(site, |_| {}).unwrap_or_default());
+
+    files.retain(|file| file.is_file());
+    files
+}
+
 /// The files in the operator's list. A wrong line must not cost a backup, so it is only a warning.
-fn added_files(site: &Site) -> Result<Vec<PathBuf>> {
+fn added_files(site: &Site, warn: impl Fn(&str)) -> Result<Vec<PathBuf>> {
     let list = site.etc(ADDED_FILES);
     if !list.exists() {
         return Ok(Vec::new());
@@ -182,7 +214,7 @@ fn added_files(site: &Site) -> Result<Vec<PathBuf>> {
                 "line {number} of {} names no file in that directory.",
                 list.display()
             );
-            print_wrapped("warning: ", &warning);
+            warn(&warning);
         }
     }
     Ok(added)
@@ -228,7 +260,7 @@ impl<'a> Capture<'a> {
         // The operator's list comes last, when the configuration has named all its secrets.
         let mut wanted = self.add_directory(&site.directory())?;
         wanted.retain(|file| file.is_file() && !is_passing(file) && is_of_a_dta(file));
-        wanted.extend(added_files(site)?);
+        wanted.extend(added_files(site, |it| print_wrapped("warning: ", it))?);
         for file in wanted {
             self.add_file(&file, &file)?;
         }
@@ -384,6 +416,7 @@ impl<'a> Capture<'a> {
     fn leave_out(&mut self, source: &Path) {
         let path = PathBuf::from(&*source.to_string_lossy());
         if let Ok(found) = source.metadata()
+            && !found.file_type().is_socket()
             && self.left_out.iter().all(|known| known.path != path)
         {
             self.left_out.push(entry(path, &found, Content::LeftOut));

@@ -19,7 +19,7 @@ use super::{add_set, copy, with_folder};
 use crate::restore::holds_the_folder;
 
 /// Runs when any command has ended. It writes only to standard error, and cannot change the exit code.
-pub fn after_a_command() {
+pub(super) fn after_a_command() {
     let Some(Touched { site, is_changed }) = touched() else {
         return;
     };

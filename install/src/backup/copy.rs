@@ -1,18 +1,22 @@
 //! The copy of the backup folder off the machine. The site's own program makes it, in the package's unit.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base::Result;
-use base::error::refused;
+use base::error::{refused, usage};
 use base::files::{self, Privacy};
+use base::paths::shell_word;
 use base::text::LONGEST_FILE;
 use base::time::unix_seconds;
 use service::backups::{LONGEST_STAMP, Stamp, Stamped};
+use site::files::at;
 use site::{Kind, Site, SiteArgs, output};
 
-use super::with_folder;
+use super::capture::{name_of, real};
+use super::{Set, kept, with_folder};
 
 /// In a site's directory: the site's own program, which copies the folder off the machine.
 pub(crate) const COPY_COMMAND: &str = "copy-backup";
@@ -23,20 +27,113 @@ const SECOND_OF_FILES: Duration = Duration::from_millis(1_020);
 ///
 /// The package's unit does this after your `copy-backup`. Run it yourself if you copy the folder in another way.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta backup copied east", arg = site::name_argument(site::EITHER))]
+#[command(
+    after_help = "Examples:\n  dta backup copied east\n  dta backup copied east --kept pin",
+    arg = site::name_argument(site::EITHER)
+)]
 pub struct CopiedArgs {
     /// The folder's file `last-backup`, as you saved it before the copy. A later backup then does not count as copied.
     #[arg(long, value_name = "FILE")]
     began_with: Option<PathBuf>,
+    /// Record instead that a copy of this item would outlive this machine and any one HSM. `dta doctor` names the items.
+    #[arg(long, value_name = "ITEM", conflicts_with = "began_with")]
+    kept: Vec<String>,
+    /// Record nothing. Before a copy, refuse this directory if it is on this machine's own disk, or has a later backup.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["began_with", "kept"])]
+    check: Option<PathBuf>,
     #[command(flatten)]
     site: SiteArgs,
 }
 
 pub fn copied(args: &CopiedArgs) -> Result {
     let (site, kind) = with_folder(&args.site)?;
+
+    if let Some(destination) = &args.check {
+        expect_another_disk(&site, kind, destination)?;
+        expect_no_later_backup(&site, kind, destination)?;
+        output::print(
+            &serde_json::json!({ "checked": destination.to_string_lossy() }),
+            |_| {},
+        )
+    } else if args.kept.is_empty() {
+        stamp_the_copy(&site, kind, args.began_with.as_deref())
+    } else if kind == Kind::Dta {
+        kept::record(&site, &args.kept)?;
+        output::print(&serde_json::json!({ "kept": args.kept }), |_| {})
+    } else {
+        Err(usage("--kept is only for a D-TA")
+            .remedy_is("keep the login's recovery key elsewhere, and delete it here"))
+    }
+}
+
+/// Without its mount, a destination is a plain directory on this machine, and rsync succeeds there too.
+fn expect_another_disk(site: &Site, kind: Kind, destination: &Path) -> Result {
+    let destination = std::path::absolute(destination).map_err(at(destination))?;
+    // rsync creates a missing directory. The dot makes an automounter mount it first.
+    let device = |path: &Path| {
+        let nearest = path.ancestors().find_map(|it| it.join(".").metadata().ok());
+        nearest.map(|found| found.dev())
+    };
+
+    if [device(&site.folder(kind)), device(&site.root)].contains(&device(&destination)) {
+        let what = format!(
+            "{} is on this machine's own file system",
+            destination.display()
+        );
+        return Err(refused(what).remedy_is("mount another machine's disk there, and copy again"));
+    }
+    Ok(())
+}
+
+/// A machine that has gone back to a snapshot would replace the only backups that have the newer keys.
+fn expect_no_later_backup(site: &Site, kind: Kind, destination: &Path) -> Result {
+    let folder = site.folder(kind);
+    let stamped = |stamp, folder: &Path| Some(name_of(&Set::stamped(stamp, folder)?.state()));
+    let last_copied = stamped(Stamp::Copied, &folder);
+
+    // A program copies either the folder or its contents.
+    for copy in [
+        destination.join(name_of(&real(&folder))),
+        destination.to_owned(),
+    ] {
+        let stamp = Stamp::Made.path(&copy);
+        match files::raw::open_regular(&stamp) {
+            Ok(_) => {}
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            Err(error) => return Err(at(&stamp)(error)),
+        }
+
+        // The names of backups sort by time.
+        if let Some(theirs) = stamped(Stamp::Made, &copy)
+            && last_copied.as_ref().is_none_or(|ours| theirs > *ours)
+            && !folder.join(&theirs).exists()
+        {
+            let what = format!(
+                "{} has the later backup {theirs}, which this machine lacks",
+                copy.display()
+            );
+            let copy = shell_word(&copy);
+            let restore = match kind {
+                Kind::Dta => format!(
+                    "`dta restore {copy} --backup {theirs} --replace --log-is-lost{}`",
+                    site.root_flag()
+                ),
+                // A restore in place would keep the login's older keys.
+                Kind::Login => format!("`dta restore {copy}` on an empty machine"),
+            };
+            return Err(refused(what).remedy_is(format!(
+                "if this machine has gone back to a snapshot, stop the site and run {restore}. If only its backup folder \
+                 was lost, rename that copy, and copy again"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn stamp_the_copy(site: &Site, kind: Kind, began_with: Option<&Path>) -> Result {
     let folder = site.folder(kind);
 
-    let stamped = match &args.began_with {
+    let stamped = match began_with {
         None => Stamp::Made.read(&folder),
         Some(file) => {
             let bytes = files::read(file, LONGEST_STAMP)?;
@@ -105,21 +202,65 @@ pub(crate) fn remedy(site: &Site, kind: Kind) -> String {
     }
 }
 
-/// Whether the site's program has rsync delete files without keeping them, as the manual of 0.5.0 taught.
-pub(crate) fn destroys(site: &Site) -> bool {
-    let program = files::read_text(&site.etc(COPY_COMMAND), LONGEST_FILE).unwrap_or_default();
-    let has = |text| {
-        let mut code = program
+/// What is wrong with the site's program, as the end of a sentence about it.
+pub(crate) fn flaw(site: &Site) -> Option<&'static str> {
+    flaw_of(&files::read_text(&site.etc(COPY_COMMAND), LONGEST_FILE).ok()?)
+}
+
+/// Recognises the uses of rsync that earlier manuals taught.
+fn flaw_of(program: &str) -> Option<&'static str> {
+    let program = program.replace("\\\n", " ");
+    let code = Vec::from_iter(
+        program
             .lines()
-            .filter(|line| !line.trim_start().starts_with('#'));
-        code.any(|line| line.contains(text))
-    };
-    has("rsync") && has("--del") && !has("--backup-dir") && !has("--link-dest")
+            .filter(|line| !line.trim_start().starts_with('#')),
+    );
+    let has = |text: &str| code.iter().any(|line| line.contains(text));
+
+    // The destination is in rsync's own line, or in a variable.
+    let is_remote = code
+        .iter()
+        .filter(|line| line.contains("rsync") || line.contains('=') && !line.contains("PATH="))
+        .flat_map(|line| line.split([' ', '\t', '=']))
+        .filter_map(|word| word.split_once(':'))
+        .any(|(host, path)| !host.contains(['/', '%']) && !path.starts_with('-'));
+
+    if !has("rsync") {
+        None
+    } else if has("--del") && !has("--backup-dir") && !has("--link-dest") {
+        Some("erases from the copy whatever this machine has lost")
+    } else if is_remote || has("backup copied") && (has("--check ") || has("--check=")) {
+        None
+    } else {
+        Some("copies to a local path without checking it, so a missing mount would count as a copy")
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_local_rsync_needs_the_check() {
+        for local in [
+            "rsync -a \"$1\" /mnt/backups",
+            "# dta backup copied --check /mnt\nrsync --checksum $1 /mnt",
+            "PATH=$PATH:/opt\nrsync --backup-dir=$(date +%H:%M) $1 ${TO:-/mnt}",
+        ] {
+            assert!(
+                flaw_of(local).is_some_and(|it| it.contains("missing mount")),
+                "{local}"
+            );
+        }
+        for sound in [
+            "dta backup copied east --check /mnt && rsync $1 /mnt",
+            "rsync -a $1 \\\n  copy@vault.example:backups",
+            "TO='vault:/srv'\nrsync $1 $TO",
+            "restic backup $1",
+        ] {
+            assert_eq!(flaw_of(sound), None, "{sound}");
+        }
+    }
 
     #[test]
     fn two_backups_never_share_a_second_of_modification() -> std::io::Result<()> {

@@ -8,6 +8,7 @@ mod catch_up;
 mod configuration;
 pub(crate) mod copy;
 pub(crate) mod freshness;
+pub(crate) mod kept;
 pub(crate) mod recovery_key;
 mod set;
 
@@ -32,19 +33,20 @@ use sha2::{Digest, Sha256};
 use site::console::print_wrapped;
 use site::files::{at, entries};
 use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
+use site::socket::{SocketArgs, site_with_new_manifest};
 use site::{COPIER, Kind, Site, SiteArgs};
 use zeroize::Zeroizing;
 
 use self::capture::ADDED_FILES;
 pub(crate) use self::capture::real;
+pub use self::catch_up::catch_up;
 pub(crate) use self::catch_up::unit_state;
-pub use self::catch_up::{after_a_command, catch_up};
 pub use self::configuration::Configuration;
 pub(crate) use self::configuration::{Entry, Moves};
 pub(crate) use self::copy::COPY_COMMAND;
 pub use self::copy::{CopiedArgs, copied};
 use self::freshness::{Freshness, Present};
+pub(crate) use self::kept::say_what_to_keep;
 pub(crate) use self::set::Set;
 use self::set::dated;
 use crate::steps;
@@ -94,6 +96,16 @@ pub fn folder(args: &SiteArgs, recovery_key: Option<&Path>) -> Result {
         say_what_to_keep(&site, kind);
     }
     Ok(())
+}
+
+/// Backs up what a command has changed, and says what to keep after a ceremony. It writes only to standard error.
+pub fn after_a_command() {
+    catch_up::after_a_command();
+
+    if let Some(site) = site_with_new_manifest() {
+        site::console::stand_aside();
+        say_what_to_keep(&site, Kind::Dta);
+    }
 }
 
 /// The folder's copy of the log. A kill can leave it under its second name, until the next backup.
@@ -154,11 +166,7 @@ fn add_set(site: &Site, kind: Kind) -> Result<Made> {
         configuration.context("the state is backed up, but the configuration is not");
 
     let set = site.as_user(kind.user(), || {
-        let turn = File::open(&folder).and_then(|turn| turn.lock().map(|()| turn));
-        let _turn = turn.map_err(|error| {
-            failed(format!("cannot open {}: {error}", folder.display()))
-                .remedy_is(format!("run `dta backup {}` as root", site.name))
-        })?;
+        let _turn = lock_folder(site, kind)?;
 
         copy::wait_for_a_new_second(&folder);
         let set = Set::next(&folder, kind);
@@ -186,6 +194,16 @@ fn add_set(site: &Site, kind: Kind) -> Result<Made> {
         print_wrapped("warning: ", &warning);
     }
     Ok(Made { set, left_out })
+}
+
+/// Keeps other writers out of the folder while the returned file is open.
+fn lock_folder(site: &Site, kind: Kind) -> Result<File> {
+    let folder = site.folder(kind);
+    let turn = File::open(&folder).and_then(|turn| turn.lock().map(|()| turn));
+    turn.map_err(|error| {
+        failed(format!("cannot open {}: {error}", folder.display()))
+            .remedy_is(format!("run `dta backup {}` as root", site.name))
+    })
 }
 
 fn write_dta(site: &Site, set: &Set, configuration: Result<Configuration>) -> Result {
@@ -354,37 +372,4 @@ fn say_what_is_left_out(site: &Site, kind: Kind, left_out: &[PathBuf]) {
         );
     }
     print_wrapped("note: ", &note);
-}
-
-/// All that a restore needs, in one place.
-pub(crate) fn say_what_to_keep(site: &Site, kind: Kind) {
-    site::console::say("\nTo come back after this machine is lost, keep elsewhere:");
-    let keep = |what: String| print_wrapped("  - ", &what);
-    keep(format!(
-        "the folder {}, copied every night",
-        site.folder(kind).display()
-    ));
-    match kind {
-        Kind::Login => keep(format!(
-            "the recovery key{}, apart from those copies and not on this machine",
-            recovery_key::written_to(site)
-                .map(|it| format!(" {}", it.display()))
-                .unwrap_or_default()
-        )),
-        Kind::Dta => {
-            keep(match site.etc("softhsm2.conf").exists() {
-                true => format!(
-                    "this trial's HSM, which is the directory {}, and its PIN in {}",
-                    site.tokens().display(),
-                    site.etc("pin").display()
-                ),
-                false => "the HSM's PIN, and what its vendor's library needs".to_owned(),
-            });
-            keep("the holders' keys and shares, each with its holder".to_owned());
-            keep(
-                "the proxy's TLS key, unless you can get a new certificate from the same CA"
-                    .to_owned(),
-            );
-        }
-    }
 }

@@ -3,6 +3,7 @@
 mod certificates;
 mod hints;
 mod holders;
+mod kept;
 mod login;
 mod network;
 mod outages;
@@ -237,6 +238,7 @@ impl Visit<'_> {
         }
         if let Some(authority) = &authority {
             self.authority(authority);
+            self.what_is_kept();
         }
         if let Some(proxy) = &proxy {
             self.proxy_answers(proxy, authority.as_ref());
@@ -529,16 +531,11 @@ impl Visit<'_> {
             );
         }
         for drill in status.drills.iter().filter(|drill| drill.overdue) {
-            let set = if drill.kind == "domain" {
-                " --domain"
-            } else {
-                ""
-            };
             self.say(
                 Level::Warn,
                 "backup",
                 format!("the {} set's drill is overdue", drill.kind),
-                format!("have its holders open a backup with `dta ceremony drill{set} --backup FILE` (docs/guide/ceremonies/drills.md)"),
+                kept::drill_remedy(drill),
             );
         }
     }

@@ -57,11 +57,8 @@ impl Visit<'_> {
         let (level, what, remedy) = folder.judge_copy(site, kind);
         self.say(level, "copy", what, remedy);
 
-        if copy::destroys(site) {
-            let what = format!(
-                "{} erases from the copy whatever this machine has lost",
-                site.etc(COPY_COMMAND).display()
-            );
+        if let Some(flaw) = copy::flaw(site) {
+            let what = format!("{} {flaw}", site.etc(COPY_COMMAND).display());
             self.say(
                 Level::Warn,
                 "copy",

@@ -272,6 +272,11 @@ fn a_reshare_on_a_copy_is_survived_by_a_reclaim_and_a_reshare(habits: &str) {
         5,
         &["Do not restart or lock. Reshare now"],
     );
+    says(
+        &rig.run(&["backup --out doomed.backup"]),
+        0,
+        &["this backup may not restore", "Reshare now"],
+    );
 
     rig.run(&["ceremony reshare plan.toml --open"]).ok();
     rig.run(&["ceremony reshare --abort"]).ok();

@@ -102,7 +102,7 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_
         east.copy();
         east.sh(&format!("diff -r -x last-copy {FOLDER} ../away/east"))
             .ok();
-        east.sh("dta restore ../away/east --check; find ../away -type f -exec sha256sum {} + | cut -c-64 | tee now >>ever").ok();
+        east.sh("dta restore ../away/east --check; find ../away/ -type f -exec sha256sum {} + | cut -c-64 | tee now >>ever").ok();
         assert_eq!(east.sh("grep -vxFf now ever || true").ok(), "");
     };
     for _ in 0..7 {
@@ -122,7 +122,11 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_
     assert_eq!(sets(&east), 101);
 
     east.sh(&format!("rm -r {FOLDER}; dta backup")).ok();
+    says(east.try_copy().failed(4), "rename that copy");
+    east.sh("mv ../away/east ../away/east-before").ok();
     copy_and_note();
+    east.sh("sed -i /--check/d etc/dta/east/copy-backup").ok();
+    says(east.findings("copy"), "a missing mount would count");
     east.sh("sed -i 's/--backup.*N)\"//' etc/dta/east/copy-backup")
         .ok();
     says(east.findings("copy"), "copy-backup erases from the copy");
@@ -135,11 +139,12 @@ fn a_backup_takes_only_what_is_needed_or_named_even_through_links() {
     east.sh(r#"mv etc/dta/east volume; ln -s "$PWD/volume" etc/dta/east; cd volume; mkdir vendor ../pki; ln -s ../pki pki
                mv tls.pem pki; sed -i s,east/tls.pem,east/pki/tls.pem, proxy.toml; cp hsm.toml spare.toml
                for file in site.pfx pin.bak hsm-notes.toml ca.request vendor/password; do echo 'a = "SECRET"' >$file; done
-               echo slot >vendor/client.conf; ln -s pin alias
+               ln -s ../var/lib/dta/east state; echo slot >vendor/client.conf; ln -s pin alias
                printf '# The vendor\r\nvendor/client.conf\r\n../../../../pass\r\nalias\r\ntls.key\r\n' >backup-files"#).ok();
 
     let said = east.sh("dta backup").ok();
     says(&said, "warning: line 3 of");
+    assert!(!said.contains("\"state\""), "{said}");
     for name in ["site.pfx", "vendor/password", "tls.key", "alias"] {
         says(
             said.split_once("leaves out").unwrap().1,
@@ -158,6 +163,150 @@ fn a_backup_takes_only_what_is_needed_or_named_even_through_links() {
     east.sh(&restore).ok();
     east.sh("cd etc/dta/east; ls vendor/client.conf spare.toml backup-files ca.pem authority.vkey")
         .ok();
+}
+
+#[test]
+fn nothing_is_copied_into_a_missing_mount_or_over_a_later_backup() {
+    let world = World::new();
+    let east = world.dta("east");
+
+    east.sh("mv ../away ../unmounted").ok();
+    says(east.try_copy().failed(4), "this machine's own file system");
+    east.sh("mkdir ../away").ok();
+    says(east.try_copy().failed(4), "mount another machine's disk");
+    east.sh("rmdir ../away; mv ../unmounted ../away").ok();
+    east.begin_copy();
+    says(east.findings("copy"), "no backup has left this machine");
+
+    // Neither a copy without its stamp nor one whose backup we have pruned is a later one.
+    east.copy();
+    east.sh(&format!("rm {FOLDER}/nightly-*; dta backup")).ok();
+    east.copy();
+
+    east.sh(&format!("cp -a {FOLDER} snapshot")).ok();
+    add_customer(&east, "acme").ok();
+    east.copy();
+    east.sh(&format!(
+        "cp -a ../away/east before; rm -r {FOLDER}; mv snapshot {FOLDER}"
+    ))
+    .ok();
+    says(
+        east.try_copy().failed(4),
+        "`dta restore ../away/east --backup nightly-",
+    );
+    says(
+        east.sh("dta backup copied --root . --check ../away/east")
+            .failed(4),
+        "which this machine lacks",
+    );
+    east.sh("diff -r before ../away/east").ok();
+}
+
+/// Runs each command by which the doctor wants something recorded as kept, and returns the items.
+fn keep_what_is_asked(east: &Machine) -> Vec<String> {
+    let mut items = Vec::new();
+    for command in east.findings("kept").split('`') {
+        if command.starts_with("dta backup copied") {
+            east.sh(command).ok();
+            items.extend(command.split(" --kept ").skip(1).map(str::to_owned));
+        }
+    }
+    items
+}
+
+#[test]
+fn the_doctor_asks_for_each_item_until_it_is_kept_and_again_when_it_changes() {
+    let world = World::new();
+    let mut east = world.dta("east");
+    assert_eq!(east.findings("kept").lines().count(), 1);
+    says(
+        east.sh("dta backup copied --root . --kept pin --kept token")
+            .failed(4),
+        "\"token\" is not on the list",
+    );
+
+    // With its library under another name, the D-TA is no trial.
+    east.sh(
+        r#"module=$(sed -n 's/^module = "\(.*\)"/\1/p' etc/dta/east/hsm.toml)
+               ln -s $module vendor.so; sed -i "s,$module,$PWD/vendor.so," etc/dta/east/hsm.toml"#,
+    )
+    .ok();
+    let first = keep_what_is_asked(&east);
+    assert_eq!(first[1..], ["pin"]);
+    let left = east.findings("kept");
+    says(&left, "warn: no drill has proved");
+    says(&left, "warn: the D-TA needs 1 of 1 shares");
+    assert_eq!(left.lines().count(), 2, "{left}");
+    assert_eq!(east.upkeep(), ["ok", "next"]);
+
+    // A token's copy has the PIN of its time.
+    east.sh("touch -d yesterday etc/dta/east/pin").ok();
+    assert_eq!(keep_what_is_asked(&east), first);
+    fs::write(east.root.join(FOLDER).join("kept"), b"\xff\0").unwrap();
+    assert_eq!(keep_what_is_asked(&east), first);
+
+    east.sh("mkdir -p etc/systemd/system/dta-hsm@.service.d; umask 077; : >etc/systemd/system/dta-hsm@.service.d/vendor.conf
+             cd etc/dta/east; chmod 600 hsm.env; echo 'PRIVATE KEY' >'client key'; printf 'client key\\npin\\n' >backup-files
+             dta backup").ok();
+    let files = keep_what_is_asked(&east);
+    assert_eq!(files[..2], ["'client key'", "hsm.env"]);
+    says(&files[2], "vendor.conf");
+    east.sh("touch -d yesterday etc/dta/east/hsm.env").ok();
+    assert_eq!(keep_what_is_asked(&east), ["hsm.env"]);
+
+    let key = east.holder();
+    let reshared = east.sh(&format!(
+        "dta holder new heir --passphrase-file ../pass
+         dta ceremony plan --authority east --m 1 --root . --holder-pub ../east.holder.pub --holder-pub heir.holder.pub \
+           --succeeds ../east-shares/manifest.json >reshare.toml
+         dta ceremony reshare reshare.toml --out new --share ../east-shares/*.share {key} --holder-key heir.holder --passphrase-file ../pass"
+    )).ok();
+    let second = keep_what_is_asked(&east);
+    assert!(second.len() == 1 && second[0] != first[0], "{second:?}");
+    says(reshared, &format!("--kept {}", second[0]));
+
+    east.sh(&format!(
+        "dta backup --out drill.backup; cp new/*-east-*.share own.share
+         dta ceremony drill --backup drill.backup --share own.share {key}"
+    ))
+    .ok();
+    says(east.findings("kept"), "ok: by your word");
+
+    east.servers.clear();
+    east.sh("rm -r var/lib/dta-hsm/east/*").ok();
+    let ways = east.findings("kept");
+    says(
+        &ways,
+        &format!("a backup of the HSM that has the seal key {}", second[0]),
+    );
+    assert!(!ways.contains("domain set"), "{ways}");
+}
+
+#[test]
+fn only_a_drilled_domain_set_stands_in_for_the_seal_key_and_the_pin() {
+    let world = World::new();
+    let dora = "--holder-key ../dora.holder --passphrase-file ../pass";
+    world
+        .machine("laptop", "dora")
+        .sh("cd ..; dta holder new dora --passphrase-file pass")
+        .ok();
+    let east = world.dta_with(
+        "east",
+        &format!("--self-signed --domain-pub ../dora.holder.pub {dora}"),
+    );
+    east.sh(&format!(
+        "dta backup --out drill.backup; dta ceremony drill --backup drill.backup --share ../east-shares/*-east-*.share {}",
+        east.holder()
+    ))
+    .ok();
+    says(east.findings("kept"), "--kept pin");
+
+    east.sh(&format!(
+        "dta ceremony drill --domain --backup drill.backup --out report.json --share ../east-shares/*-dora-*.share {dora}
+         dta ceremony drill --record report.json"
+    ))
+    .ok();
+    says(east.findings("kept"), "ok: both sets have passed a drill");
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod rekeying;
 mod restoring;
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -26,7 +27,11 @@ use crate::sites::guided::{WAITING, json, start};
 const VERIFIER: &str = "--config etc/dta/login/verifier.toml";
 
 /// The directory of all machines. Files that people carry or keep lie in it, as `../NAME`.
-struct World(tempfile::TempDir);
+struct World {
+    directory: tempfile::TempDir,
+    /// The disk for copies, on another file system. `../away` is a link to it.
+    _away: tempfile::TempDir,
+}
 
 struct Machine {
     root: PathBuf,
@@ -39,12 +44,24 @@ impl World {
         let directory = tempfile::tempdir().unwrap();
         write_private(&directory.path().join("pass"), PASSPHRASE);
         write_private(&directory.path().join("pin"), "904711");
-        Self(directory)
+
+        let device = |it: &tempfile::TempDir| it.path().metadata().unwrap().dev();
+        let away = ["/dev/shm", "/tmp", "/var/tmp"]
+            .into_iter()
+            .flat_map(tempfile::tempdir_in)
+            .find(|it| device(it) != device(&directory))
+            .expect("/dev/shm and /tmp are two file systems");
+        symlink(away.path(), directory.path().join("away")).unwrap();
+
+        Self {
+            directory,
+            _away: away,
+        }
     }
 
     /// An empty machine, for the site of this name.
     fn machine(&self, directory: &str, name: &str) -> Machine {
-        let root = self.0.path().join(directory);
+        let root = self.path().join(directory);
         fs::create_dir(&root).unwrap();
         Machine {
             root,
@@ -109,7 +126,7 @@ impl World {
     }
 
     fn path(&self) -> &Path {
-        self.0.path()
+        self.directory.path()
     }
 }
 
@@ -181,18 +198,25 @@ impl Machine {
     }
 
     fn begin_copy(&self) {
+        self.try_copy().ok();
+    }
+
+    fn try_copy(&self) -> Ran {
         let name = &self.name;
         let mut manual = include_str!("../../../docs/guide/site/backup.md").lines();
         let install = manual
             .find_map(|line| line.strip_prefix("# printf"))
             .unwrap()
             .replace("/mnt/backups", "../away")
+            .replace(
+                "dta backup copied east",
+                &format!("{:?} backup copied {name} --root .", dta()),
+            )
             .replace("/etc/dta/east", &format!("etc/dta/{name}"));
         self.sh(&format!(
-            "printf{install}; mkdir -p ../away
+            "printf{install}
              cp var/backups/*/{name}/last-backup began-with; etc/dta/{name}/copy-backup var/backups/*/{name}"
         ))
-        .ok();
     }
 
     fn end_copy(&self) {

@@ -1,0 +1,144 @@
+//! Whether the master secrets would outlive this machine, any one HSM and any one share.
+
+use control::operator::{DrillStatus, HsmState, StatusReport};
+use site::{Kind, Site};
+
+use super::{Level, Visit, in_time};
+use crate::backup::kept::{self, KeepList};
+
+const TOPIC: &str = "kept";
+
+/// A finding's text and its remedy.
+type Warning = (String, String);
+
+impl Visit<'_> {
+    /// Runs after the check of the HSM.
+    pub(super) fn what_is_kept(&mut self) {
+        let Some(site) = self.site() else {
+            return;
+        };
+        let asked = site.clone();
+        // The checks of the service and of the backup folder say why there is no list.
+        let Some(list) = in_time(move || KeepList::of(&asked)).flatten() else {
+            return;
+        };
+
+        let mut warnings = match &list.status {
+            // The authority has named its rescue, and a restart would end that.
+            Some(status) if status.must_keep_running => return,
+            Some(status) if status.hsm == HsmState::Ready => risks(&site, &list, status),
+            None if !self.has_hsm_failed() => return,
+            _ => vec![ways_without_the_hsm(&list)],
+        };
+        if site.is_trial() {
+            warnings.truncate(1);
+        }
+
+        if warnings.is_empty() {
+            let what = if list.has_drilled_domain_set() {
+                "both sets have passed a drill, and the domain set can replace the HSM"
+            } else {
+                "by your word, the seal key and the PIN are kept elsewhere"
+            };
+            self.ok(TOPIC, what);
+        }
+        for (what, remedy) in warnings {
+            self.say(Level::Warn, TOPIC, what, remedy);
+        }
+    }
+
+    fn has_hsm_failed(&self) -> bool {
+        let mut findings = self.findings.iter();
+        findings.any(|one| one.topic == "hsm" && one.level == Level::Fail)
+    }
+}
+
+/// The remedy for a set that needs a drill.
+pub(super) fn drill_remedy(drill: &DrillStatus) -> String {
+    let set = if drill.kind == "domain" {
+        " --domain"
+    } else {
+        ""
+    };
+    format!(
+        "have its holders open a backup with `dta ceremony drill{set} --backup FILE` (docs/guide/ceremonies/drills.md)"
+    )
+}
+
+/// Each way in which a single loss could still cost the master secrets.
+fn risks(site: &Site, list: &KeepList, status: &StatusReport) -> Vec<Warning> {
+    let mut risks = unrecorded(site, list);
+
+    // A founding or a reshare may have used the shares on this machine. A new domain set is reported as overdue.
+    match status.drills.iter().find(|drill| drill.kind == "unlock") {
+        Some(drill) if drill.last.is_some() => {}
+        Some(drill) => risks.push((
+            "no drill has proved the holders' own copies of the unlock shares".to_owned(),
+            drill_remedy(drill),
+        )),
+        None => risks.push((
+            "cannot tell whether the holders have passed a drill".to_owned(),
+            "have the authority run this release (docs/guide/site/upgrade.md)".to_owned(),
+        )),
+    }
+
+    let n = status.set.n;
+    if status.set.m == n && list.manifest.domain.is_none() {
+        risks.push((
+            format!("the D-TA needs {n} of {n} shares and has no domain set, so one lost share loses every master secret"),
+            "reshare to more holders, or add a domain set (docs/guide/ceremonies/reshare.md)".to_owned(),
+        ));
+    }
+    risks
+}
+
+/// One warning for each item without a record. A trial gets one for all of them.
+fn unrecorded(site: &Site, list: &KeepList) -> Vec<Warning> {
+    let folder = site.folder(Kind::Dta).read_dir();
+    if folder.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied) {
+        let what = "cannot tell what is kept elsewhere";
+        return vec![(what.to_owned(), "run it as root".to_owned())];
+    }
+
+    let missing = list.missing();
+    let per_warning = if site.is_trial() { usize::MAX } else { 1 };
+    let warnings = missing.chunks(per_warning).map(|items| {
+        let things = Vec::from_iter(items.iter().map(|item| item.what.as_str())).join("; ");
+        let command = kept::command(site, items);
+        (
+            format!("nothing shows that a copy is kept elsewhere of {things}"),
+            format!(
+                "keep a copy off this machine (docs/guide/site/backup.md), then run `{command}`"
+            ),
+        )
+    });
+    warnings.collect()
+}
+
+/// No reshare can replace a dead HSM: without its node key, holders cannot tell the authority from an impostor.
+fn ways_without_the_hsm(list: &KeepList) -> Warning {
+    let manifest = &list.manifest;
+    let mut ways = Vec::new();
+
+    if manifest.hsm_keys.len() > 1 {
+        let serials = Vec::from_iter(manifest.hsm_keys.iter().map(|key| key.hsm.to_string()));
+        ways.push(format!(
+            "use another of the HSMs {} (docs/reference/ceremonies/hsms.md)",
+            serials.join(", ")
+        ));
+    }
+    if let Some(key) = manifest.hsm_keys.first() {
+        ways.push(format!(
+            "bring back a backup of the HSM that has the seal key {}, on another device with `replaces_serial` (docs/reference/hsm.md)",
+            key.key_label
+        ));
+    }
+    if manifest.domain.is_some() {
+        ways.push(
+            "have the domain set recover the D-TA with `dta restore FOLDER --new-hsm` (docs/guide/site/restore.md)".to_owned(),
+        );
+    }
+
+    let what = "if the HSM is lost for good, only these ways remain";
+    (what.to_owned(), ways.join("; or "))
+}
