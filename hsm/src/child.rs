@@ -22,6 +22,10 @@ use hsm_client::types::LastTry;
 /// If this variable is `stdin`, `dta hsm` exits when its standard input is closed.
 pub(crate) const LIFETIME_VARIABLE: &str = "DTA_HSM_LIFETIME";
 
+const SOCKET: &str = "hsm.sock";
+/// A socket's path has at most 107 bytes, and the private directory and [`SOCKET`] take 24.
+const LONGEST_PLACE: usize = 83;
+
 const READY_WITHIN: Duration = Duration::from_secs(15);
 const STOPPED_WITHIN: Duration = Duration::from_secs(5);
 
@@ -59,7 +63,7 @@ impl HsmChild {
         )
     }
 
-    /// As [`HsmChild::spawn_with`], but creates the socket's directory inside `place`.
+    /// As [`HsmChild::spawn_with`], but creates the socket's directory inside `place`, if that can hold it.
     pub fn spawn_in(
         place: &Path,
         exe: &Path,
@@ -67,19 +71,8 @@ impl HsmChild {
         environment: &[(OsString, OsString)],
         last_try: LastTry,
     ) -> Result<Self, HsmError> {
-        let mut command = like_the_service(exe, config)?;
-        let config = Config::read(config)?;
-        let directory = private_directory(place)?;
-        let socket = directory.path().join("hsm.sock");
-        let file = directory.path().join("hsm.toml");
-        fs::write(&file, config.to_private_toml(&socket)).map_err(|e| io_error(&file, &e))?;
-        if let Some((uid, gid)) = service_user(&config) {
-            for path in [&file, directory.path()] {
-                std::os::unix::fs::chown(path, Some(uid), Some(gid))
-                    .map_err(|e| io_error(path, &e))?;
-            }
-        }
-        command.arg(&file);
+        let (mut command, directory) = like_the_service(place, exe, config)?;
+        let socket = directory.path().join(SOCKET);
         if last_try == LastTry::Spend {
             command.arg("--spend-last-try");
         }
@@ -111,21 +104,40 @@ impl Drop for HsmChild {
     }
 }
 
-/// Builds `exe hsm --config` to run as the service's user, with the variables from the `hsm.env` beside `config`.
-pub(crate) fn like_the_service(exe: &Path, config: &Path) -> Result<Command, HsmError> {
-    let mut command = Command::new(exe);
-    if let Some((uid, gid)) = service_user(&Config::read(config)?) {
-        // A vendor's library often needs a group of its own. `Command::uid` would drop all groups.
-        let user = base::User::try_from(uid.to_string()).ok();
-        let groups = match user.and_then(|user| user.account()) {
-            Some(_) => "--init-groups",
-            None => "--clear-groups",
-        };
-        command = Command::new("/usr/bin/setpriv");
-        let ids = [format!("--reuid={uid}"), format!("--regid={gid}")];
-        command.args(ids).args([groups, "--"]).arg(exe);
+/// Builds `exe hsm --config FILE` to run as the service's user, with the variables from the `hsm.env` beside `config`.
+///
+/// That user may be unable to reach `config`, so `FILE` is a copy in a private directory, which must outlive the start.
+pub(crate) fn like_the_service(
+    place: &Path,
+    exe: &Path,
+    config: &Path,
+) -> Result<(Command, tempfile::TempDir), HsmError> {
+    let mut settings = Config::read(config)?;
+    let user = service_user(&settings);
+    if user.is_some()
+        && let PinSource::File(pin) = &mut settings.pin_file
+        && let Ok(real) = base::files::raw::directory(pin).canonicalize()
+    {
+        // A path such as `/root/../etc/pin` leads through a directory that is closed to that user.
+        *pin = real.join(pin.file_name().unwrap_or_default());
     }
-    command.args(["hsm", "--config"]);
+
+    let directory = private_directory(&usable_place(place, user.is_some()))?;
+    let file = directory.path().join("hsm.toml");
+    let text = settings.to_private_toml(&directory.path().join(SOCKET));
+    fs::write(&file, text).map_err(|e| io_error(&file, &e))?;
+
+    let mut command = Command::new(exe);
+    if let Some((uid, gid)) = user {
+        for path in [&file, directory.path()] {
+            std::os::unix::fs::chown(path, Some(uid), Some(gid)).map_err(|e| io_error(path, &e))?;
+        }
+        command = as_user(exe, uid, gid);
+    }
+    command.args(["hsm", "--config"]).arg(file);
+
+    // A supervisor of the caller is not this process's.
+    command.env_remove("NOTIFY_SOCKET");
     let variables = fs::read_to_string(config.with_file_name("hsm.env")).unwrap_or_default();
     let lines = variables
         .lines()
@@ -134,7 +146,59 @@ pub(crate) fn like_the_service(exe: &Path, config: &Path) -> Result<Command, Hsm
     for (name, value) in lines.filter_map(|line| line.split_once('=')) {
         command.env(name.trim(), value.trim().trim_matches(['"', '\'']));
     }
-    Ok(command)
+    Ok((command, directory))
+}
+
+/// Runs `exe` as another user. The variables that name root or root's private directories would mislead a vendor's
+/// library, so they are set as systemd sets them for the service.
+fn as_user(exe: &Path, uid: u32, gid: u32) -> Command {
+    let mut command = Command::new("/usr/bin/setpriv");
+    command.args([format!("--reuid={uid}"), format!("--regid={gid}")]);
+
+    let personal = [
+        "HOME", "USER", "LOGNAME", "TMPDIR", "TMP", "TEMPDIR", "TEMP",
+    ];
+    for (name, _) in std::env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| personal.contains(&name) || name.starts_with("XDG_"))
+        {
+            command.env_remove(name);
+        }
+    }
+
+    // A vendor's library often needs a group of its own. `Command::uid` would drop all groups.
+    let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let account = passwd
+        .lines()
+        .find_map(|line| match Vec::from_iter(line.split(':'))[..] {
+            [name, _, id, _, _, home, ..] if id.parse() == Ok(uid) => {
+                Some([("USER", name), ("LOGNAME", name), ("HOME", home)])
+            }
+            _ => None,
+        });
+    match account {
+        Some(variables) => command.envs(variables).arg("--init-groups"),
+        None => command.arg("--clear-groups"),
+    };
+
+    command.arg("--").arg(exe);
+    command
+}
+
+/// Returns `place`, or `/tmp` if `place` is missing, too long for a socket, or closed to the process's user. With
+/// `libpam-tmpdir`, only root can enter root's `TMPDIR`.
+fn usable_place(place: &Path, is_for_another_user: bool) -> PathBuf {
+    let is_open = |path: &Path| path.metadata().is_ok_and(|found| found.mode() & 0o001 != 0);
+    let is_usable = |real: &PathBuf| {
+        real.as_os_str().len() <= LONGEST_PLACE
+            && (!is_for_another_user || real.ancestors().all(is_open))
+    };
+    place
+        .canonicalize()
+        .ok()
+        .filter(is_usable)
+        .unwrap_or_else(|| "/tmp".into())
 }
 
 /// When run by root, load the module as the PIN file's owner. A software token keeps its keys in files, which the
@@ -230,6 +294,20 @@ fn io_error(path: &Path, error: &std::io::Error) -> HsmError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_place_that_is_closed_missing_or_too_long_gives_way_to_tmp() {
+        let closed = private_directory(Path::new("/tmp")).unwrap();
+        let inner = closed.path().canonicalize().unwrap().join("inner");
+        let long = inner.join("x".repeat(LONGEST_PLACE));
+        fs::create_dir_all(&long).unwrap();
+
+        assert_eq!(usable_place(&inner, false), inner);
+        assert_eq!(usable_place(Path::new("/usr"), true), Path::new("/usr"));
+        assert_eq!(usable_place(&inner, true), Path::new("/tmp"));
+        assert_eq!(usable_place(&long, false), Path::new("/tmp"));
+        assert_eq!(usable_place(&inner.join("none"), false), Path::new("/tmp"));
+    }
 
     #[test]
     fn nobody_else_enters_the_directory_of_a_private_process() {

@@ -24,9 +24,8 @@ pub fn make_software_token(exe: &Path, config: &Path, so_pin: &Pin) -> Result<()
         program: exe.to_owned(),
         problem,
     };
-    let mut command = like_the_service(exe, config)?;
+    let (mut command, _directory) = like_the_service(&std::env::temp_dir(), exe, config)?;
     command
-        .arg(config)
         .env(ROLE_VARIABLE, ROLE)
         .stdin(Stdio::piped())
         .stderr(Stdio::piped());

@@ -33,9 +33,10 @@ impl PinSource {
     pub(crate) fn parse(text: &str, directory: &Path) -> Self {
         match text.strip_prefix("$CREDENTIALS_DIRECTORY/") {
             // A ceremony does not run as a service. It reads the file beside hsm.toml, which the unit passes to the
-            // service.
+            // service. A shell may have inherited the credentials of another unit.
             Some(name)
-                if std::env::var_os(CREDENTIALS).is_none()
+                if std::env::var_os(CREDENTIALS)
+                    .is_none_or(|passed| !Path::new(&passed).join(name).exists())
                     && !name.contains('/')
                     && directory.join(name).exists() =>
             {

@@ -57,8 +57,7 @@ impl Officer {
         token: &TokenId,
         environment: &[(OsString, OsString)],
     ) -> Result<Self, HsmError> {
-        let mut command = like_the_service(exe, config)?;
-        command.arg(config);
+        let (mut command, _directory) = like_the_service(&std::env::temp_dir(), exe, config)?;
         command.envs(environment.iter().map(|(name, value)| (name, value)));
         Self::launch(command, token)
     }

@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::after;
 use crate::common::Dta;
 use crate::common::process::{Ran, Server, dta, wait_for};
+use crate::common::typed::{says, shell};
 use crate::common::watched::{Watched, append};
 
 const NOBODY: u32 = 65_534;
@@ -285,4 +286,22 @@ fn root_leaves_no_file_of_its_own_in_the_services_directory() {
         .output()
         .unwrap();
     assert_eq!(Ran::from(roots).ok(), "");
+}
+
+#[test]
+fn roots_private_environment_does_not_reach_the_hsms_user() {
+    let directory = tempfile::tempdir().unwrap();
+    let script = r#"
+        chmod 755 .; cp "$(command -v dta)" .; mkdir -m 700 private
+        ./dta setup east --root . --public-authority localhost:1 --softhsm --self-signed
+        chown -R nobody: etc/dta/east/pin var/lib/dta-hsm
+        umask 077; echo nine otters mend the long pier >pass
+
+        export TMPDIR=$PWD/private CREDENTIALS_DIRECTORY=$PWD/private
+        cd private; site="--site east --root .."
+        ../dta holder new alice --passphrase-file ../pass
+        ../dta ceremony plan --authority east --m 1 --holder-pub alice.holder.pub $site >plan.toml
+        ../dta ceremony run plan.toml --out out --holder-key alice.holder --passphrase-file ../pass $site"#;
+    let ran = Ran::from(shell(directory.path(), script).output().unwrap());
+    says(ran.ok(), "The D-TA exists");
 }
