@@ -13,6 +13,7 @@ use control::operator::Papers;
 use control::transcript::Account;
 use quorum::{Holder, ManifestChain, Name, SetDescription, SetKind};
 
+use crate::cli::dealt_shares::LiveSets;
 use crate::keys::sharefile::{ShareFileName, ShareLabel};
 use crate::unlock::SeenFile;
 
@@ -49,12 +50,14 @@ impl PaperKind {
     }
 }
 
-/// Writes all papers to `out`. If any of them exists, writes none.
+/// Writes all papers to `out`. If any of them exists, writes none. Void shares in `out` are put aside first.
 pub(super) fn write(
     out: &Path,
     chain: &ManifestChain,
     papers: &Papers<impl Account>,
 ) -> Result<Vec<PathBuf>> {
+    LiveSets::of(chain).put_others_aside(out);
+
     let hash = papers.transcript.transcript.manifest_hash();
     let mut manifests = chain.manifests().iter();
     let at = manifests.position(|signed| signed.manifest.hash() == hash);

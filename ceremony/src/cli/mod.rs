@@ -5,6 +5,7 @@ pub mod approvals;
 pub mod backup;
 pub(crate) mod copy_args;
 pub(crate) mod deal_args;
+pub(crate) mod dealt_shares;
 pub(crate) mod disk_args;
 pub(crate) mod hsm_check;
 pub mod key_order;

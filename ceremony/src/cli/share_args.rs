@@ -7,6 +7,7 @@ use base::{Error, Exit, Result};
 use control::transcript::StepRecord;
 use quorum::{SetId, Timestamp};
 
+use super::dealt_shares::{BRING_OWN_COPY, may_drill};
 use crate::keys::HolderSecrets;
 use crate::keys::paper::{self, Page};
 use crate::keys::pin::SharePin;
@@ -117,6 +118,17 @@ impl Given<'_> {
     /// How these holders agree.
     pub(crate) fn turn(&self, echo: Echo) -> Turn {
         Turn::of(!self.passphrase_files.is_empty(), echo)
+    }
+
+    /// For a drill: refuses a share that a person says is the machine's copy.
+    pub(crate) fn expect_own_copies(&self) -> Result {
+        for share in self.shares.iter().chain(self.pages) {
+            if !may_drill(share, self.turn(Echo::Nowhere))? {
+                let message = "a drill needs the holder's own copy; no share was given";
+                return Err(Error::new(Exit::Refused, message).remedy_is(BRING_OWN_COPY));
+            }
+        }
+        Ok(())
     }
 
     fn check_pairs(&self) -> Result {

@@ -114,6 +114,8 @@ pub struct DrillArgs {
 }
 
 pub(crate) fn run(args: DrillArgs) -> Result {
+    args.given().expect_own_copies()?;
+
     if args.domain {
         return super::domain::run(&args);
     }

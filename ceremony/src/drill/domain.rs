@@ -78,7 +78,7 @@ fn hold(args: &DrillArgs, backup: &Backup) -> Result<SignedReport> {
     }
     if turn == Turn::AtTerminal && !drill.is_complete() {
         keyboard.free()?;
-        drill.call_holders(&mut Terminal::begin()?)?;
+        drill.call_holders(&mut Terminal::for_a_drill()?)?;
     }
     Ok(drill.finish()?)
 }

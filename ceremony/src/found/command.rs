@@ -16,6 +16,7 @@ use site::words;
 use super::{Dealt, FirstOfficer, Init, Purpose, Report};
 use crate::admin::AdminHsm;
 use crate::cli::deal_args::DealArgs;
+use crate::cli::dealt_shares::{LiveSets, say_when_to_delete};
 use crate::cli::disk_args::DiskArgs;
 use crate::cli::plan_file::{PlanFile, print_notices, read_approvals};
 use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
@@ -87,6 +88,13 @@ pub(crate) fn run(args: RunArgs) -> Result {
     };
     let report = found::run(order, prompter.as_mut())
         .map_err(|failure| again::say_aftermath(failure, [&disk.state_dir, &args.out]))?;
+
+    let live = LiveSets {
+        authority: &plan.authority,
+        epoch: report.epoch,
+        ids: report.sets.iter().map(|(_, id)| *id).collect(),
+    };
+    live.put_others_aside(&args.out);
     announce(&report)
 }
 
@@ -161,6 +169,7 @@ fn announce(report: &Report) -> Result {
     for path in [&report.manifest, &report.verifier_key, &report.transcript] {
         println!("  {}", path.display());
     }
+    say_when_to_delete();
     if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
         print_wrapped("Next: ", crate::cli::backup::DRILL_NEXT);
     }

@@ -145,6 +145,9 @@ fn after(plan: &Plan) -> Section {
             "every note and file containing the HSM's old SO PIN is destroyed",
         ));
     }
+    entries.push(to_do(
+        "the HSM is backed up with its new keys, if it allows that",
+    ));
     entries.extend(taken("", plan.sets()));
     entries.push(to_do(
         "every witness has a copy of manifest.json, authority.vkey and transcript.json",

@@ -298,6 +298,11 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     if let (None, Some(file)) = (kind, &args.file) {
         screens::print(shown::share_by_name(file, &share).as_slice());
     }
+    print_wrapped(
+        "",
+        "This does not prove that the share is current: an old share opens too, and so does one from an aborted \
+         ceremony. Only a drill proves an unlock or domain share.",
+    );
     Ok(())
 }
 

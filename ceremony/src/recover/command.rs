@@ -17,6 +17,7 @@ use site::words;
 use super::{LONGEST_NOTE, LONGEST_PINS, Pins, Recover, Recovered};
 use crate::cli::backup::read_backup;
 use crate::cli::deal_args::DealArgs;
+use crate::cli::dealt_shares::{LiveSets, say_when_to_delete};
 use crate::cli::plan_file::{PlanFile, print_notices, read_approvals};
 use crate::cli::share_args::share_pins;
 use crate::cli::spawn::spawn_hsm;
@@ -129,6 +130,13 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     };
     let recovered = recover::run(order, prompter.as_mut())
         .map_err(|failure| again::say_aftermath(failure, [&args.state_dir, &args.out]))?;
+
+    let live = LiveSets {
+        authority: &plan.authority,
+        epoch: recovered.epoch,
+        ids: vec![recovered.set_id],
+    };
+    live.put_others_aside(&args.out);
     announce(&recovered)
 }
 
@@ -237,6 +245,7 @@ fn announce(recovered: &Recovered) -> Result {
         println!("  {}", path.display());
     }
     print_wrapped("Revoked identities: ", crate::cli::backup::REVOCATIONS_LOST);
+    say_when_to_delete();
     print_wrapped(
         "Next: ",
         "give every customer the new node key (authority.vkey); their own keys are unchanged. Unless `dta restore` \

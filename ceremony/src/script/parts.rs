@@ -182,6 +182,11 @@ pub(crate) fn taken<'a>(
             SetKind::Unlock => String::new(),
             kind => format!("{kind} "),
         };
+        // An admin set has no drill.
+        let when = match kind {
+            SetKind::Admin => "",
+            SetKind::Unlock | SetKind::Domain => " only after that copy has passed a drill",
+        };
         for (number, holder) in (1u8..).zip(&set.holders) {
             let name = &holder.name;
             entries.push(to_do(format!(
@@ -190,7 +195,7 @@ pub(crate) fn taken<'a>(
                 set.threshold.n()
             )));
             entries.push(to_do(format!(
-                "{name} has taken {which}{of}share {number}, and it is deleted from the machine"
+                "{name} has taken {which}{of}share {number}, and it is deleted from the machine{when}"
             )));
         }
     }

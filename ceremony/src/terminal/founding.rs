@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use control::holder::HolderName;
 use control::transcript::StepRecord;
-use quorum::Timestamp;
+use quorum::{SetKind, Timestamp};
 use site::console::{self, Needed, Quiet, complain, print_wrapped};
 
 use super::bring::{Asked, Brought, Judgement};
@@ -22,8 +22,16 @@ use crate::keys::paper::Page;
 use crate::keys::pin::SharePin;
 
 /// Tells a holder what to do with their share.
-const TAKE_IT: &str = "Copy it onto your own medium, or take the printout. Check with `dta holder inspect` that your \
- copy opens. Only then have it deleted here.";
+fn take_it(set: SetKind) -> String {
+    // An admin set has no drill.
+    let proof = match set {
+        SetKind::Admin => "`dta holder inspect` has opened your copy",
+        SetKind::Unlock | SetKind::Domain => "your copy has passed a drill",
+    };
+    format!(
+        "Copy it onto your own medium, or take the printout. Have it deleted here only after {proof}."
+    )
+}
 
 /// Asks the holders at the terminal.
 #[derive(Debug)]
@@ -43,6 +51,13 @@ impl Terminal {
             keyboard: Keyboard::default(),
             _quiet: Quiet::begin(),
         })
+    }
+
+    /// Like [`Self::begin`], for a drill, which wants the holders' own copies of their shares.
+    pub(crate) fn for_a_drill() -> Result<Self, PrompterError> {
+        let mut terminal = Self::begin()?;
+        terminal.keyboard.is_for_a_drill = true;
+        Ok(terminal)
     }
 }
 
@@ -112,7 +127,7 @@ impl Prompter for Terminal {
         for path in files {
             console::say(&format!("  {}", path.display()));
         }
-        print_wrapped("", TAKE_IT);
+        print_wrapped("", &take_it(seat.set));
     }
 
     fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {

@@ -13,6 +13,7 @@ use site::console::{self, Needed, print_wrapped};
 use super::bring::{Asked, Brought};
 use super::error::AskError;
 use super::{PrompterError, Seat, Turn, prompts, screens};
+use crate::cli::dealt_shares::{BRING_OWN_COPY, may_drill};
 use crate::keys::HolderSecrets;
 use crate::keys::paper::place_of;
 use crate::keys::sharefile::OpenedShare;
@@ -21,6 +22,7 @@ use crate::keys::sharefile::OpenedShare;
 #[derive(Debug, Default)]
 pub(crate) struct Keyboard {
     is_taken: bool,
+    pub(super) is_for_a_drill: bool,
     named: Named,
     /// The key files that were opened in earlier turns, each with the name of its holder.
     opened: Vec<(PathBuf, HolderName)>,
@@ -140,6 +142,8 @@ impl Keyboard {
                 if console::is_ended_on_purpose()? {
                     return Ok(None);
                 }
+            } else if self.is_for_a_drill && !may_drill(share.as_ref(), Turn::AtTerminal)? {
+                console::print_complaint("try: ", BRING_OWN_COPY);
             } else if let Some(brought) = self.open(owner_of(share.as_ref(), asked), |key| {
                 prompts::open_answer(&share, key)
             })? {

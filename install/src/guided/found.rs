@@ -362,7 +362,7 @@ impl<'a> Founding<'a> {
         print_wrapped(
             "",
             &format!(
-                "Each holder takes their share out of {}, and keeps it: the D-TA needs its holders after every restart.",
+                "Each holder copies their share from {}, and keeps it: the D-TA needs its holders after every restart.",
                 self.out.display()
             ),
         );

@@ -171,7 +171,8 @@ impl DtaRestore<'_> {
         let site = self.site;
         let next = |what: &str| print_wrapped("Next: ", what);
         next(&format!(
-            "each holder takes their new share out of {}. If the old HSM turns up, destroy its keys.",
+            "each holder copies their new share from {}. Delete it there only after that copy has passed a drill. \
+             If the old HSM turns up, destroy its keys.",
             self.records().display()
         ));
         if self.backup.chain().current().admin.is_some() {

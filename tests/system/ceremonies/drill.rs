@@ -41,9 +41,12 @@ fn drill(dta: &Dta, words: &[&str], holders: &[u8]) -> Ran {
 }
 
 fn at_the_table(dta: &Dta, share: &Path, key: &Path) -> Vec<String> {
+    let own = dta.path("stick").join(share.file_name().unwrap());
+    std::fs::create_dir_all(dta.path("stick")).unwrap();
+    std::fs::copy(share, &own).unwrap();
     [
         "--share",
-        &share.display().to_string(),
+        &own.display().to_string(),
         "--holder-key",
         &key.display().to_string(),
         "--passphrase-file",
@@ -399,7 +402,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     let ran = world.drill(&[3, 1], &stray);
     let refused = format!(
         "error: {}, opened by realm-holder-1: the key of realm-holder-1 does not belong to any holder of this domain set",
-        unlock.display()
+        stray[1]
     );
     assert!(ran.stderr.contains(&refused), "{ran:?}");
     assert!(ran.ok().contains("The drill succeeded"));

@@ -1,6 +1,7 @@
 //! A D-TA gets other holders.
 
 mod false_keys;
+mod left_shares;
 pub mod remote_reshare;
 pub mod reshare;
 pub mod reshare_faults;

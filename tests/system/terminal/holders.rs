@@ -46,6 +46,14 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let share = |index| red.share("domain", index);
     let drill = ["ceremony", "drill", "--domain", "--backup", "one.backup"];
     let mut terminal = dta.on_terminal("vt100", &drill);
+    terminal
+        .answer(CALL, &share(1))
+        .answer("own copy? [y/N]", "n");
+    terminal.expect("try: copy the share").kill();
+
+    // Without the transcript, the shares pass for the holders' own copies.
+    dta.sh("mv out/transcript.json .").ok();
+    let mut terminal = dta.on_terminal("vt100", &drill);
     two_fail(&mut terminal, &share(1), "fred.holder");
     // A valid share from another set is refused by name, and nothing else is lost.
     let (unlock, key) = (red.share("unlock", 1), dta.key_name(1));

@@ -96,6 +96,7 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
     let drill = [&drill[..], &people].concat();
     for (answer, code) in [("n", 4), ("y", 0)] {
         let mut terminal = dta.on_terminal_into_a_file(&drill);
+        terminal.answer("own copy? [y/N]", "y");
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.expect("mum asks for: drill");
         terminal.answer("Give your share for a drill? [y/N]", answer);

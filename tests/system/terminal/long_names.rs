@@ -209,11 +209,12 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     long.shows(&["backup", "inspect", "one.backup"], &[]);
     let drill = ["ceremony", "drill", "--backup", "one.backup"];
     let people = ["--share", &first, "--holder-key", &one];
-    long.shows(&[&drill[..], &people, &at_the_machine].concat(), &yes);
+    let own = [("own copy? [y/N]", "y"), yes[0], yes[1]];
+    long.shows(&[&drill[..], &people, &at_the_machine].concat(), &own);
     desk(&long, &["ceremony", "drill", "--close"]);
     let red = share(&long, "domain", 1);
     let people = ["--domain", "--share", &red, "--holder-key", &domain];
-    long.shows(&[&drill[..], &people].concat(), &yes);
+    long.shows(&[&drill[..], &people].concat(), &own);
 
     // A reshare to another unlock holder and another domain set, reviewed remotely and carried out at the terminal.
     let hash = long.dta.operator(&["ceremony", "reshare", "--hash"]).ok();

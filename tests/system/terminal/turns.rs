@@ -200,6 +200,8 @@ impl Room {
         self.dta
             .sh("dta session submit bob.txt; dta backup --out one.backup")
             .ok();
+        // Without the transcript, the shares pass for the holders' own copies.
+        self.dta.sh("mv out/transcript.json .").ok();
         self.attend(Case {
             line: "ceremony drill --backup one.backup --share {bob} --share {alice} --holder-key alice.holder --holder-key bob.holder",
             matters: &["Answerable"],
@@ -212,7 +214,9 @@ impl Room {
             people: &["bea", "fred"],
             sees: &["A drill of the domain set of east", "sign a report"],
         });
-        self.dta.sh("dta ceremony drill --record report.json").ok();
+        self.dta
+            .sh("dta ceremony drill --record report.json; mv transcript.json out")
+            .ok();
     }
 
     fn split_and_order(&mut self) {

@@ -143,11 +143,14 @@ fn after(plan: &Plan) -> Section {
         "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml, with \
          every manifest from the first onwards",
     ));
-    entries.extend(taken("new ", plan.sets()));
     entries.extend([
-        to_do("the old shares and all earlier backups of the HSM are destroyed"),
         to_do("command: dta backup - earlier backups now open only with the domain set"),
+        to_do("the HSM is backed up again, with its new seal key, and both new backups have left the machine"),
     ]);
+    entries.extend(taken("new ", plan.sets()));
+    entries.push(to_do(
+        "only after that, the old shares and all earlier backups of the HSM are destroyed",
+    ));
     Section {
         title: "Afterwards",
         entries,

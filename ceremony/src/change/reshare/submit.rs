@@ -17,6 +17,7 @@ use site::socket::SocketArgs;
 use crate::change::completion::Done;
 use crate::change::outputs;
 use crate::cli::backup::{DRILL_NEXT, say_that_backups_are_void};
+use crate::cli::dealt_shares::say_when_to_delete;
 use crate::keys::paper;
 use crate::terminal::screens;
 
@@ -143,6 +144,13 @@ pub(super) fn announce(
         print_wrapped("note: ", &text);
     }
     say_that_backups_are_void();
+    print_wrapped(
+        "Next: ",
+        "the HSM has a new seal key, which its earlier backups lack. Back up the HSM again before you destroy those.",
+    );
+    if files.iter().any(|file| paper::place_of(file).is_some()) {
+        say_when_to_delete();
+    }
     if chain.current().domain != request.chain.current().domain {
         print_wrapped("Then: ", DRILL_NEXT);
     }

@@ -160,6 +160,9 @@ impl AnswerArgs {
             return Err(share_needed(purpose));
         }
         confirm(request, self.purpose.first().copied())?;
+        if purpose == SessionPurpose::Drill {
+            self.given().expect_own_copies()?;
+        }
 
         let outbox = Outbox {
             file: self.out.as_deref(),

@@ -183,6 +183,13 @@ impl<'a> Visit<'a> {
             }
         }
         confirm(&request, told)?;
+
+        // The question covers all shares, so one drill's answer holds for the next.
+        if purpose == SessionPurpose::Drill
+            && earlier.iter().all(|one| one.request.purpose() != purpose)
+        {
+            self.args.given().expect_own_copies()?;
+        }
         Ok(Waiting { file, request, out })
     }
 

@@ -16,7 +16,17 @@ impl ShareLabel {
     /// needs no shell quoting.
     #[must_use]
     pub fn new(authority: &Name, set: SetKind, holder: &Name) -> Self {
-        let label = format!("{authority}-{set}-{holder}-");
+        Self::spelled(&format!("{authority}-{set}-{holder}-"))
+    }
+
+    /// Whether the label names this D-TA and this kind of set.
+    #[must_use]
+    pub fn is_for(&self, authority: &Name, set: SetKind) -> bool {
+        self.0
+            .starts_with(&Self::spelled(&format!("{authority}-{set}-")).0)
+    }
+
+    fn spelled(label: &str) -> Self {
         Self(
             label
                 .trim_start_matches(['-', '.'])
