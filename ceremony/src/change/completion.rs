@@ -10,6 +10,7 @@ use site::socket::verify_chain;
 
 use super::driver::Change;
 use super::outputs::{self, make_directory};
+use crate::cli::last_plan;
 
 /// A change whose papers can be written.
 pub(super) struct Completion<'a, C: Change> {
@@ -50,6 +51,11 @@ impl<'a, C: Change> Completion<'a, C> {
             return Err(Error::new(Exit::Refused, message));
         }
         C::verify(&reply.papers.transcript, &chain, &self.plan)?;
+
+        if let Some(touched) = site::socket::touched() {
+            let epoch = chain.current().unlock.epoch().number();
+            last_plan::keep(&touched.site, epoch.into(), &self.request.plan);
+        }
         Ok(Done { chain, reply })
     }
 

@@ -9,6 +9,7 @@ pub(crate) mod dealt_shares;
 pub(crate) mod disk_args;
 pub(crate) mod hsm_check;
 pub mod key_order;
+pub mod last_plan;
 pub(crate) mod papers;
 pub mod plan_file;
 pub(crate) mod share_args;

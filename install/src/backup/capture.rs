@@ -152,6 +152,7 @@ fn is_of_a_dta(file: &Path) -> bool {
         _ if UNIT_FILES.contains(&&*name) => is_open_to_all(file),
         // A spare HSM's or a second proxy's configuration. Both formats refuse keys that they do not know.
         Some("toml") => hsm::Config::read(file).is_ok() || load::<proxy::Config>(file).is_ok(),
+        Some("plan") => ceremony::cli::last_plan::read(file).is_some(),
         Some("request") => steps::read(file, Request::from_armour).is_ok(),
         _ => false,
     }

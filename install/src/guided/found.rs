@@ -337,6 +337,8 @@ impl<'a> Founding<'a> {
             )));
         }
         steps::verify_records(&self.out, &self.plan)?;
+        ceremony::cli::last_plan::keep(self.site, 1, &files::read_text(&self.plan, LONGEST_FILE)?);
+
         // The nightly check then goes by the ceremony's key, and not by what the authority reports.
         if !self.site.etc(VKEY).exists() {
             let key = files::read(&self.out.join(VKEY), LONGEST_FILE)?;

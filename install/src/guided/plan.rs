@@ -4,14 +4,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::error::{conflict, usage};
+use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy};
+use ceremony::cli::last_plan;
 use ceremony::cli::plan_file::{PlanFile, read_approvals, read_people};
 use ceremony::keys::public_path;
 use ceremony::recover::check_plan;
 use control::holder::HolderName;
-use control::plan::{Plan, SetPlan};
-use quorum::Manifest;
+use control::plan::template::write_approval;
+use control::plan::{ApprovalPlan, Plan, SetPlan};
+use quorum::ManifestChain;
 use site::Site;
 use site::consent::confirm;
 use site::console::{self, Needed, print_wrapped};
@@ -69,7 +71,7 @@ pub(crate) struct Planning<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Recovered<'a> {
     pub(crate) backup: &'a Path,
-    pub(crate) manifest: &'a Manifest,
+    pub(crate) chain: &'a ManifestChain,
 }
 
 impl Planning<'_> {
@@ -84,15 +86,17 @@ impl Planning<'_> {
             files::create(self.file, &self.draft()?, Privacy::Public)?;
         }
         if let Some(recovered) = self.recovered {
-            check_plan(&PlanFile::read(self.file)?.plan(false)?, recovered.manifest).map_err(
-                |error| {
-                    let remedy = format!(
-                        "{}. To have another plan written, remove {shown}",
-                        error.remedy().unwrap_or("mend the plan")
-                    );
-                    error.remedy_is(remedy)
-                },
-            )?;
+            check_plan(
+                &PlanFile::read(self.file)?.plan(false)?,
+                recovered.chain.current(),
+            )
+            .map_err(|error| {
+                let remedy = format!(
+                    "{}. To have another plan written, remove {shown}",
+                    error.remedy().unwrap_or("mend the plan")
+                );
+                error.remedy_is(remedy)
+            })?;
         }
 
         let text = fs::read(self.file).ok();
@@ -222,16 +226,57 @@ impl Planning<'_> {
             Some(recovered) => self.set_of_recovery(recovered)?,
         };
         let mut approvers = self.args.approvers.clone();
-        if self.offers() && approvers.is_empty() {
+        let kept = match self.recovered {
+            Some(recovered) if approvers.is_empty() => self.approvers_to_keep(recovered.chain)?,
+            _ => None,
+        };
+        if self.offers() && approvers.is_empty() && kept.is_none() {
             print_wrapped(
                 "",
                 "Approvers sign the plan beforehand. Without two or more, everybody must trust you to have named the right holders.",
             );
             approvers = self.ask_for("approver", 2, true)?;
         }
-        plan.with("--approver-pub", approvers)
-            .with("--hsm-config", [self.site.config("hsm")])
-            .output()
+
+        let plan = plan
+            .with("--approver-pub", approvers)
+            .with("--hsm-config", [self.site.config("hsm")]);
+        let mut text = String::from_utf8(plan.output()?).map_err(failed)?;
+        if let Some(approval) = &kept {
+            write_approval(&mut text, approval);
+        }
+        Ok(text.into_bytes())
+    }
+
+    /// Asks whether a recovery keeps the approvers of the last plan. Enter never drops them.
+    fn approvers_to_keep(&self, chain: &ManifestChain) -> Result<Option<ApprovalPlan>> {
+        let mut last = last_plan::find(self.site, chain);
+        if last.is_none() && self.offers() {
+            last = ask_for_last_plan(chain)?;
+        }
+        let Some(approval) = last.and_then(|plan| plan.approval) else {
+            return Ok(None);
+        };
+        let names = Vec::from_iter(approval.approvers.iter().map(|it| it.name.as_str())).join(", ");
+
+        // A script that names no approvers does not expect to wait for approvals.
+        if !self.offers() {
+            let warning = format!(
+                "these approvers lose that role, because --approver-pub is missing: {names}"
+            );
+            console::print_complaint("warning: ", &warning);
+            return Ok(None);
+        }
+
+        print_wrapped(
+            "",
+            &format!(
+                "The approvers are {names}. {} of them must sign this plan too.",
+                approval.m
+            ),
+        );
+        let are_replaced = console::ask_yes("Name other approvers, or none? Enter keeps these.")?;
+        Ok((!are_replaced).then_some(approval))
     }
 
     /// Whether to ask about what a plan can do without.
@@ -239,7 +284,8 @@ impl Planning<'_> {
         !self.yes && console::can_ask()
     }
 
-    fn set_of_recovery(&self, Recovered { backup, manifest }: Recovered<'_>) -> Result<Dta> {
+    fn set_of_recovery(&self, Recovered { backup, chain }: Recovered<'_>) -> Result<Dta> {
+        let manifest = chain.current();
         let m = self.args.m.unwrap_or(manifest.unlock.threshold().m());
         Ok(Dta::new("ceremony plan")?
             .with("--authority", [manifest.authority.as_str()])
@@ -344,6 +390,25 @@ impl Planning<'_> {
         }
         Ok(public)
     }
+}
+
+fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<Plan>> {
+    print_wrapped(
+        "",
+        "If this D-TA has approvers, name the plan of its last founding, reshare or recovery to keep them.",
+    );
+    ask(None, "the last plan, or the word none: ", HOLDERS, |text| {
+        if text == "none" {
+            return Ok(None);
+        }
+        match last_plan::read(Path::new(text)) {
+            Some(plan) if last_plan::fits(&plan, chain) => Ok(Some(plan)),
+            Some(_) => Err(format!(
+                "{text} is not the plan that dealt this backup's shares"
+            )),
+            None => Err("expected a file with a valid plan, or the word none".to_owned()),
+        }
+    })
 }
 
 /// How many of `n` people are needed. `what` ends the question.

@@ -69,7 +69,7 @@ impl DtaRestore<'_> {
             yes: self.restore.args.yes,
             recovered: Some(Recovered {
                 backup: &self.restore.source.state,
-                manifest: self.backup.chain().current(),
+                chain: self.backup.chain(),
             }),
         };
         let approvals = planning.agree()?;
@@ -156,6 +156,8 @@ impl DtaRestore<'_> {
                 .remedy_is("run this command in the directory in which the recovery was held"));
         }
         steps::verify_records(&records, &self.plan_file())?;
+        let plan = files::read_text(&self.plan_file(), LONGEST_FILE)?;
+        ceremony::cli::last_plan::keep(self.site, self.next_epoch(), &plan);
 
         let installed = self.site.etc(VKEY);
         self.keep_old(&installed)?;

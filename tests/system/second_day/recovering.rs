@@ -2,6 +2,7 @@
 
 use super::restoring::fetch_shares;
 use super::*;
+use crate::common::pty::{Place, Pty};
 
 const DOMAIN_HOLDER: &str = "--holder-key ../dee.holder --passphrase-file ../pass";
 
@@ -125,4 +126,79 @@ fn the_plan_of_a_recovery_keeps_the_suites_and_a_holder_of_two_sets_without_an_e
         east.sh("cat east-recovery-2.toml").ok(),
         r#"suites = ["RO", "MILAGRO"]"#,
     );
+}
+
+#[test]
+fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
+    let world = World::new();
+    let mut east = world.machine("east", "east");
+    let port = free_port();
+    east.sh(&format!(
+        r#"(cd ..; for name in east dee xena yves zoe; do dta holder new $name --passphrase-file pass; done)
+           dta setup east --root . --public-authority localhost:{port} --softhsm --self-signed
+           dta ceremony plan --authority east --hsm-config etc/dta/east/hsm.toml --m 1 --holder-pub ../east.holder.pub \
+             --domain-m 1 --domain-pub ../dee.holder.pub $(printf ' --approver-pub ../%s.holder.pub' xena yves zoe) |
+             sed 's/^m = 2/m = 3/' >east-plan.toml
+           for name in xena yves zoe; do
+             dta ceremony approve east-plan.toml --holder-key ../$name.holder --passphrase-file ../pass
+           done
+           sed 's/^authority = .*/authority = "west"/' east-plan.toml >../other.toml"#
+    ))
+    .ok();
+    let found = format!(
+        "dta found east --root . --yes {} {DOMAIN_HOLDER}",
+        east.holder()
+    );
+    east.sh(&found).failed(WAITING);
+    east.start();
+    east.sh(&format!(
+        "{found}; dta backup --out single; dta backup --root ."
+    ))
+    .ok();
+    east.servers.clear();
+
+    let spare = world.machine("spare", "east");
+    let begin = |source: &str| {
+        let place = Place {
+            directory: &spare.root,
+            environment: &[],
+            term: "dumb",
+        };
+        let line = format!(
+            "restore {source} --root . --new-hsm --without-pins --tls-key ../east/etc/dta/east/tls.key"
+        );
+        let mut terminal = Pty::start(place, &Vec::from_iter(line.split(' ')));
+        terminal.answer("Restore it? [y/N]", "y");
+        terminal
+    };
+    let keep = |mut terminal: Pty| {
+        terminal.expect("The approvers are xena, yves, zoe.");
+        terminal.answer("Enter keeps these. [y/N]", "");
+        says(terminal.end().stdout, "to the approvers");
+
+        let approval = |file: PathBuf| {
+            ceremony::cli::last_plan::read(&file)
+                .unwrap()
+                .approval
+                .unwrap()
+        };
+        assert_eq!(
+            approval(spare.root.join("east-recovery-2.toml")),
+            approval(east.root.join("east-plan.toml"))
+        );
+    };
+    keep(begin("../east/var/backups/dta/east"));
+
+    // A single file has no plan, like the folder of an earlier release.
+    spare
+        .sh("rm east-recovery-2.toml etc/dta/east/epoch-1.plan etc/dta/east/restoring")
+        .ok();
+    let mut terminal = begin("../east/single");
+    let question = "the last plan, or the word none: ";
+    terminal.answer(question, "").expect("expected a file");
+    terminal
+        .answer(question, "../other.toml")
+        .expect("is not the plan");
+    terminal.answer(question, "../east/east-plan.toml");
+    keep(terminal);
 }

@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 use base::seal::SealWay;
 use quorum::{Manifest, ManifestHash, Name, SetId, SetKind, Threshold, ThresholdError};
 
-use super::{ONE_ALONE, PlannedChange, PlannedHolder, SOME_HOLD_TWO, TokenChoice};
+use super::{
+    ApprovalPlan, Approver, HOLDERS_APPROVE, ONE_ALONE, PlannedChange, PlannedHolder,
+    SOME_HOLD_TWO, TokenChoice,
+};
 use crate::holder::HolderPublic;
 
 const USUAL_SUITES: [&str; 2] = ["RO", "NU"];
@@ -255,16 +258,35 @@ fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
     if approvers.is_empty() {
         return;
     }
+    let approver = |public: &HolderPublic| Approver {
+        name: public.name.clone(),
+        sign_key: public.sign_key,
+    };
+    let approval = ApprovalPlan {
+        m: 2,
+        approvers: approvers.iter().map(approver).collect(),
+        holders_approve: false,
+    };
+    write_approval(text, &approval);
+}
+
+/// Appends the table `[approval]` to a plan that has none.
+pub fn write_approval(text: &mut String, approval: &ApprovalPlan) {
     writeln!(
         text,
         "\n\
          # Who approves this plan: m of them sign the hash of this file with\n\
          # `dta ceremony approve`. Nobody may approve alone, and no holder may approve.\n\
          [approval]\n\
-         m = 2"
+         m = {}",
+        approval.m
     )
     .expect(INTO_A_STRING);
-    for approver in approvers {
+    if approval.holders_approve {
+        writeln!(text, "holders_approve = {}", quoted(HOLDERS_APPROVE)).expect(INTO_A_STRING);
+    }
+
+    for approver in &approval.approvers {
         writeln!(
             text,
             "\n[[approval.approvers]]\nname = {}\nsign_key = {}",

@@ -1,0 +1,56 @@
+//! The plan that dealt the current unlock set. Only that plan says who the approvers are.
+//!
+//! A site keeps a copy, which its backups take, so that a recovery on an empty machine can offer the same approvers. The
+//! copy gives no power: people check the new plan as they check any other.
+
+use std::path::{Path, PathBuf};
+
+use base::files::{self, Privacy};
+use base::text::LONGEST_FILE;
+use control::plan::{self, Plan};
+use quorum::ManifestChain;
+use site::Site;
+use site::files::entries;
+
+fn copy_at(site: &Site, epoch: u64) -> PathBuf {
+    site.etc(&format!("epoch-{epoch}.plan"))
+}
+
+/// Keeps the plan that has begun `epoch`, if it names approvers.
+pub fn keep(site: &Site, epoch: u64, text: &str) {
+    if plan::check(text).is_ok_and(|plan| plan.approval.is_some()) {
+        site::files::use_usual_umask();
+        // An operator without root cannot write there. A recovery then asks for the plan.
+        let _ = files::replace(&copy_at(site, epoch), text.as_bytes(), Privacy::Public);
+    }
+}
+
+/// The plan in `file`, if that is a valid one.
+pub fn read(file: &Path) -> Option<Plan> {
+    plan::check(&files::read_text(file, LONGEST_FILE).ok()?).ok()
+}
+
+/// Whether `plan` has the D-TA, the predecessor and the holders of the current unlock set.
+pub fn fits(plan: &Plan, chain: &ManifestChain) -> bool {
+    let set = &chain.current().unlock;
+    let mut manifests = chain.manifests().iter().map(|signed| &signed.manifest);
+    let dealt = manifests.find(|manifest| manifest.unlock.set_id() == set.set_id());
+    let planned = plan.unlock.holders.iter().map(|holder| holder.sign_key);
+
+    plan.follows.is_none()
+        && dealt.is_some_and(|it| it.authority == plan.authority && it.predecessor == plan.succeeds)
+        && planned.eq(set.roster().iter().map(|holder| holder.sign_key))
+}
+
+/// The site's copy, or else the only plan in the current directory that fits.
+pub fn find(site: &Site, chain: &ManifestChain) -> Option<Plan> {
+    let fitting = |file: &PathBuf| read(file).filter(|plan| fits(plan, chain));
+    let epoch = chain.current().unlock.epoch().number();
+
+    fitting(&copy_at(site, epoch.into())).or_else(|| {
+        let mut here = entries(Path::new("."));
+        here.retain(|file| file.is_file() && file.extension().is_some_and(|it| it == "toml"));
+        let mut plans = here.iter().filter_map(fitting);
+        plans.next().filter(|_| plans.next().is_none())
+    })
+}
