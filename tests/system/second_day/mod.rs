@@ -179,7 +179,7 @@ impl Machine {
         .ok();
     }
 
-    /// Keeps what the set-up has said to keep in `../NAME-kept`, and destroys the machine.
+    /// Destroys the machine, but saves all that a restore needs in `../NAME-kept`. `lives` tests what people really keep.
     fn lose(mut self) {
         let name = self.name.clone();
         self.sh(&format!(

@@ -6,11 +6,7 @@
 
 use std::cell::OnceCell;
 
-use serde_json::json;
-
-use super::restoring::replacement;
 use super::*;
-use crate::reshares::reshare_faults::{Dice, long};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Event {
@@ -44,16 +40,13 @@ const CHAPTERS: [&[Event]; 6] = {
 
 const SPARE: &str = "--hsm-socket $(realpath ../spare/run/dta/spare/hsm.sock)";
 
-struct Life {
-    east: Machine,
+/// A life, with the other machines that its events need.
+struct Story {
     /// The other member of a split.
     west: OnceCell<Machine>,
     /// Another HSM, which outlives the D-TA's machine.
     spare: Machine,
-    /// The name of the only holder, who has `../NAME.holder` and a share in `../NAME-shares`.
-    holder: &'static str,
-    customers: u32,
-    world: World,
+    life: Life,
 }
 
 #[test]
@@ -78,18 +71,18 @@ fn live(events: Vec<Event>, dice: &mut Dice) {
     let fatal = dice.below(events.len() as u64);
     let last = events.len() as u64 - 1;
 
-    let mut life = Life::begin();
+    let mut story = Story::begin();
     let mut is_copied = true;
     let mut is_backed_up = true;
     for (moment, event) in (0..).zip(events) {
         println!("{event:?}");
         let fate = dice.below(4);
         if fate == 0 {
-            life.east.begin_copy();
+            story.life.east.begin_copy();
             is_copied = is_backed_up;
         }
 
-        life.undergo(event);
+        story.undergo(event);
         if event != Event::Renew {
             // The customer makes the changes of a split, and these machines have no timer.
             is_backed_up = ![Event::Split, Event::FinishSplit].contains(&event);
@@ -97,68 +90,47 @@ fn live(events: Vec<Event>, dice: &mut Dice) {
         }
 
         match fate {
-            0 => life.east.end_copy(),
+            0 => story.life.east.end_copy(),
             1 => println!("  the copy fails"),
             _ => {
-                life.east.copy();
+                story.life.east.copy();
                 is_copied = is_backed_up;
             }
         }
         let level = |is_ok| if is_ok { "ok" } else { "fail" };
-        assert_eq!(life.east.upkeep(), [is_backed_up, is_copied].map(level));
+        assert_eq!(
+            story.life.east.upkeep(),
+            [is_backed_up, is_copied].map(level)
+        );
 
         if moment == fatal || moment == last {
-            // The operator does what the doctor asks for, and no more.
-            if !is_backed_up {
-                life.east.sh("dta backup").ok();
-            }
-            if !is_copied {
-                life.east.copy();
-            }
-            life = life.destroy_and_restore(dice.below(2) == 0);
+            story.destroy_and_restore(dice.below(2) == 0);
             is_backed_up = true;
             is_copied = true;
         }
     }
 }
 
-impl Life {
+impl Story {
     fn begin() -> Self {
-        let world = World::new();
-        let east = world.dta("east");
-        east.copy();
+        let life = Life::begin(Sets::Unlock);
         Self {
-            east,
             west: OnceCell::new(),
-            spare: world.machine("spare", "spare"),
-            holder: "east",
-            customers: 0,
-            world,
+            spare: life.world.machine("spare", "spare"),
+            life,
         }
     }
 
     fn west(&self) -> &Machine {
-        self.west.get_or_init(|| self.world.dta("west"))
-    }
-
-    /// The flags with which the holder signs.
-    fn key(&self) -> String {
-        format!(
-            "--holder-key ../{}.holder --passphrase-file ../pass",
-            self.holder
-        )
+        self.west.get_or_init(|| self.life.world.dta("west"))
     }
 
     fn undergo(&mut self, event: Event) {
-        self.customers += u32::from(event == Event::AddCustomer);
-        let name = format!("shop{}", self.customers);
-        let key = self.key();
+        let name = format!("shop{}", self.life.customers);
+        let key = keys(self.life.quorum());
 
         let script = match event {
-            Event::AddCustomer => format!(
-                "mkdir ../{name}; cp etc/dta/east/ca.pem ../{name}; cd ../{name}; dta request new-key --out first.key
-                 dta customer add {name} --key first.pub --key-file first.key --ca-file ca.pem >customer.toml"
-            ),
+            Event::AddCustomer => return self.life.add_customer(),
             Event::Suspend => format!("dta customer suspend {name}"),
             Event::SetPolicy => format!("echo 'max_batch = 7' >policy; dta customer policy set {name} --file policy"),
             Event::RotateKey => format!("dta customer rotate {name}"),
@@ -171,14 +143,9 @@ impl Life {
                 "dta customer key revoke {name} -- $(dta customer show {name} --json | jq -r '.signing_keys[0].keyid')"
             ),
             Event::Reshare => {
-                self.holder = "heir";
-                format!(
-                    "(cd ..; dta holder new heir --passphrase-file pass)
-                     dta ceremony plan --authority east --m 1 --hsm-config etc/dta/east/hsm.toml --holder-pub ../heir.holder.pub \
-                       --succeeds $(ls -t ../*/manifest*.json | grep -v west | head -n 1) >reshare.toml
-                     dta ceremony reshare reshare.toml --out ../heir-shares --share ../east-shares/*.share {key} {}",
-                    self.key()
-                )
+                self.life.run("cd ..; dta holder new heir --passphrase-file pass");
+                self.life.holders[2] = "heir";
+                return self.life.reshare(2);
             }
             Event::AddHsm => {
                 self.start_spare();
@@ -198,11 +165,12 @@ impl Life {
             }
             Event::Renew => "dta certificate install --root . --self-signed --force".to_owned(),
         };
-        self.east.sh(&script).ok();
+        self.life.east.sh(&script).ok();
 
         if event == Event::Renew {
-            self.east.servers[2].terminate();
-            self.east.servers[2] = serve(&self.east, "proxy");
+            self.life.keep_certificate();
+            self.life.east.servers[2].terminate();
+            self.life.east.servers[2] = serve(&self.life.east, "proxy");
         }
     }
 
@@ -226,10 +194,11 @@ impl Life {
             "dta customer join {name} --party east.vkey --party west.vkey --words {}",
             order["words"]
         );
-        self.east
+        self.life
+            .east
             .sh(&format!(
                 "cd ../{name}; dta audit vkey >east.vkey; {join} {}",
-                self.key()
+                keys(self.life.quorum())
             ))
             .ok();
         self.west()
@@ -237,72 +206,34 @@ impl Life {
             .ok();
     }
 
-    /// All that must come back. An unlock has compared each master secret with its commitment.
+    /// All that must come back.
     fn belongings(&self) -> Value {
-        let customers = (1..=self.customers).map(|number| {
-            let shown = json(
-                self.east
-                    .sh(&format!("dta customer show shop{number} --json")),
-            );
-            ["status", "keys", "signing_keys", "policy"].map(|member| shown[member].clone())
-        });
         json!({
-            "customers": Vec::from_iter(customers),
-            "holders": json(self.east.sh("dta status --json"))["set"],
-            "manifest": self.east.sh("dta hsm add --hash").ok(),
+            "customers": self.life.customers(),
+            "holders": json(self.life.east.sh("dta status --json"))["set"],
+            "manifest": self.life.run("dta hsm add --hash"),
         })
     }
 
-    fn destroy_and_restore(mut self, has_other_paths: bool) -> Self {
-        println!("  the machine is lost; other paths: {has_other_paths}");
-        assert_eq!(self.east.upkeep(), ["ok", "ok"]);
+    fn destroy_and_restore(&mut self, has_other_paths: bool) {
+        self.life.follow_the_doctor();
         let before = self.belongings();
 
-        // The operator's safe has the present certificate, which may be newer than any backup.
-        self.east
-            .sh("cp etc/dta/east/tls.pem etc/dta/east/ca.pem ..")
-            .ok();
+        println!("  the machine is lost; other paths: {has_other_paths}");
         let mut directory = self
+            .life
             .east
             .root
             .file_name()
             .unwrap()
-            .to_str()
-            .unwrap()
-            .to_owned();
+            .display()
+            .to_string();
         if has_other_paths {
             directory += "2";
         }
-        self.east.lose();
-
-        let restore;
-        (self.east, restore) = replacement(&self.world, &directory, "east");
-        let restore = restore
-            .replace(
-                "east-kept/folder",
-                "away/east --tls-cert ../tls.pem --ca-file ../ca.pem",
-            )
-            .replace("east-shares", &format!("{}-shares", self.holder))
-            .replace(&self.east.holder(), &self.key());
-        self.east.sh("dta restore ../away/east --check").ok();
-        self.east.sh(&restore).failed(WAITING);
-        self.east.start();
-        self.east.sh(&restore).ok();
+        self.life.replace_machine(&directory);
         assert_eq!(self.belongings(), before);
 
-        self.east.copy();
-        self
+        self.life.east.copy();
     }
-}
-
-/// Starts one process of a machine.
-fn serve(machine: &Machine, role: &str) -> Server {
-    let etc = format!("etc/dta/{}", machine.name);
-    let line = format!("{role} --config {etc}/{role}.toml");
-    let start = machine.script(&format!("set -a; . {etc}/hsm.env; exec \"$0\" {line}"));
-    let mut server = Server::start(start, &machine.root.join(format!("{role}.log")));
-    server.wait_until("answering", || {
-        machine.sh(&format!("dta ping {line}")).code == 0
-    });
-    server
 }
