@@ -23,7 +23,7 @@ use base::error::{Context, causes, failed};
 use base::time::unix_seconds;
 use base::{Exit, Result};
 use ceremony::cli::LACKS_A_GROUP;
-use control::operator::{Hindrance, StatusReport};
+use control::operator::{Hindrance, HsmCheckpoint, StatusReport};
 use hsm::{HsmChild, HsmClient, HsmError};
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
@@ -513,6 +513,8 @@ impl Visit<'_> {
                 reason,
                 (status.hsm_remedy.as_deref()).unwrap_or("start `dta hsm`, or check its log"),
             );
+        } else {
+            self.hsm_checkpoint(status);
         }
         for serial in &status.removed_with_keys {
             self.say(
@@ -537,6 +539,32 @@ impl Visit<'_> {
                 format!("the {} set's drill is overdue", drill.kind),
                 kept::drill_remedy(drill),
             );
+        }
+    }
+
+    /// Whether the HSM would reveal an older snapshot of this machine.
+    fn hsm_checkpoint(&mut self, status: &StatusReport) {
+        match &status.hsm_checkpoint {
+            Some(HsmCheckpoint::Ready) => {}
+            Some(HsmCheckpoint::Unsupported) => self.ok(
+                "hsm",
+                "the token has no data objects, so only the copy can reveal an older snapshot of this machine",
+            ),
+            Some(HsmCheckpoint::Failed { reason }) => self.say(
+                Level::Warn,
+                "kept",
+                format!(
+                    "the HSM did not store the last checkpoint, so an older snapshot of this machine could start \
+                     unnoticed: {reason}"
+                ),
+                "make room on the token, or fix what else the HSM reports; the authority tries again every minute",
+            ),
+            None => self.say(
+                Level::Warn,
+                "kept",
+                "cannot tell whether the HSM would reveal an older snapshot, because the authority runs an earlier release",
+                "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
+            ),
         }
     }
 
