@@ -13,8 +13,10 @@ use audit::reader::{JournalReader, Step};
 use audit::shards::Shard;
 use control::logbook::AUDIT_DIR;
 use control::operator::Hindrance;
+use service::link::Health;
 use site::files::entries;
 
+use super::upkeep::ask_for_health;
 use super::{Level, Visit, in_time};
 use crate::ping;
 use crate::steps::START_WITH;
@@ -61,6 +63,21 @@ impl Visit<'_> {
 
         if let Some(why) = silence("proxy", proxy.listen, Some(proxy.public_authority.port())) {
             self.does_not_answer(level, "proxy", why);
+        } else if authority.is_none()
+            && let Some(monitor) = proxy.monitor_listen
+        {
+            self.remote_authority(monitor.get());
+        }
+    }
+
+    /// Asks a proxy whether its authority on another host issues.
+    fn remote_authority(&mut self, monitor: SocketAddr) {
+        let health = ask_for_health(monitor)
+            .and_then(|reply| serde_json::from_slice::<Health>(reply.body().as_ref()).ok());
+        if let Some(reason) = health.and_then(|health| health.reason) {
+            let what = format!("the proxy answers, but nothing is issued: {reason}");
+            let remedy = "read the proxy's log, and run the doctor on the authority's host";
+            self.say(self.outage, "service", what, remedy);
         }
     }
 

@@ -277,13 +277,18 @@ fn read_vkey(file: &Path) -> Option<VerifierKey> {
 }
 
 fn seconds_since_scrape(address: SocketAddr) -> Option<u64> {
+    let reply = ask_for_health(address)?;
+    reply.headers().get(SCRAPED)?.to_str().ok()?.parse().ok()
+}
+
+/// What `/health` answers at a server's `monitor_listen`.
+pub(super) fn ask_for_health(address: SocketAddr) -> Option<http::Response<impl AsRef<[u8]>>> {
     let ask = async {
         let stream = tokio::net::TcpStream::connect(address).await.ok()?;
         let request = http::Request::get("/health").body(Vec::new().into()).ok()?;
         service::http::exchange(stream, request, 4_096).await.ok()
     };
-    let reply = wait(async { tokio::time::timeout(PATIENCE, ask).await })
+    wait(async { tokio::time::timeout(PATIENCE, ask).await })
         .ok()?
-        .ok()??;
-    reply.headers().get(SCRAPED)?.to_str().ok()?.parse().ok()
+        .ok()?
 }

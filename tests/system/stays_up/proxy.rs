@@ -156,3 +156,25 @@ fn restarts_behind_a_kept_socket_refuse_nobody_and_wait_for_no_stranger() {
     assert_eq!(lost, [""; 0]);
     assert!(!proxy.log().contains("cut off"), "{}", proxy.log());
 }
+
+#[test]
+fn the_doctor_on_a_proxys_own_host_fails_while_it_does_not_serve() {
+    let mut site = Watched::new("alone");
+    site.dta.sh("mkdir alone; cp proxy.toml alone").ok();
+    let doctor = |site: &Watched| site.dta.sh("dta doctor --config-dir alone");
+    doctor(&site).ok();
+
+    site.dta.sh("dta lock").ok();
+    let ran = doctor(&site);
+    assert!(
+        ran.code == 1 && ran.stdout.contains("nothing is issued: sealed"),
+        "{ran:?}"
+    );
+
+    site.dta.proxy = None;
+    let ran = doctor(&site);
+    assert!(
+        ran.code == 1 && ran.stdout.contains("no proxy answers"),
+        "{ran:?}"
+    );
+}
