@@ -289,7 +289,8 @@ impl HsmError {
                  request"
             }
             Self::KeyMissing { .. } => {
-                "check that this is the token named in the manifest; only a recovery ceremony can replace a lost key"
+                "check that this is the token named in the manifest. If it has lost the key, load the vendor's backup of \
+                 the HSM from after the last reshare, use a second HSM, or have the domain set recover the D-TA"
             }
             Self::AlreadyExists { .. } => {
                 "use another label; if the object is left over from an abandoned ceremony, remove it with the \
