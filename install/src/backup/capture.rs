@@ -185,9 +185,22 @@ pub(super) fn files_for_the_hsm(site: &Site) -> BTreeSet<PathBuf> {
         );
     }
     files.extend(added_files(site, |_| {}).unwrap_or_default());
+    files.extend(named_by_variables(&site.etc("hsm.env")));
 
     files.retain(|file| file.is_file());
     files
+}
+
+/// The paths in a file of variables, such as a vendor's configuration. A restore needs no copy of a log or a library.
+fn named_by_variables(file: &Path) -> Vec<PathBuf> {
+    let text = files::read_text(file, LONGEST_FILE).unwrap_or_default();
+    text.lines()
+        .filter(|line| !line.trim_start().starts_with(['#', ';']))
+        .filter_map(|line| line.split_once('='))
+        .filter(|(name, _)| !["LOG", "DEBUG", "DBG"].iter().any(|it| name.contains(it)))
+        .map(|(_, value)| PathBuf::from(value.trim().trim_matches(['"', '\''])))
+        .filter(|path| path.is_absolute() && name_of(path).split('.').all(|part| part != "so"))
+        .collect()
 }
 
 /// The files in the operator's list. A wrong line must not cost a backup, so it is only a warning.

@@ -14,7 +14,6 @@ use base::paths::shell_word;
 use base::text::LONGEST_FILE;
 use ceremony::cli::backup::read_backup;
 use control::operator::StatusReport;
-use hsm::PinSource;
 use quorum::Manifest;
 use service::backups::Stamp;
 use site::console::{self, print_wrapped};
@@ -91,10 +90,11 @@ impl KeepList {
 }
 
 fn items(site: &Site, manifest: &Manifest) -> Vec<Item> {
-    let pin_file = match hsm::Config::read(&site.config("hsm")).map(|it| it.pin_file) {
-        Ok(PinSource::File(file)) => Some(file),
-        _ => None,
-    };
+    // A PIN that only systemd can hand out has no file here.
+    let pin_file = hsm::Config::read(&site.config("hsm"))
+        .ok()
+        .map(|config| PathBuf::from(config.pin_file.to_string()))
+        .filter(|file| file.exists());
     let pin_version = version_of(pin_file.as_deref());
 
     // All HSMs of an epoch use one label. A token's copy opens only with the PIN of its time, so a new PIN outdates it.
@@ -102,7 +102,7 @@ fn items(site: &Site, manifest: &Manifest) -> Vec<Item> {
     let tokens = if site.etc("softhsm2.conf").exists() && site.tokens().exists() {
         format!(", in the token's directory {}", site.tokens().display())
     } else {
-        String::new()
+        ", in a backup of the whole token".to_owned()
     };
     let mut items = Vec::from_iter(labels.into_iter().map(|label| Item {
         what: format!("the HSM's seal key {label}{tokens}"),
@@ -151,7 +151,7 @@ fn lacking_files(site: &Site) -> BTreeSet<PathBuf> {
     wanted.retain(|file| {
         backups.iter().flatten().any(|backup| {
             let mut held = backup.files.iter();
-            held.all(|entry| site.root.join(&entry.path) != *file)
+            held.all(|entry| real(&site.root.join(&entry.path)) != real(file))
         })
     });
     wanted
@@ -245,6 +245,7 @@ pub(crate) fn say_what_to_keep(site: &Site, kind: Kind) {
     for item in &missing {
         keep(&item.what);
     }
+    keep("whatever else the vendor's library needs, such as its client certificate");
     keep("the holders' keys and shares, each with its holder; only a drill proves their copies");
     keep("the proxy's TLS key, unless you can get a new certificate from the same CA");
 

@@ -251,15 +251,15 @@ fn the_doctor_asks_for_each_item_until_it_is_kept_and_again_when_it_changes() {
     let files = keep_what_is_asked(&east);
     assert_eq!(files[..2], ["'client key'", "hsm.env"]);
     says(&files[2], "vendor.conf");
-    east.sh("touch -d yesterday etc/dta/east/hsm.env").ok();
-    assert_eq!(keep_what_is_asked(&east), ["hsm.env"]);
+    east.sh("cd etc/dta/east; touch client.conf client.log; printf '\\nCONF=%s.conf\\nLOG=%s.log\\n' $PWD/client $PWD/client >>hsm.env").ok();
+    assert_eq!(keep_what_is_asked(&east), ["client.conf", "hsm.env"]);
 
     let key = east.holder();
     let reshared = east.sh(&format!(
         "dta holder new heir --passphrase-file ../pass
          dta ceremony plan --authority east --m 1 --root . --holder-pub ../east.holder.pub --holder-pub heir.holder.pub \
            --succeeds ../east-shares/manifest.json >reshare.toml
-         dta ceremony reshare reshare.toml --out new --share ../east-shares/*.share {key} --holder-key heir.holder --passphrase-file ../pass"
+         dta ceremony reshare reshare.toml --out new --share ../east-shares/*.share {key} --holder-key heir.holder --passphrase-file ../pass 2>&1"
     )).ok();
     let second = keep_what_is_asked(&east);
     assert!(second.len() == 1 && second[0] != first[0], "{second:?}");
