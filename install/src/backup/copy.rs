@@ -119,7 +119,12 @@ fn expect_no_later_backup(site: &Site, kind: Kind, destination: &Path) -> Result
                     site.root_flag()
                 ),
                 // A restore in place would keep the login's older keys.
-                Kind::Login => format!("`dta restore {copy}` on an empty machine"),
+                Kind::Login => format!(
+                    "`dta restore {copy}` on an empty machine. If the login's keys have not changed since, you can instead \
+                     run `dta restore {copy}/{theirs} --site {}{}` here, and then rename that copy",
+                    site.name,
+                    site.root_flag()
+                ),
             };
             return Err(refused(what).remedy_is(format!(
                 "if this machine has gone back to a snapshot, stop the site and run {restore}. If only its backup folder \

@@ -26,7 +26,8 @@ pub(super) fn naming(site: &Site, remedy: &str) -> String {
 /// `None` unless the text is a command for this site that lacks the name.
 fn named(site: &Site, text: &str) -> Option<String> {
     let command = text.strip_prefix("dta ")?.trim_end_matches(" LOGIN");
-    if ["--site", "--root", "--config"]
+    // A domain drill is for another machine.
+    if ["--site", "--root", "--config", "--domain"]
         .iter()
         .any(|flag| command.contains(flag))
     {
@@ -51,6 +52,7 @@ mod tests {
         let site = Site::at("east", "/".as_ref());
         for (remedy, wanted) in [
             ("see `dta status LOGIN`", "see `dta status east`"),
+            ("dta ceremony drill --domain", "dta ceremony drill --domain"),
             ("dta user add alice", "dta user add alice --site east"),
             (
                 "run `dta backup --out FILE`",

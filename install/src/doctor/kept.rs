@@ -55,14 +55,13 @@ impl Visit<'_> {
 
 /// The remedy for a set that needs a drill.
 pub(super) fn drill_remedy(drill: &DrillStatus) -> String {
-    let set = if drill.kind == "domain" {
-        " --domain"
+    let how = if drill.kind == "domain" {
+        "on an offline machine of theirs with `dta ceremony drill --domain --backup FILE --out REPORT`, then run \
+         `dta ceremony drill --record REPORT` here"
     } else {
-        ""
+        "with `dta ceremony drill --backup FILE`"
     };
-    format!(
-        "have its holders open a backup with `dta ceremony drill{set} --backup FILE` (docs/guide/ceremonies/drills.md)"
-    )
+    format!("have its holders open a backup {how} (docs/guide/ceremonies/drills.md)")
 }
 
 /// Each way in which a single loss could still cost the master secrets.
