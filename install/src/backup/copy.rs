@@ -88,8 +88,6 @@ fn expect_another_disk(site: &Site, kind: Kind, destination: &Path) -> Result {
 /// A machine that has gone back to a snapshot would replace the only backups that have the newer keys.
 fn expect_no_later_backup(site: &Site, kind: Kind, destination: &Path) -> Result {
     let folder = site.folder(kind);
-    let stamped = |stamp, folder: &Path| Some(name_of(&Set::stamped(stamp, folder)?.state()));
-    let last_copied = stamped(Stamp::Copied, &folder);
 
     // A program copies either the folder or its contents.
     for copy in [
@@ -103,10 +101,8 @@ fn expect_no_later_backup(site: &Site, kind: Kind, destination: &Path) -> Result
             Err(error) => return Err(at(&stamp)(error)),
         }
 
-        // The names of backups sort by time.
-        if let Some(theirs) = stamped(Stamp::Made, &copy)
-            && last_copied.as_ref().is_none_or(|ours| theirs > *ours)
-            && !folder.join(&theirs).exists()
+        if let Some(theirs) = stamped_name(Stamp::Made, &copy)
+            && has_forgotten(&folder, &theirs)
         {
             let what = format!(
                 "{} has the later backup {theirs}, which this machine lacks",
@@ -133,6 +129,18 @@ fn expect_no_later_backup(site: &Site, kind: Kind, destination: &Path) -> Result
         }
     }
     Ok(())
+}
+
+/// Whether a machine's folder has gone back to before this backup of its copy. The folder's later backups then lack that
+/// backup's keys too.
+pub(crate) fn has_forgotten(folder: &Path, backup: &str) -> bool {
+    // The names of backups sort by time.
+    let is_later = stamped_name(Stamp::Copied, folder).is_none_or(|ours| backup > ours.as_str());
+    is_later && !folder.join(backup).exists()
+}
+
+fn stamped_name(stamp: Stamp, folder: &Path) -> Option<String> {
+    Some(name_of(&Set::stamped(stamp, folder)?.state()))
 }
 
 fn stamp_the_copy(site: &Site, kind: Kind, began_with: Option<&Path>) -> Result {

@@ -280,11 +280,14 @@ impl<'a> Restore<'a> {
             return Ok(());
         }
 
-        let what = format!(
+        let mut what = format!(
             "{} has a later backup, which may have keys that this one lacks",
             own.display()
         );
-        if of_copy.is_some() && self.args.backup.is_none() {
+        if backup::copy::has_forgotten(&own, &self.source.name()) {
+            what +=
+                ". If this machine has gone back to a snapshot, this copy is still the right one";
+        } else if of_copy.is_some() && self.args.backup.is_none() {
             return Err(conflict(what).remedy_is(format!(
                 "restore that folder, or choose the earlier backup with --backup {}",
                 self.source.name()

@@ -84,7 +84,29 @@ impl DtaRestore<'_> {
         if tried.is_err() && is_typed {
             fs::remove_file(&file).map_err(at(&file))?;
         }
-        tried.map_err(|error| self.offer_other_hsms(error))
+        tried.map_err(|error| self.offer_other_hsms(self.name_missing_files(error)))
+    }
+
+    /// Begins an error's remedy with the files that the old machine had, and that neither the backup nor this machine has.
+    fn name_missing_files(&self, error: Error) -> Error {
+        let paths = self
+            .restore
+            .configuration
+            .left_out
+            .iter()
+            .map(|it| &it.path);
+        let missing = paths.filter(|path| !path.exists());
+        let missing = Vec::from_iter(missing.map(|path| format!("{path:?}")));
+        if missing.is_empty() {
+            return error;
+        }
+
+        let remedy = format!(
+            "if the HSM's library needs a file that no backup holds, put your kept copy back: {}. Otherwise {}",
+            missing.join(", "),
+            error.remedy().unwrap_or_default()
+        );
+        error.remedy_is(remedy)
     }
 
     /// Once the state is back: refuses each flag that names another token or PIN.

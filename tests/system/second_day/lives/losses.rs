@@ -57,6 +57,16 @@ impl Life {
 
         self.run("dta restore ../away/east --check; cp -a ../safe/. .");
         let restore = "dta restore ../away/east --tls-key ../tls.key --tls-cert ../tls.pem --ca-file ../ca.pem";
+
+        // An operator who forgets to put a kept file back is told of it.
+        if fs::remove_file(self.east.root.join("etc/dta/east/hsm.env")).is_ok() {
+            let forgetful = format!("SOFTHSM2_CONF=/nowhere {restore} --root . --yes");
+            let said = self.east.sh(&forgetful).stderr;
+            says(&said, "put your kept copy back");
+            says(&said, "east/hsm.env");
+            self.run("cp -a ../safe/. .");
+        }
+
         match self.sets {
             Sets::Unlock => self.restore(restore),
             Sets::UnlockAndDomain => self.recover(restore),
@@ -138,7 +148,11 @@ impl Life {
         let refusal = self.east.try_copy().failed(4);
 
         self.east.servers.clear();
-        self.restore(quoted(&refusal, "dta restore"));
+
+        // Even without `--backup`, the snapshot's later backup must not win over the copy.
+        let advice = quoted(&refusal, "dta restore").split(' ');
+        let plain = advice.filter(|word| *word != "--backup" && !word.starts_with("nightly-"));
+        self.restore(&Vec::from_iter(plain).join(" "));
     }
 
     fn restart(&mut self) {
