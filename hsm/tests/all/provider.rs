@@ -207,7 +207,9 @@ fn a_key_that_is_not_there_is_missing_by_name() {
             format!("the token holds no data object labelled {label:?}")
         );
         assert!(!client.seal_key_exists(label).unwrap());
-        assert!(missing.remedy().unwrap().contains("recovery ceremony"));
+        for way in ["backup", "second HSM", "domain set"] {
+            assert!(missing.remedy().unwrap().contains(way), "{way}");
+        }
     });
 }
 
