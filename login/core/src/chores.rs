@@ -32,6 +32,12 @@ impl Login<'_> {
         Ok(crew)
     }
 
+    /// Whether a verifier up to 0.6.0 runs, whose packed values lack what this release checks. Refusing those values would
+    /// break logins during an upgrade, and stop no forger, who could go to that verifier.
+    pub(crate) fn another_verifier_trusts_macs(&self) -> Result<bool> {
+        Ok(self.crew()?.iter().any(|one| !one.details.checks_packed))
+    }
+
     /// Also those that have stopped lately. One that only restarts must not leave the site to a wrong one.
     pub fn recent_crew(&self) -> Result<Vec<Member>> {
         self.store.crew(self.now)

@@ -25,6 +25,8 @@ pub struct Details {
     pub reason: Option<String>,
     /// Whether it notes its requests to the D-TAs.
     pub keeps_notes: bool,
+    /// Whether it checks a packed value against the device's identity or an approval, and not only by its MAC.
+    pub checks_packed: bool,
 }
 
 /// A verifier, as it last reported.

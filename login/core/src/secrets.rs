@@ -236,6 +236,9 @@ impl Key {
 
     /// Packs `value` as text that its bearer can read but not change, so an unauthenticated request takes no memory
     /// here.
+    ///
+    /// A thief of the signing key can pack anything. So a packed value alone must never let anybody in: its reader also
+    /// needs a row, or the device's key.
     pub(crate) fn pack(
         &self,
         label: Label<'_>,

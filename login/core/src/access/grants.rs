@@ -9,9 +9,10 @@ use serde::Deserialize;
 
 use super::mint::{RETRY_WITHIN, TOKEN_LIFE};
 use super::{Flow, Locked};
-use crate::ids::SessionId;
+use crate::ids::{DeviceId, SessionId};
 use crate::records::{Authorization, Grant, SingleUse, Use, User, Via};
 use crate::secrets::{Label, same};
+use crate::settings::App;
 use crate::store::Facts;
 use crate::{Login, Refusal, Result, Seconds, Secret};
 
@@ -220,9 +221,22 @@ impl Login<'_> {
         }
     }
 
-    /// `sid` comes from a value under our MAC, which also says until when it counts.
-    pub(crate) fn approval(&self, sid: SessionId) -> Result<Option<Approval>> {
-        Ok(self.store.grant(&self.hash_of_approval(sid))?.map(Approval))
+    /// The open approval `sid`, if `device` has given it for `app`. All three come from a packed value, which may be forged.
+    pub(crate) fn approval(
+        &self,
+        sid: SessionId,
+        device: DeviceId,
+        app: Option<&App>,
+    ) -> Result<Option<Approval>> {
+        let client = app.map_or("", |app| &app.id);
+        let fits = |grant: &Grant| {
+            grant.device == device
+                && grant.authorization.client == client
+                && self.now < grant.expires
+        };
+
+        let grant = self.store.grant(&self.hash_of_approval(sid))?;
+        Ok(grant.filter(fits).map(Approval))
     }
 
     pub(crate) fn open_code(&self, code: &Secret, purpose: Use) -> Result<Open> {

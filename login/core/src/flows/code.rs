@@ -242,10 +242,14 @@ impl Login<'_> {
         })
     }
 
-    /// Whether its approval has been used, or has ended with one of its owners.
-    pub(super) fn has_ended(&self, proven: &Proven) -> Result<bool> {
-        let approval = proven.sid.map(|sid| self.approval(sid)).transpose()?;
-        Ok(approval.is_some_and(|found| found.is_none()))
+    /// Whether the database has the approval that `proven` describes. An approval ends with its use, and with each of its owners.
+    pub(super) fn is_approved(&self, proven: &Proven, app: &App) -> Result<bool> {
+        let Some(sid) = proven.sid else {
+            return self.another_verifier_trusts_macs();
+        };
+
+        let approval = self.approval(sid, proven.device, Some(app))?;
+        Ok(approval.is_some_and(|found| found.began == proven.began))
     }
 
     /// Makes a code for a session that is on disk already, and so does not wait for the disk.
@@ -279,7 +283,7 @@ impl Login<'_> {
             }
             admitted => admitted,
         }?;
-        if self.has_ended(&proven)? {
+        if !self.is_approved(&proven, app)? {
             return Err(Refusal::SignedOut.into());
         }
         let sid = proven.sid.unwrap_or_else(SessionId::of_its_own);

@@ -184,7 +184,7 @@ impl Login<'_> {
         digits: &Secret,
     ) -> Result<String> {
         self.held_request(packed, browser)?;
-        let (waiting, mut screen, _) = self.screen(code)?;
+        let (waiting, mut screen, app) = self.screen(code)?;
         if !self
             .fleeting()
             .vouches(&screen.request, Label::Screen, &[packed])
@@ -194,7 +194,7 @@ impl Login<'_> {
         let (proven, wanted) = screen.approved.clone().ok_or(Refusal::NotApproved)?;
         screen.tries += 1;
         if screen.tries > MOST_TRIES
-            || self.has_ended(&proven)?
+            || !self.is_approved(&proven, app)?
             || !self
                 .store
                 .change_waiting(&waiting, json!(screen).to_string())?

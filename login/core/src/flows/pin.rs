@@ -10,7 +10,7 @@ use mpin::server::{Login as Verdict, PendingLogin};
 use mpin::{Challenge, Claim, Day, KnowledgeProof, LoginPoint, Suite};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Begin, Begun, Finish, Purpose, signed_text};
+use crate::api::{Begin, Begun, DeviceName, Finish, Purpose, signed_text};
 use crate::events::What;
 use crate::ids::{DeviceId, MasterId, UserId};
 use crate::proof::tries::{ANSWER_WITHIN, Paired, Proof, Spent, Try};
@@ -26,6 +26,8 @@ pub(super) struct Pending {
     pub(super) master: MasterId,
     #[serde(with = "hex::serde")]
     pub(super) public_key: Vec<u8>,
+    /// With `public_key`, it hashes to `identity`. A verifier of 0.6.0 leaves it out.
+    mpin_id: Option<Hex<32>>,
     pub(super) purpose: Purpose,
     day: Option<u32>,
     u: Hex<48>,
@@ -84,6 +86,7 @@ impl Login<'_> {
             user: user.id,
             master: device.master,
             public_key: begin.device.public_key,
+            mpin_id: Some(begin.device.mpin_id),
             purpose: begin.purpose,
             day: begin.day,
             u: begin.u,
@@ -102,10 +105,7 @@ impl Login<'_> {
 
     /// Checks all of an answer but its PIN, and spends a try.
     pub fn count(&self, finish: &Finish, browser: &Browser) -> Result<Counted> {
-        let pending: Pending = self
-            .fleeting()
-            .unpack(Label::Login, &finish.login, self.now)
-            .ok_or(Refusal::Expired)?;
+        let pending = self.pending(&finish.login)?;
         let signed = signed_text(
             &finish.login,
             &pending.identity.into(),
@@ -161,6 +161,28 @@ impl Login<'_> {
             self.fulfil(&tested.purpose, who, browser, goes_onward, finished)
         });
         judged.map(|(finished, ())| finished)
+    }
+
+    /// Opens a login id, and checks that its public key is its device's. The MAC does not show that, because a thief of
+    /// the signing key and a backup can make one.
+    fn pending(&self, login_id: &str) -> Result<Pending> {
+        let pending: Pending = self
+            .fleeting()
+            .unpack(Label::Login, login_id, self.now)
+            .ok_or(Refusal::Expired)?;
+
+        let name = pending.mpin_id.map(|mpin_id| DeviceName {
+            mpin_id,
+            public_key: pending.public_key.clone(),
+        });
+        match name {
+            Some(name) if name.id() == pending.identity && name.user() == pending.user => {
+                Ok(pending)
+            }
+            Some(_) => Err(Refusal::BadSignature.into()),
+            None if self.another_verifier_trusts_macs()? => Ok(pending),
+            None => Err(Refusal::Expired.into()),
+        }
     }
 
     /// The server's side of the login, and `V`. `None` if a point is invalid or a required permit is missing.

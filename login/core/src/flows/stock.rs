@@ -311,7 +311,8 @@ impl Login<'_> {
             .ok_or(Refusal::Expired)?;
         self.as_user(user, |locked| {
             let who = locked.recognise(self.stock_master()?, identity)?;
-            self.approval(sid)?.ok_or(Refusal::Expired)?;
+            self.approval(sid, identity, None)?
+                .ok_or(Refusal::Expired)?;
             self.store.end_sessions(Sessions::One(user, sid))?;
             Ok((who.enrolment_code(Use::QuickCode)?, SHORT_LIFE))
         })

@@ -134,6 +134,8 @@ impl Store<'_> {
         copy.check_rows()?;
         copy.exclusively(|| {
             copy.forget_what_is_fleeting()?;
+            // A letter's id and the signing key give its invitation's code. A restore ends all invitations anyway.
+            copy.run("DELETE FROM outbox WHERE device IS NULL", &[])?;
             // Lower than every anchor, so that a start knows it for a backup wherever it is put.
             copy.run("UPDATE meta SET generation = 0", &[])
         })?;

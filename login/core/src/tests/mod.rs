@@ -13,6 +13,7 @@ mod cost;
 mod denials;
 mod endings;
 mod errands;
+mod forging;
 mod gate;
 mod groups;
 mod help_desk;

@@ -245,6 +245,7 @@ impl Verifier {
             },
             reason: self.last_health().reason,
             keeps_notes: true,
+            checks_packed: true,
             settings,
             tables,
         };
