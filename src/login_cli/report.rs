@@ -22,18 +22,19 @@ use qrcode::render::unicode::Dense1x2;
 
 pub(super) fn list(owners: &[Owner]) {
     for Owner { user, devices, .. } in owners {
-        let state = match devices
-            .iter()
-            .filter(|device| device.state == State::Active)
-            .count()
-        {
-            _ if user.is_disabled() => "disabled".to_owned(),
-            _ if devices
+        let active = || {
+            devices
                 .iter()
-                .any(|device| device.old_key && device.state == State::Active) =>
-            {
-                "old key".to_owned()
-            }
+                .filter(|device| device.state == State::Active)
+        };
+        let can_move = active().any(|device| device.old_key && !device.cannot_move);
+        let cannot_move = active().any(|device| device.cannot_move);
+
+        let state = match active().count() {
+            _ if user.is_disabled() => "disabled".to_owned(),
+            _ if can_move && cannot_move => "old key, cannot move".to_owned(),
+            _ if can_move => "old key".to_owned(),
+            _ if cannot_move => "cannot move".to_owned(),
             1 => "1 device".to_owned(),
             count => format!("{count} devices"),
         };
@@ -108,7 +109,12 @@ pub(super) fn owner(
             moment(device.last_login.unwrap_or_default())
         );
         if device.old_key && device.state == State::Active {
-            println!("          under an earlier master key");
+            let outlook = if device.cannot_move {
+                ", and cannot move: revoke it, and invite its owner"
+            } else {
+                ""
+            };
+            println!("          under an earlier master key{outlook}");
         }
         if device.owed {
             println!("          a D-TA has not confirmed the revocation; retrying every minute");

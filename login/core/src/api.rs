@@ -72,6 +72,12 @@ pub struct DeviceView {
     /// It is under an earlier master key.
     #[serde(default)]
     pub old_key: bool,
+    /// Its master key is no longer accepted, so its owner needs an invitation.
+    #[serde(default)]
+    pub cannot_move: bool,
+    /// It is the device in `added_by`, under a later master key.
+    #[serde(default)]
+    pub moved: bool,
 }
 
 /// One place where a user is signed in, as that user, the console and the operator see it.

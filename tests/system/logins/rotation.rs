@@ -86,6 +86,20 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
             .contains("old key   2 devices of 2 users; they can move until 2999")
     );
     moves(&site, "ann");
+
+    let file = format!("{ETC}/verifier.toml");
+    let settings = site.read(&file);
+    for (year, state) in [("2020", "cannot move"), ("2999", "old key")] {
+        site.write(&file, &settings.replace("2999-", &format!("{year}-")));
+        site.start_verifier();
+        let list = site.run("user list").ok();
+        assert!(list.contains(&format!("{:<24} 1 device", "ann")), "{list}");
+        assert!(
+            list.contains(&format!("{:<24} {state:<11} ", "ben")),
+            "{list}"
+        );
+    }
+
     site.write("copy.device", &copy);
     assert!(site.log_in("copy", "pin").failed(4).contains("removed"));
 
@@ -100,7 +114,6 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
         dta.operator(&["customer", "retire", "login", "k1", "--yes", "k1"])
             .ok();
     }
-    let file = format!("{ETC}/verifier.toml");
     site.write(&file, &site.read(&file).replace("2999", "2020"));
     site.start_verifier();
     site.log_in("ann", "pin").ok();

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::moves::moved_from_revoked;
 use crate::api::{DeviceName, DeviceView};
-use crate::ids::{DeviceId, MasterId, UserId};
+use crate::ids::{DeviceId, UserId};
 use crate::names::visible;
 use crate::records::{Device, State, User, UserFilter};
 use crate::settings::Master;
@@ -47,10 +47,7 @@ pub struct Counts {
 impl Login<'_> {
     /// Every device that this user ever finished enrolling, oldest first.
     pub fn devices(&self, user: UserId) -> Result<Vec<DeviceView>> {
-        Ok(views(
-            self.store.devices_of(&[user])?,
-            self.current_masters(),
-        ))
+        Ok(self.views(self.store.devices_of(&[user])?))
     }
 
     /// The next few users by name, each with the same devices. Empty after the last.
@@ -80,10 +77,7 @@ impl Login<'_> {
             owned.entry(device.user).or_default().push(device);
         }
         let with_devices = |user: User| {
-            let devices = views(
-                owned.remove(&user.id).unwrap_or_default(),
-                self.current_masters(),
-            );
+            let devices = self.views(owned.remove(&user.id).unwrap_or_default());
             (user, devices)
         };
         Ok(users.into_iter().map(with_devices).collect())
@@ -119,36 +113,45 @@ impl Login<'_> {
     pub(crate) fn check_name(&self, master: &Master, name: &DeviceName) -> Result<(User, Device)> {
         self.check_device(master, name.id(), name.user())
     }
-}
 
-/// One user's devices, without those that have not finished enrolling.
-fn views(all: Vec<Device>, current: [MasterId; 2]) -> Vec<DeviceView> {
-    let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
-    let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
-    let barred = moved_from_revoked(&all);
-    let view = |device: Device| DeviceView {
-        state: match device.standing() {
-            State::Active if barred.contains(&device.identity) => State::Revoked,
-            state => state,
-        },
-        descends_from: kept.get(&device.identity).copied(),
-        after_revoked: revoked.contains_key(&device.identity),
-        old_key: !current.contains(&device.master),
-        identity: device.identity,
-        user: device.user,
-        label: device.label,
-        added_by: device.added_by,
-        enrolled_at: device.enrolled_at,
-        last_login: device.last_login,
-        wrong_in_a_row: device.wrong_in_a_row,
-        owed: device.owed,
-        withheld: device.withheld,
-        listed_by: device.listed_by,
-    };
-    all.into_iter()
-        .filter(|device| device.last_login.is_some())
-        .map(view)
-        .collect()
+    /// One user's devices, without those that have not finished enrolling.
+    fn views(&self, all: Vec<Device>) -> Vec<DeviceView> {
+        let kept = ancestors(&all, |_| true, |one| one.standing().is_kept());
+        let revoked = ancestors(&all, |_| true, |one| one.standing() == State::Revoked);
+        let barred = moved_from_revoked(&all);
+
+        let current = self.current_masters();
+        let previous = self.previous().map(|previous| previous.master.id);
+        let masters: HashMap<_, _> = all.iter().map(|one| (one.identity, one.master)).collect();
+
+        let view = |device: Device| DeviceView {
+            state: match device.standing() {
+                State::Active if barred.contains(&device.identity) => State::Revoked,
+                state => state,
+            },
+            descends_from: kept.get(&device.identity).copied(),
+            after_revoked: revoked.contains_key(&device.identity),
+            old_key: !current.contains(&device.master),
+            cannot_move: !current.contains(&device.master) && previous != Some(device.master),
+            moved: device
+                .predecessor()
+                .is_some_and(|earlier| masters.get(&earlier) != Some(&device.master)),
+            identity: device.identity,
+            user: device.user,
+            label: device.label,
+            added_by: device.added_by,
+            enrolled_at: device.enrolled_at,
+            last_login: device.last_login,
+            wrong_in_a_row: device.wrong_in_a_row,
+            owed: device.owed,
+            withheld: device.withheld,
+            listed_by: device.listed_by,
+        };
+        all.into_iter()
+            .filter(|device| device.last_login.is_some())
+            .map(view)
+            .collect()
+    }
 }
 
 /// The one walk along who added whom. For each of a user's devices, oldest first, it finds the nearest one before it

@@ -85,6 +85,17 @@ fn moved(world: &mut World) -> (Phone, Phone) {
 }
 
 #[test]
+fn only_a_successor_under_another_master_key_is_shown_as_moved() {
+    let mut world = World::new();
+    let (_, next) = moved(&mut world);
+    world.add(&world.succeed(&next, Purpose::Renew));
+
+    let devices = world.login().devices(next.name.user()).unwrap();
+    let shown = Vec::from_iter(devices.iter().map(|device| device.moved));
+    assert_eq!(shown, [false, true, false, false]);
+}
+
+#[test]
 fn a_list_that_names_a_device_before_its_move_signs_its_successor_out() {
     let mut world = World::new();
     world.settings.apps[0].backchannel_logout = Some(BACK.to_owned());
