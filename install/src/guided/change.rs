@@ -18,7 +18,7 @@ use site::output::{is_json, print_json};
 use site::{Kind, Site, settings};
 
 use super::answers::{self, Received};
-use super::new_keys;
+use super::{new_keys, theft};
 use crate::backup;
 use crate::steps::{Dta, heading};
 use crate::which_login::WhichLogin;
@@ -59,6 +59,10 @@ pub struct ChangeArgs {
     /// With new keys: somebody may have the old ones. Devices get 14 days to move and a new PIN. An open alarm implies it.
     #[arg(long)]
     pub(super) stolen: bool,
+    /// With --stolen: when the theft may have happened, at the earliest, as 2030-01-31 or 2030-01-31T06:00:00Z.
+    /// Revokes the devices that were added since. Without a time, those of the last 30 days are only listed.
+    #[arg(long, value_name = "TIME", value_parser = theft::past_time, requires = "stolen", conflicts_with = "from")]
+    pub(super) since: Option<login::Seconds>,
     /// With new keys: the file for a new recovery key [default after a theft, or if there is none: NAME-NUMBER.recovery-key].
     #[arg(long, value_name = "FILE")]
     pub(super) recovery_key: Option<PathBuf>,

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use site::Site;
 use wire::keys::SigningKey;
 
+use super::theft::Suspects;
 use crate::registration::Request;
 
 const FILE: &str = "new-keys.json";
@@ -39,6 +40,9 @@ pub(super) struct Agreed {
     /// Of the group that the new D-TAs are to form.
     pub(super) threshold: Option<u8>,
     pub(super) to_suspend: Vec<Unsuspended>,
+    /// When the theft may have happened. The devices that were added since are revoked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) stolen_since: Option<Seconds>,
     pub(super) is_finished: bool,
 }
 
@@ -50,6 +54,17 @@ pub(super) struct Unsuspended {
     pub(super) customer: String,
     /// Whether the D-TA took the old signing key then. Otherwise it was away, or had revoked that key.
     pub(super) was_served: bool,
+}
+
+impl Agreed {
+    /// The devices that a thief may have added, at a verifier that has the new keys.
+    pub(super) fn suspects<'a>(&self, config: &'a Config) -> Suspects<'a> {
+        Suspects {
+            config,
+            since: self.stolen_since,
+            has_new_keys: true,
+        }
+    }
 }
 
 impl KeyChange {

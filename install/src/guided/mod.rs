@@ -15,6 +15,7 @@ mod new_keys;
 pub(crate) mod plan;
 mod request;
 mod start;
+mod theft;
 
 use std::path::Path;
 

@@ -28,6 +28,7 @@ use wire::keys::SigningKey;
 use super::answers::{self, Received};
 use super::change::{Change, ChangeArgs, meaning};
 use super::key_change::{Agreed, KeyChange, Unsuspended, WAITING_KEY};
+use super::theft::{self, Suspects};
 use crate::backup::{self, recovery_key};
 use crate::registration::Answer;
 use crate::setup::join::keys_in;
@@ -100,11 +101,32 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
         .remedy_is(format!("get newer ones with `{ASK}`")));
     }
 
+    // The operator may learn the time of the theft only after the first run.
+    if args.since.is_some() && args.since != agreed.stolen_since {
+        agreed.stolen_since = args.since;
+        ask::<()>(&config, &Order::Reload)?;
+        console::before_a_question(!args.yes);
+        agreed.suspects(&config).preview()?;
+        confirm(
+            args.yes,
+            "Revoke the devices that were added since then?",
+            "nothing more was revoked",
+        )?;
+
+        key_change.agreed = Some(agreed.clone());
+        key_change.save(site)?;
+    }
+
     heading(3, STEPS, "the database");
     let request = key_change.request.to_armour();
     files::replace(&site.etc(REQUEST_FILE), request.as_bytes(), Privacy::Public)?;
     raw::remove_if_there(&site.etc(WAITING_KEY)).map_err(at(&site.etc(WAITING_KEY)))?;
     await_the_site(site, &config)?;
+    if was_stolen {
+        let suspects = agreed.suspects(&config);
+        suspects.revoke()?;
+        suspects.report()?;
+    }
     if site.etc(OLD_KEYS).exists() {
         // Earlier copies of the database open only with the old keys.
         backup::make(site, Kind::Login)?;
@@ -164,6 +186,17 @@ fn switch(site: &Site, key_change: &mut KeyChange, args: &ChangeArgs) -> Result<
     }
     describe(&config, &status, is_stolen, threshold);
     print_wrapped("note: ", &key_change.age(site));
+
+    let suspects = Suspects {
+        config: &config,
+        since: if is_stolen {
+            theft::ask_when(args)?
+        } else {
+            None
+        },
+        has_new_keys: false,
+    };
+    suspects.preview()?;
     confirm(
         args.yes,
         "Has each operator read the same words to you, and do you replace all keys?",
@@ -197,10 +230,14 @@ fn switch(site: &Site, key_change: &mut KeyChange, args: &ChangeArgs) -> Result<
         command: command_of(args, key_change)?.0,
         threshold,
         to_suspend,
+        stolen_since: suspects.since,
         is_finished: false,
     };
     key_change.agreed = Some(agreed.clone());
     key_change.save(site)?;
+
+    // A thief's device must not get into the console under the new keys, even if this command stops halfway.
+    suspects.revoke()?;
 
     // A timer may back the new keys up as soon as they are here.
     if let Some(file) = recovery_key {
@@ -652,7 +689,10 @@ fn announce(site: &Site, config: &Config, agreed: &Agreed) -> Result {
     let dtas = Vec::from_iter(pinned.dtas.iter().map(|dta| dta.name.as_str()));
     let last_day = config.previous.as_ref().map(|old| old.last_day.to_string());
     if is_json() {
+        let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
+        let added = was_stolen.then(|| agreed.suspects(config).owners());
         return print_json(&serde_json::json!({
+            "added_since": added.transpose()?,
             "dtas": dtas,
             "threshold": pinned.together.group().map(|group| group.threshold()),
             "last_day": last_day,
