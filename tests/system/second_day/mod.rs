@@ -5,6 +5,7 @@
 mod backing_up;
 mod certificates;
 mod flags;
+mod forging;
 mod growing;
 mod lives;
 mod naming;
@@ -25,6 +26,8 @@ use crate::common::{PASSPHRASE, write_private};
 use crate::sites::guided::{WAITING, json, start};
 
 const VERIFIER: &str = "--config etc/dta/login/verifier.toml";
+/// The login's address, in a script on its machine.
+const ISSUER: &str = "$(sed -n 's/^issuer = \"\\(.*\\)\"/\\1/p' etc/dta/login/verifier.toml)";
 
 /// The directory of all machines. Files that people carry or keep lie in it, as `../NAME`.
 struct World {
@@ -116,7 +119,12 @@ impl World {
 
     /// A running login, at which `../kim.device` is enrolled.
     fn login(&self, dtas: &[&Machine]) -> Machine {
+        self.login_with(dtas, "")
+    }
+
+    fn login_with(&self, dtas: &[&Machine], flags: &str) -> Machine {
         let (mut login, begin) = self.login_to_be(dtas);
+        let begin = format!("{begin} {flags}");
         login.sh(&begin).failed(WAITING);
         login.start();
         login.sh(&begin).ok();

@@ -9,6 +9,7 @@ use install::registration::Answer;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::*;
+use crate::common::pty::{Place, Pty};
 use crate::guides::read_guide;
 
 /// The commands in a text, each with the machine of its prompt.
@@ -50,8 +51,52 @@ fn as_typed_here(command: &str) -> String {
 impl Machine {
     /// Copies the login's directory to `../thief`, uses that copy, and returns the status with the alarm.
     fn is_robbed(&self) -> String {
+        self.is_copied();
+        self.notices_the_thief()
+    }
+
+    fn is_copied(&self) {
         self.sh("cp -a etc/dta/login ../thief; mv ../thief/verifier.toml ../thief/stolen.toml")
             .ok();
+    }
+
+    /// Gives kim `../planted.device`, as an intruder at the verifier could. Returns a time after all other enrolments.
+    fn gets_a_planted_device(&self) -> String {
+        let since = base::time::unix_seconds() + 1;
+        wait_for("the next second", || base::time::unix_seconds() >= since);
+
+        self.sh("mv ../kim.device ../own.device").ok();
+        self.enrol("invite", "kim");
+        self.sh("cd ..; mv kim.device planted.device; mv own.device kim.device")
+            .ok();
+        base::time::Timestamp::from_unix_millis(since * 1_000).to_string()
+    }
+
+    /// At a terminal, the change asks for the time of the theft, and revokes nothing without consent.
+    fn asks_when(&self, change: &str, since: &str) {
+        let place = Place {
+            directory: &self.root,
+            environment: &[],
+            term: "dumb",
+        };
+        let words = change
+            .split(' ')
+            .filter(|word| !["dta", "--yes"].contains(word));
+        let mut terminal = Pty::start(place, &Vec::from_iter(words));
+
+        terminal
+            .answer("UTC): ", "last week")
+            .expect("expected a day");
+        terminal
+            .answer("UTC): ", since)
+            .expect("will be revoked:")
+            .expect("kim");
+        terminal.answer("[y/N]", "n");
+        assert_eq!(terminal.end().code, 4);
+        assert_eq!(self.user("kim")["devices"][1]["state"], "active");
+    }
+
+    fn notices_the_thief(&self) -> String {
         self.as_thief("server-share").ok();
 
         // The verifier judges no request from the second in which its notes began.
@@ -65,7 +110,7 @@ impl Machine {
         status()
     }
 
-    fn as_thief(&self, request: &str) -> Ran {
+    pub(super) fn as_thief(&self, request: &str) -> Ran {
         self.sh(&format!(
             "dta request {request} --config ../thief/customer.toml"
         ))
@@ -99,9 +144,8 @@ impl Machine {
 
     /// The ids of the keys at `/jwks`.
     fn published_keys(&self) -> Vec<String> {
-        let issuer = "$(sed -n 's/^issuer = \"\\(.*\\)\"/\\1/p' etc/dta/login/verifier.toml)";
         let ids = self.sh(&format!(
-            "curl -sf --cacert ../login-ca.pem {issuer}/jwks | jq -r '.keys[].kid'"
+            "curl -sf --cacert ../login-ca.pem {ISSUER}/jwks | jq -r '.keys[].kid'"
         ));
         ids.ok().lines().map(str::to_owned).collect()
     }
@@ -152,17 +196,22 @@ impl Machine {
     }
 }
 
-#[test]
-fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughout() {
-    let world = World::new();
+/// A thief has the login's directory and a backup, and acts before the alarm. Returns east, west and the login, at which
+/// only lee has not moved.
+fn six_commands_after_a_theft(world: &World, postgres: Option<&str>) -> [Machine; 3] {
     let (east, west) = (world.dta("east"), world.dta("west"));
-    let mut login = world.login(&[&east, &west]);
+    let flags = postgres.map(|url| format!("--database '{url}' --database-password-file ../pass"));
+    let mut login = world.login_with(&[&east, &west], &flags.unwrap_or_default());
     login.enrol("add", "lee");
     let (sub, old_keys) = (login.user("kim")["id"].take(), login.published_keys());
 
+    login.is_copied();
+    login.refuses_forged_logins(postgres.is_some());
+    let since = login.gets_a_planted_device();
+
     let mut commands = commands_in(&read_guide("guide/login/new-key.md"));
     assert_eq!(commands.len(), 6);
-    assert_eq!(commands_in(&login.is_robbed()), commands);
+    assert_eq!(commands_in(&login.notices_the_thief()), commands);
     let change = as_typed_here(&commands.pop().unwrap().1);
     for (machine, command) in &commands {
         let machine = [&east, &west, &login]
@@ -183,15 +232,18 @@ fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughou
     let alone = change.replace("../west.answer", "--remove west");
     says(login.sh(&alone).failed(2), "only 1 would be left");
 
+    login.asks_when(&change, &since);
     for step in [
         "names the new keys",
         "people can log in",
         "keys are deleted",
     ] {
-        login.interrupt(&change, step);
+        login.interrupt(&format!("{change} --since {since}"), step);
         login.lets_lee_in_after_a_restart();
+        says(login.log_in("planted").failed(4), "revoked");
     }
     let said = login.sh(&change).ok();
+    says(&said, "are revoked: kim");
     says(&said, "login-2.recovery-key off this machine");
     assert!(!said.contains("customer suspend"), "{said}");
     login.sh("mv login-2.recovery-key ..").ok();
@@ -214,6 +266,19 @@ fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughou
         login.sh(&format!("{check} ../recovery-key")).failed(4),
         "does not open",
     );
+    [east, west, login]
+}
+
+#[test]
+fn six_commands_shut_a_thief_out_of_a_verifier_on_postgres() {
+    let cluster = sql::harness::Cluster::shared();
+    six_commands_after_a_theft(&World::new(), Some(&cluster.url(&cluster.database())));
+}
+
+#[test]
+fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughout() {
+    let world = World::new();
+    let [east, west, login] = six_commands_after_a_theft(&world, None);
 
     // A routine rotation waits for lee, keeps each PIN, and suspends last.
     login
@@ -221,7 +286,7 @@ fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughou
         .ok();
     east.answer();
     west.answer();
-    let routine = change.replace("--stolen", "");
+    let routine = as_typed_here("dta login change east.answer west.answer");
     says(
         login.sh(&routine).failed(WAITING),
         "1 devices have not moved",
@@ -283,7 +348,13 @@ fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used(
     says(&said, "gets a new PIN");
     says(&said, "`dta customer suspend localhost`");
     east.sh("dta customer show localhost-3").ok();
+    says(&said, "are NOT revoked: kim");
     login.moves_with_a_new_pin("lee");
+
+    // The time of the theft may come out only after a device has moved.
+    let late = json(login.sh(&format!("{change} --stolen --since 2020-01-01 --json")));
+    assert_eq!(late["added_since"][1]["name"], "lee");
+    assert_eq!(login.user("lee")["devices"][1]["state"], "revoked");
 
     // A copy of a key that still waits is used before the login has it.
     login
