@@ -267,7 +267,16 @@ fn acknowledge(common: &Common, yes: bool) -> Result {
             return Err(base::error::refused("the alarm stays").remedy_is(summary::GET_NEW_KEYS));
         }
     }
-    ask::<serde::de::IgnoredAny>(&common.config()?, &Order::Acknowledge(findings.found))?;
+
+    let config = common.config()?;
+    let after: verifier::Status = ask(&config, &Order::Acknowledge(findings.found))?;
+    // A verifier of 0.6.0 has ended both warnings by now, and does not know the second order.
+    if after
+        .logs
+        .is_some_and(|logs| !logs.findings.unsuspended.is_empty())
+    {
+        ask::<()>(&config, &Order::ConfirmSuspension(findings.unsuspended))?;
+    }
     eprintln!("acknowledged");
     Ok(())
 }

@@ -56,6 +56,13 @@ pub(super) struct Unsuspended {
     pub(super) was_served: bool,
 }
 
+impl Unsuspended {
+    /// The name under which the verifier warns of this customer.
+    pub(super) fn name(&self) -> String {
+        format!("{} at {}", self.customer, self.dta)
+    }
+}
+
 impl Agreed {
     /// The devices that a thief may have added, at a verifier that has the new keys.
     pub(super) fn suspects<'a>(&self, config: &'a Config) -> Suspects<'a> {

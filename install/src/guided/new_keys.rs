@@ -14,7 +14,7 @@ use login::id_tokens::IdTokenKey;
 use login::{MINUTE, Seconds, State};
 use login_server::verifier::operator::{Order, Owner};
 use login_server::verifier::standing::KEEPS_OUT;
-use login_server::verifier::{Config, Status, ask, summary};
+use login_server::verifier::{Config, Status, ask};
 use service::process::wait;
 use site::consent::confirm;
 use site::console::{self, print_wrapped};
@@ -128,6 +128,10 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
         suspects.report()?;
     }
     if site.etc(OLD_KEYS).exists() {
+        // Without the old keys, the login cannot see who else uses them.
+        let unwatched = agreed.to_suspend.iter().map(Unsuspended::name);
+        ask::<()>(&config, &Order::AwaitSuspension(unwatched.collect()))?;
+
         // Earlier copies of the database open only with the old keys.
         backup::make(site, Kind::Login)?;
         key_set::delete_old(site)?;
@@ -649,14 +653,9 @@ fn await_the_site(site: &Site, config: &Config) -> Result {
     Ok(())
 }
 
-/// Acknowledges what was done with the old keys, if this change `answers_a_theft`. An alarm about the key `in_use` stays.
+/// Acknowledges what was done with the old keys, if this change `answers_a_theft`. An alarm about the key `in_use` stays,
+/// and so does one about keys that a D-TA is known to serve.
 fn end_the_alarm(config: &Config, in_use: &str, answers_a_theft: bool, agreed: &Agreed) -> Result {
-    if answers_a_theft {
-        let served = agreed.to_suspend.iter().filter(|one| one.was_served);
-        let served = served.map(|one| format!("{} at {}", one.customer, one.dta));
-        ask::<()>(config, &Order::AwaitSuspension(served.collect()))?;
-    }
-
     let status: Status = ask(config, &Order::Status)?;
     let findings = status.logs.unwrap_or_default().findings;
     let is_open = findings.open() > 0;
@@ -668,17 +667,13 @@ fn end_the_alarm(config: &Config, in_use: &str, answers_a_theft: bool, agreed: &
             )),
         );
     }
-    if !answers_a_theft {
-        return Ok(());
-    }
 
-    if let Some(what) = summary::unsuspended(&findings) {
-        print_wrapped(
-            "warning: ",
-            &format!("{what}; {}.", summary::HAVE_IT_SUSPENDED),
-        );
-    } else if is_open || findings.cannot_tell_at.is_some() {
+    let mut old = agreed.to_suspend.iter();
+    let is_served = old.any(|one| one.was_served && findings.unsuspended.contains(&one.name()));
+    if answers_a_theft && !is_served && (is_open || findings.cannot_tell_at.is_some()) {
         ask::<Status>(config, &Order::Acknowledge(findings.found))?;
+        // A verifier of 0.6.0 forgets the old customers at every acknowledgement.
+        ask::<()>(config, &Order::AwaitSuspension(findings.unsuspended))?;
         console::say("The alarm about the old signing key is acknowledged.");
     }
     Ok(())
@@ -719,12 +714,21 @@ fn announce(site: &Site, config: &Config, agreed: &Agreed) -> Result {
 }
 
 fn say_what_is_left(config: &Config, agreed: &Agreed) -> Result {
+    let status: Status = ask(config, &Order::Status)?;
+    let open = status.logs.unwrap_or_default().findings.unsuspended;
+
     for Unsuspended { dta, customer, .. } in &agreed.to_suspend {
         let customer = base::paths::shell_word(Path::new(customer));
         let next = format!(
-            "the old keys work at {dta} until its operator has run `dta customer suspend {customer}`."
+            "the old keys may work at {dta} until its operator has run `dta customer suspend {customer}`."
         );
         print_wrapped("Next: ", &next);
+    }
+    if !open.is_empty() {
+        print_wrapped(
+            "Next: ",
+            "once every old customer is suspended, run `dta login acknowledge`. Until then, `dta doctor` fails.",
+        );
     }
 
     let blocked = blocked_users(config)?;

@@ -61,8 +61,8 @@ pub struct Findings {
     pub cannot_tell_at: Option<Seconds>,
     /// How many requests it has met under signing keys that are not the login's.
     pub under_other_keys: u64,
-    /// The customers with stolen keys that were still served when the login left them, as "CUSTOMER at D-TA". The login
-    /// cannot read their logs any more, so they stay here until a person acknowledges them.
+    /// The old customers that were not known to be suspended when the login left them, as "CUSTOMER at D-TA". The login
+    /// cannot read their logs any more, so they stay here until the operator confirms their suspension.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unsuspended: BTreeSet<String>,
 }
@@ -182,6 +182,21 @@ impl Login<'_> {
         })
     }
 
+    /// Removes the customers that the operator was asked about from [`Findings::unsuspended`]. Nothing else removes any.
+    pub fn confirm_suspension(&self, customers: &BTreeSet<String>) -> Result<()> {
+        self.compare(|Comparison { findings, .. }| {
+            for customer in customers {
+                if findings.unsuspended.remove(customer) {
+                    self.record(&Note {
+                        detail: Some(&format!("the suspension of {customer}")),
+                        ..Note::of(What::Acknowledged)
+                    })?;
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// The cursor of this name, and since when the requests under this key are noted.
     pub fn log_cursor(&self, name: &str, keyid: &str) -> Result<(Option<Cursor>, Seconds)> {
         let comparison = self.comparison()?;
@@ -260,12 +275,11 @@ impl Login<'_> {
     }
 
     /// Ends the alarm for the unknown requests up to the number `last`, which is the last that the person was shown.
-    /// It also ends the warnings about requests that could not be judged, and about old customers.
+    /// It also ends the warning about requests that could not be judged.
     pub fn acknowledge(&self, last: u64) -> Result<()> {
         self.compare(|Comparison { findings, .. }| {
             let has_warned =
                 findings.cannot_tell_at.take().is_some() || !findings.unsuspended.is_empty();
-            findings.unsuspended.clear();
             let first = findings.acknowledged + u64::from(!has_warned);
             if !(first..=findings.found).contains(&last) {
                 return Err(Error::Mistake(

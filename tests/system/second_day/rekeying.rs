@@ -142,6 +142,19 @@ impl Machine {
         running.wait().unwrap();
     }
 
+    #[track_caller]
+    fn warns_of(&self, old_customers: &str) {
+        let findings = self.findings("logs");
+        says(
+            &findings,
+            &format!("fail: the old keys may still work, as the customer {old_customers};"),
+        );
+        assert!(
+            !findings.contains("no use of the signing key"),
+            "{findings}"
+        );
+    }
+
     /// The ids of the keys at `/jwks`.
     fn published_keys(&self) -> Vec<String> {
         let ids = self.sh(&format!(
@@ -304,6 +317,7 @@ fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughou
         login.sh(&routine).ok(),
         "`dta customer suspend localhost-2`",
     );
+    login.warns_of("localhost-2 at east, localhost-2 at west");
     let moved = login.sh("dta device login --device ../kim.device --pin-file ../new-pin");
     says(moved.ok(), "moved to the new key");
     assert!(!login.root.join("etc/dta/login/server-share").exists());
@@ -347,6 +361,8 @@ fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used(
     let said = login.sh(change).ok();
     says(&said, "gets a new PIN");
     says(&said, "`dta customer suspend localhost`");
+    // The thief may have signed for a further key, which a revocation leaves.
+    login.warns_of("localhost at east, localhost at west");
     east.sh("dta customer show localhost-3").ok();
     says(&said, "are NOT revoked: kim");
     login.moves_with_a_new_pin("lee");
@@ -411,8 +427,14 @@ fn after_a_leak_without_an_alarm_the_doctor_remembers_a_forgotten_suspension() {
 
     login.servers.clear();
     login.start();
-    let warning = "the stolen keys may still work, as the customer localhost at west";
-    says(login.findings("logs"), &format!("fail: {warning}"));
+    let warning = "the old keys may still work, as the customer localhost at west";
+    says(
+        login
+            .sh(&format!("dta login acknowledge {VERIFIER}"))
+            .stderr,
+        "--yes",
+    );
+    login.warns_of("localhost at west");
     says(
         login.sh(&format!("dta user status {VERIFIER}")).stdout,
         warning,
@@ -421,7 +443,20 @@ fn after_a_leak_without_an_alarm_the_doctor_remembers_a_forgotten_suspension() {
     let acknowledged = login.sh(&format!("dta login acknowledge --yes {VERIFIER}"));
     says(&acknowledged.stderr, warning);
     acknowledged.ok();
-    assert!(!login.findings("logs").contains("stolen"));
+    assert!(!login.findings("logs").contains("old keys"));
+
+    // A D-TA that is left out may come back.
+    drop(west);
+    east.sh("dta customer suspend localhost-2").ok();
+    login
+        .sh("dta login request --new-keys --root . >../login.request")
+        .ok();
+    let north = world.dta("north");
+    east.answer();
+    north.answer();
+    let without_west = change.replace("../west.answer", "../north.answer --remove west");
+    says(login.sh(&without_west).ok(), "run `dta login acknowledge`");
+    login.warns_of("localhost-2 at west");
 }
 
 #[test]

@@ -155,6 +155,22 @@ fn a_flood_of_unknown_requests_is_counted_and_an_acknowledgement_covers_only_wha
 }
 
 #[test]
+fn an_old_customer_outlasts_the_alarm_and_goes_only_when_its_own_suspension_is_confirmed() {
+    let world = begun();
+    let [east, west] = ["old at east", "old at west"].map(str::to_owned);
+    let both = [east.clone(), west.clone()].into();
+    let unsuspended = || world.login().log_findings().unwrap().unsuspended;
+    world.login().await_suspension(&both).unwrap();
+
+    compare(&world, "a", vec![request(&world, 1, OWN)]);
+    world.login().acknowledge(1).unwrap();
+    assert_eq!(unsuspended(), both);
+
+    world.login().confirm_suspension(&[east].into()).unwrap();
+    assert_eq!(Vec::from_iter(unsuspended()), [west]);
+}
+
+#[test]
 fn a_new_signing_key_learns_when_the_old_one_has_last_read_the_log() {
     let world = begun();
     compare(&world, "east old", Vec::new());

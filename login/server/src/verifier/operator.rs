@@ -64,8 +64,10 @@ pub enum Order {
         keyid: String,
         made: Seconds,
     },
-    /// Has the login warn that these old customers still serve stolen keys. Returns nothing.
+    /// Has the login warn that these old customers may still be served. Returns nothing.
     AwaitSuspension(std::collections::BTreeSet<String>),
+    /// Ends the warning about these old customers. Returns nothing.
+    ConfirmSuspension(std::collections::BTreeSet<String>),
     Reload,
     /// Returns a copy of the database, as an SQLite file.
     Backup,
@@ -330,6 +332,10 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
         }
         Order::AwaitSuspension(customers) => {
             context.on_store(|login| login.await_suspension(&customers))?;
+            Answer::Nothing
+        }
+        Order::ConfirmSuspension(customers) => {
+            context.on_store(|login| login.confirm_suspension(&customers))?;
             Answer::Nothing
         }
         Order::Reload => {

@@ -92,11 +92,11 @@ pub fn untold(findings: &Findings) -> Option<String> {
 pub const HAVE_IT_SUSPENDED: &str =
     "have each operator run `dta customer suspend`, and then run `dta login acknowledge`";
 
-/// The warning about old customers whose keys were stolen, if it is open.
+/// The warning about old customers that may still be served, if it is open.
 pub fn unsuspended(findings: &Findings) -> Option<String> {
     let customers = Vec::from_iter(findings.unsuspended.iter().map(String::as_str)).join(", ");
     (!customers.is_empty())
-        .then(|| format!("the stolen keys may still work, as the customer {customers}"))
+        .then(|| format!("the old keys may still work, as the customer {customers}"))
 }
 
 /// What keeps the login from noticing a copy of its key, as far as somebody should know it.
