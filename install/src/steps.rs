@@ -121,9 +121,10 @@ pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
     // The command's last screen lists what to keep.
     findings.retain(|finding| finding.topic != "kept");
 
-    // An outdated backup keeps no site from starting, and a later step may be the one that renews it.
+    // An outdated backup keeps no site from starting, and a later step may be the one that renews it. An alarm is
+    // answered by new keys, which come after the restore.
     for finding in &mut findings {
-        if finding.level == Level::Fail && ["backup", "copy"].contains(&finding.topic) {
+        if finding.level == Level::Fail && ["backup", "copy", "logs"].contains(&finding.topic) {
             finding.level = Level::Warn;
         }
     }

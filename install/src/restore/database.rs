@@ -112,6 +112,10 @@ fn announce(restored: &Restored) {
         note(
             "warning: its rows were not checked against MACs; compare `dta user list` with your own records",
         );
+        note(
+            "If the login has got new keys since this backup, devices that were revoked before that change can log in again. \
+             Revoke them, and check that the old customer is suspended (docs/reference/site/restore.md).",
+        );
     }
     if let Some(path) = &restored.replaced {
         note(&format!(

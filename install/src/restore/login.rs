@@ -211,7 +211,10 @@ impl Restore<'_> {
             "all sessions, refresh tokens and invitations. People type their PIN again".to_owned(),
             "users, devices and applications that were added since the backup. Such a device must enrol again".to_owned(),
             "other changes since then: a user who was disabled or removed can log in again, and so can a device that \
-             was replaced. A device that was revoked as lost stays blocked"
+             was replaced. A device that was revoked as lost stays blocked, unless the login has got new keys since"
+                .to_owned(),
+            "new keys since the backup, if there are any. The old keys return, even stolen ones, and so does every device \
+             that was revoked under the new keys. Restore a later backup then, or see docs/reference/site/restore.md"
                 .to_owned(),
             settings,
         ]);

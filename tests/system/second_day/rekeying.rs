@@ -460,6 +460,58 @@ fn after_a_leak_without_an_alarm_the_doctor_remembers_a_forgotten_suspension() {
 }
 
 #[test]
+fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_keys_brings_back() {
+    let world = World::new();
+    let east = world.dta("east");
+    let west = world.dta("west");
+    let robbed = world.login(&[&east, &west]);
+    robbed.enrol("add", "lee");
+    robbed.is_robbed();
+    robbed
+        .sh("dta backup login --root .; dta backup login --root . --out ../before.db")
+        .ok();
+    robbed.lose();
+    for dta in [&east, &west] {
+        dta.sh("dta customer suspend localhost").ok();
+    }
+
+    let mut login = restoring::restored_login(&world, "reinstalled");
+    says(login.findings("logs"), "fail: somebody else has used");
+
+    login
+        .sh("dta login request --new-keys --root . >../login.request")
+        .ok();
+    east.answer();
+    west.answer();
+    login
+        .sh(&as_typed_here("dta login change east.answer west.answer"))
+        .ok();
+    login
+        .sh(&format!("dta user revoke kim --all {VERIFIER}"))
+        .ok();
+    let new_keys = login.published_keys();
+
+    let check = "dta restore ../login-kept/folder --check --root . --recovery-key ../recovery-key";
+    says(
+        login.sh(check).ok(),
+        "so does every device that was revoked under the new keys",
+    );
+
+    // The database alone comes back without the stolen keys.
+    login.servers.clear();
+    let restore = "dta restore ../before.db --root .";
+    let refusal = login.sh(restore).failed(1);
+    says(&refusal, "never a key that was stolen");
+    says(&refusal, "--unverified");
+    login.sh(&format!("{restore} --unverified")).ok();
+
+    login.start();
+    assert_eq!(login.published_keys(), new_keys);
+    says(login.log_in("kim").failed(4), "revoked");
+    login.moves_with_a_new_pin("lee");
+}
+
+#[test]
 #[ignore = "the gate changes the keys of a login without a group"]
 fn a_group_of_three_gets_new_keys_in_eleven_commands() {
     let world = World::new();

@@ -33,7 +33,7 @@ fn restored(world: &World, directory: &str, name: &str) -> Machine {
     machine
 }
 
-fn restored_login(world: &World, directory: &str) -> Machine {
+pub(super) fn restored_login(world: &World, directory: &str) -> Machine {
     let mut login = world.machine(directory, "login");
     let restore = "dta restore ../login-kept/folder --root . --recovery-key ../recovery-key --yes";
     let first = login.sh(restore);

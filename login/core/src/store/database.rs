@@ -328,7 +328,9 @@ impl Store<'_> {
         let key = openers(settings).find_map(|guard| RowKey::under(guard, &copies));
         key.ok_or_else(|| Error::Unusable {
             what: "neither the signing key nor any key of `id_token_keys` opens the key of this database's MACs".to_owned(),
-            remedy: "put one of its time back into `id_token_keys`; if all are lost, `dta restore FILE --unverified`",
+            remedy: "if you have replaced the keys by hand, put an old one back, but never a key that was stolen or that `dta login change` has replaced. \
+                Otherwise restore a later backup, or run `dta restore FILE --unverified` on a copy that nobody can have changed \
+                (docs/reference/site/restore.md)",
         })
     }
 
