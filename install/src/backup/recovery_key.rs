@@ -13,7 +13,7 @@ use age::secrecy::ExposeSecret;
 use age::x25519::{Identity, Recipient};
 use base::Result;
 use base::error::{failed, refused, usage};
-use base::files::{self, Privacy};
+use base::files::{self, Draft, Privacy, raw};
 use base::text::{self, Text};
 use service::backups::Stamp;
 use site::console::{self, Needed, Quiet, print_wrapped};
@@ -130,6 +130,14 @@ fn generate(site: &Site, file: &Path) -> Result {
         "# The recovery key of the login {}, for `dta restore`. Keep it off that machine.\n",
         site.name
     );
+
+    // A killed run may have left its key in a draft. Other drafts in this directory are not the login's.
+    for draft in Draft::left_in(raw::directory(file)) {
+        if files::read(&draft, LONGEST_FILE).is_ok_and(|it| it.starts_with(remark.as_bytes())) {
+            raw::remove_if_there(&draft).map_err(site::files::at(&draft))?;
+        }
+    }
+
     let key = Identity::generate().to_string();
     let text = Text::new([&remark, key.expose_secret(), "\n"].concat());
     Ok(files::create(file, text.as_bytes(), Privacy::Secret)?)

@@ -14,6 +14,7 @@ use wire::keys::SigningKey;
 
 use super::theft::Suspects;
 use crate::registration::Request;
+use crate::setup::key_set;
 
 const FILE: &str = "new-keys.json";
 /// The signing key that waits for the answers. Its ending keeps it out of backups, whose recovery key may be stolen too.
@@ -95,6 +96,7 @@ impl KeyChange {
         request: Request,
         key: &SigningKey,
     ) -> Result<Self> {
+        key_set::delete_drafts(site)?;
         let pem = key.to_pem().map_err(failed)?;
         files::replace(&site.etc(WAITING_KEY), pem.as_bytes(), Privacy::Secret)?;
 

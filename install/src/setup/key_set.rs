@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use base::files::{self, Privacy, raw};
+use base::files::{self, Draft, Privacy, raw};
 use base::text::{LONGEST_FILE, Text};
 use login_server::verifier::{Config, Loaded};
 use site::console::print_wrapped;
@@ -110,7 +110,16 @@ pub(crate) fn settle(site: &Site) -> Result {
         files::replace(&usual, &files::read(&next, LONGEST_FILE)?, Privacy::Public)?;
         site.change("verifier", &[("customer", Some(CUSTOMER.to_owned()))])?;
     }
-    raw::remove_if_there(&next).map_err(at(&next))
+    raw::remove_if_there(&next).map_err(at(&next))?;
+    delete_drafts(site)
+}
+
+/// A killed run may have left a private key in a draft, where it would outlast the key's own file.
+pub(crate) fn delete_drafts(site: &Site) -> Result {
+    for draft in Draft::left_in(&site.directory()) {
+        raw::remove_if_there(&draft).map_err(at(&draft))?;
+    }
+    Ok(())
 }
 
 /// Deletes the old private keys. Only call this if the database opens without them, or another machine still has them.

@@ -1,10 +1,11 @@
 //! From an alarm to new keys, by the commands of docs/guide/login/new-key.md.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 
 use age::secrecy::ExposeSecret;
+use base::files::{Draft, Privacy};
 use install::registration::Answer;
 use rustix::process::{Pid, Signal, kill_process_group};
 
@@ -155,6 +156,14 @@ impl Machine {
         );
     }
 
+    /// Leaves what a command leaves that is killed while it writes the content of `source` to `file`.
+    fn dies_writing(&self, source: &str, file: &str) {
+        let content = fs::read(self.root.join(source)).unwrap();
+        let draft = Draft::of(&self.root.join(file), Privacy::Secret).unwrap();
+        draft.file().write_all(&content).unwrap();
+        std::mem::forget(draft);
+    }
+
     /// The ids of the keys at `/jwks`.
     fn published_keys(&self) -> Vec<String> {
         let ids = self.sh(&format!(
@@ -246,6 +255,12 @@ fn six_commands_after_a_theft(world: &World, postgres: Option<&str>) -> [Machine
     says(login.sh(&alone).failed(2), "only 1 would be left");
 
     login.asks_when(&change, &since);
+    login.dies_writing(
+        "etc/dta/login/signing-key.new",
+        "etc/dta/login/customer-2.key",
+    );
+    login.dies_writing("../recovery-key", "login-2.recovery-key");
+    login.dies_writing("../pin", "of-another-command");
     for step in [
         "names the new keys",
         "people can log in",
@@ -259,6 +274,9 @@ fn six_commands_after_a_theft(world: &World, postgres: Option<&str>) -> [Machine
     says(&said, "are revoked: kim");
     says(&said, "login-2.recovery-key off this machine");
     assert!(!said.contains("customer suspend"), "{said}");
+    login
+        .sh("find . etc/dta/login -maxdepth 1 -name '.dta-*' -exec cat {} + | cmp - ../pin")
+        .ok();
     login.sh("mv login-2.recovery-key ..").ok();
     for topic in ["logs", "D-TA", "keys", "service", "backup"] {
         let findings = login.findings(topic);

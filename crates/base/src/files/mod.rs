@@ -174,6 +174,23 @@ pub struct Draft {
 }
 
 impl Draft {
+    const PREFIX: &str = ".dta-";
+    const RANDOM_CHARACTERS: usize = 6;
+
+    /// The drafts in a directory. Killed commands have left them, unless a command is writing there now.
+    #[must_use]
+    pub fn left_in(directory: &Path) -> Vec<PathBuf> {
+        let is_a_draft = |entry: &std::fs::DirEntry| {
+            let name = entry.file_name();
+            let random = name.to_str().and_then(|it| it.strip_prefix(Self::PREFIX));
+            random.is_some_and(|it| it.len() == Self::RANDOM_CHARACTERS)
+                && entry.file_type().is_ok_and(|kind| kind.is_file())
+        };
+
+        let entries = directory.read_dir().into_iter().flatten().flatten();
+        entries.filter(is_a_draft).map(|it| it.path()).collect()
+    }
+
     /// An empty draft of `path`, in the same directory.
     pub fn of(path: &Path, privacy: Privacy) -> Result<Self, FileError> {
         // The error of `tempfile_in` would name the draft, which means nothing to the reader.
@@ -183,7 +200,8 @@ impl Draft {
             options.open(draft)
         };
         let staged = tempfile::Builder::new()
-            .prefix(".dta-")
+            .prefix(Self::PREFIX)
+            .rand_bytes(Self::RANDOM_CHARACTERS)
             .make_in(directory(path), open)
             .map_err(FileError::io("write", path))?;
         let path = path.to_owned();
