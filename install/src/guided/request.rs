@@ -24,7 +24,7 @@ use crate::steps;
 use crate::which_login::{REQUEST_FILE, WhichLogin};
 use client::failure;
 
-const USUAL_DAYS: u32 = 3;
+const USUAL_DAYS: u32 = 7;
 
 /// Make a login's signing key, and print the text that asks D-TAs to serve it.
 ///
@@ -42,8 +42,8 @@ pub struct RequestArgs {
     /// The login's name at the D-TAs [default: its host name, with hyphens for dots].
     #[arg(long, value_name = "NAME")]
     customer: Option<CustomerId>,
-    /// For how many days the login may fetch permits, today included. Three days cover any one-day outage of a D-TA
-    /// [default: 3].
+    /// For how many days the login may fetch permits, today included. Seven days cover a D-TA that is down over a long
+    /// weekend [default: 7].
     #[arg(long, value_name = "DAYS")]
     permit_days: Option<u32>,
     /// Ask to become a new customer, so that `dta login change` can replace all of the login's keys.
@@ -98,10 +98,11 @@ pub(super) fn request(args: &RequestArgs) -> Result {
             false => signing_key(&site)?.verifying_key().to_pem(),
         },
     };
-    // A login that is set up may have replaced its signing key since.
+    // A login that is set up may have replaced its signing key since, and may ask for another number of days.
     let earlier = earlier.map(|earlier| match is_set_up {
         true => Request {
             key: request.key.clone(),
+            permit_window_days: request.permit_window_days,
             ..earlier
         },
         false => earlier,

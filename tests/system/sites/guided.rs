@@ -125,12 +125,12 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
         fs::write(root.join(name), forwarded(&answer)).unwrap();
     }
     let policy = || dta("customer policy show localhost").ok();
-    assert!(policy().contains("permit_window_days = 3"));
+    assert!(policy().contains("permit_window_days = 7"));
     // As if it had been killed between its two changes.
     fs::write(root.join("policy"), "permit_window_days = 2").unwrap();
     dta("customer policy set localhost --file policy").ok();
     accept("east", "request --yes").ok();
-    assert!(policy().contains("permit_window_days = 3"));
+    assert!(policy().contains("permit_window_days = 7"));
     assert!(
         accept("east", "east")
             .failed(4)
@@ -300,7 +300,7 @@ fn a_customer_that_has_added_the_logins_key_does_not_pass_for_the_login() {
     // The request changes nothing that is in force, which would otherwise need no question.
     set_policy(
         root,
-        "permit_window_days = 3\nrequire_sealed = ['client-share', 'time-permit', 'server-share']",
+        "permit_window_days = 7\nrequire_sealed = ['client-share', 'time-permit', 'server-share']",
     );
 
     let unasked = dta("customer accept request");
