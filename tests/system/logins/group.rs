@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{rotation, stock};
+use super::{rotation, stock, weekend};
 use crate::building::tunnel::Fleet;
 use crate::common::Dta;
 use crate::common::customer::Customer;
@@ -106,6 +106,7 @@ fn revocation_reaches_a_member_that_was_away(site: &mut LoginSite, three: &mut D
     assert!(
         doctor.contains("D-TA three")
             && doctor.contains("no more parties may be away")
+            && doctor.contains("everybody is covered until")
             && !doctor.contains("nobody can enrol"),
         "{doctor}"
     );
@@ -132,9 +133,15 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(site: &mut LoginSite,
     assert!(site.log_in("ann", "pin").failed(4).contains("revoked"));
     site.log_in("without-one", "pin").ok();
 
+    // One device has no permit when a second member goes.
+    weekend::turn_permits_off(site);
+    site.enrolled("late");
+    site.configure("verifier", "permits = 'required'");
     site.dtas[1].proxy = None;
     site.start_verifier();
-    let status = site.run("user status").ok();
+    let ran = site.run("user status");
+    let status = ran.stdout.clone();
+    assert!(ran.failed(1).contains(weekend::RUN_OUT), "{status}");
     assert!(
         status.contains("too few parties have sent their revocations")
             && status.contains("nobody can enrol without 1 more"),

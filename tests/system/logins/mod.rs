@@ -18,4 +18,5 @@ mod rotation;
 mod secret_files;
 mod stock;
 mod theft;
+mod weekend;
 mod wrong_machine;

@@ -92,7 +92,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     let directory = directory();
     let root = directory.path();
     let dta = |line: &str| typed(root, line);
-    let _dtas = ["east", "west"].map(|name| trial(root, name));
+    let [_east, west] = ["east", "west"].map(|name| trial(root, name));
 
     let renamed = dta("found east --root . --public-authority localhost").failed(6);
     assert!(renamed.contains("is set up for localhost:"), "{renamed}");
@@ -184,7 +184,7 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     // As if it had been killed before its last file.
     fs::remove_file(root.join("etc/dta/login/console.toml")).unwrap();
     begin("east west --yes").failed(WAITING);
-    let _login = start(root, "login", ["verifier", "portal", "console"]);
+    let [verifier, _portal, _console] = start(root, "login", ["verifier", "portal", "console"]);
     let config = "--config etc/dta/login/verifier.toml";
     wait_for("the lists", || {
         dta(&format!("user status {config}")).code == 0
@@ -239,6 +239,32 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
             .ok()
             .contains("alice has enrolled already")
     );
+
+    // A running login gets more days of permits, and keeps that request.
+    let longer = dta("login request --permit-days 9 --root .").ok();
+    assert_eq!(dta(&ask).ok(), longer);
+    fs::write(root.join("request"), longer).unwrap();
+    for name in ["east", "west"] {
+        accept(name, "request --yes").ok();
+    }
+    let in_eight_days = base::time::unix_seconds() + 8 * 86_400;
+    verifier.signal(Signal::HUP);
+    wait_for("nine days of permits", || {
+        json(dta(&format!("user status --json {config}")))["covered_until"].as_u64()
+            > Some(in_eight_days)
+    });
+
+    // The console shows the deadline once a D-TA is down.
+    drop(west);
+    verifier.signal(Signal::HUP);
+    let deadline = "00:00 UTC; logins then fail";
+    wait_for("the outage", || {
+        dta(&format!("user status {config}"))
+            .ok()
+            .contains(deadline)
+    });
+    let overview = device("alice", &at_the_console).ok();
+    assert!(overview.contains(deadline), "{overview}");
 }
 
 /// A run of `dta` at a terminal.
