@@ -123,8 +123,11 @@ pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
 
     // An outdated backup keeps no site from starting, and a later step may be the one that renews it. An alarm is
     // answered by new keys, which come after the restore.
+    // Permits come by themselves once the D-TAs serve the login again.
     for finding in &mut findings {
-        if finding.level == Level::Fail && ["backup", "copy", "logs"].contains(&finding.topic) {
+        if finding.level == Level::Fail
+            && ["backup", "copy", "permits", "logs"].contains(&finding.topic)
+        {
             finding.level = Level::Warn;
         }
     }

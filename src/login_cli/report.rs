@@ -16,7 +16,7 @@ use login_server::verifier::summary::{
     blind_spots, import_trouble, oddity, risk, room, theft, unknown_request, unsuspended, untold,
     way_out,
 };
-use login_server::verifier::{Account, Status};
+use login_server::verifier::{Account, Status, summary};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 
@@ -295,12 +295,13 @@ pub(super) fn events(events: &[Event]) {
 }
 
 pub(super) fn status(
-    Status {
-        health,
+    status @ Status {
+        health: _,
         counts,
         dtas,
         remedies,
         spare,
+        permit_outage: _,
         lacks_lists,
         unapplied,
         logs,
@@ -308,17 +309,14 @@ pub(super) fn status(
     }: &Status,
 ) {
     let place = cluster.as_ref().map_or("", |_| " (this machine)");
-    println!(
-        "state     {}{place}",
-        health.reason.as_deref().unwrap_or("ready")
-    );
+    println!("state     {}{place}", summary::state(status));
     println!("users     {}", counts.users);
     println!(
         "devices   {} active, {} locked, {} revocations owed",
         counts.devices, counts.locked, counts.owed
     );
-    if let Some(until) = counts.covered_until {
-        println!("permits   for everybody until {}", moment(until));
+    if let Some(permits) = summary::permits(status) {
+        println!("permits   {permits}");
     }
     if counts.mails > 0 {
         println!("outbox    {} mails", counts.mails);
@@ -435,8 +433,14 @@ pub(super) fn unknown_requests(findings: &Findings) -> String {
 /// Fails unless people can log in at this machine.
 pub(super) fn verdict(status: &Status) -> base::Result {
     let Some(reason) = &status.health.reason else {
-        return Ok(());
+        return match summary::permits(status).filter(|_| status.is_out_of_permits()) {
+            Some(permits) => {
+                Err(failed(format!("the permits {permits}")).remedy_is(summary::GET_PERMITS))
+            }
+            None => Ok(()),
+        };
     };
+
     let crew = status.cluster.iter().flat_map(|cluster| &cluster.verifiers);
     let serving = Vec::from_iter(
         crew.filter(|one| one.reason.is_none())

@@ -402,14 +402,38 @@ impl Visit<'_> {
         }
     }
 
+    fn permits(&mut self, status: &Status) {
+        if let Some(permits) = status.permit_outage.and(summary::permits(status)) {
+            let level = if status.is_out_of_permits() {
+                Level::Fail
+            } else {
+                Level::Warn
+            };
+            self.say(level, "permits", permits, summary::GET_PERMITS);
+        } else if let Some(until) = status.counts.covered_until {
+            let level = if until - verifier::now() > 2 * DAY {
+                Level::Ok
+            } else {
+                Level::Warn
+            };
+            self.say(
+                level,
+                "permits",
+                format!("everybody is covered until {}", moment(until)),
+                "ask the D-TAs for a week, with `dta login request --permit-days 7` (docs/reference/login/permits.md)",
+            );
+        }
+    }
+
     fn logins(
         &mut self,
-        Status {
+        status @ Status {
             health,
             counts,
             dtas,
             remedies,
             spare,
+            permit_outage: _,
             lacks_lists,
             unapplied,
             logs,
@@ -425,6 +449,7 @@ impl Visit<'_> {
         // Where a D-TA is up and refused, it is no use to wait for it.
         let any_remedy = remedies.values().next().map_or(see_to_it, String::as_str);
         match health.reason.as_deref() {
+            None if status.is_out_of_permits() => self.ok("service", "sessions and refresh tokens still work"),
             None => self.ok("service", "people can log in"),
             Some("database") => self.say(
                 Level::Fail,
@@ -499,19 +524,7 @@ impl Visit<'_> {
                 "if the D-TA answers, check that the signing key has its revoke role",
             );
         }
-        if let Some(until) = counts.covered_until {
-            let level = if until - verifier::now() > 2 * DAY {
-                Level::Ok
-            } else {
-                Level::Warn
-            };
-            self.say(
-                level,
-                "permits",
-                format!("everybody is covered until {}", moment(until)),
-                "if all D-TAs answer, have them raise `permit_window_days` to 3 or more",
-            );
-        }
+        self.permits(status);
         if counts.users == 0 {
             self.say(Level::Next, "users", "none yet", "dta user add alice");
         }

@@ -17,12 +17,12 @@ use login::names::visible;
 use login::{Event, Seconds, Secret, State, Tally, User};
 use login_server::link::HTML;
 use login_server::portal::files::FILES;
-use login_server::verifier::Status;
 use login_server::verifier::operator::{Invited, Outcome, Owner};
 use login_server::verifier::summary::{
     FEW_LISTS, VERIFIERS_DIFFER, blind_spots, import_trouble, risk, room, theft, unknown_request,
     unsuspended,
 };
+use login_server::verifier::{Status, summary};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use qrcode::QrCode;
 use qrcode::render::svg;
@@ -102,8 +102,8 @@ impl Frame<'_> {
         } = status;
         let mut parts = vec![(
             "Login".to_owned(),
-            health.issuing,
-            health.reason.as_deref().unwrap_or("ready").to_owned(),
+            health.issuing && !status.is_out_of_permits(),
+            summary::state(status).to_owned(),
         )];
         for (name, trouble) in dtas {
             parts.push((
@@ -122,6 +122,9 @@ impl Frame<'_> {
             .lacks_lists
             .filter(|lacks| *lacks)
             .inspect(|_| add("Revocations", false, FEW_LISTS));
+        if let Some(permits) = summary::permits(status) {
+            add("Permits", status.permit_outage.is_none(), &permits);
+        }
         if let Some(trouble) = counts.last_import.as_ref().and_then(import_trouble) {
             add("Import of users", false, &trouble);
         }

@@ -40,11 +40,31 @@ impl Login<'_> {
         })
     }
 
-    pub(crate) fn covered_until(&self) -> Result<Option<Seconds>> {
-        if self.settings.master.permits == PermitPolicy::NotRequired {
-            return Ok(None);
+    /// The devices that have no permit for today, each with its master key.
+    pub fn without_permit(&self) -> Result<Vec<(MasterId, DeviceId)>> {
+        let mut all = Vec::new();
+        for master in self.keys_with_permits() {
+            let devices = self.lacking_permits(master, self.today())?;
+            all.extend(devices.into_iter().map(|device| (master, device)));
         }
-        let day = self.store.permits_until(self.settings.master.id)?;
-        Ok(day.map(|day| day.max(self.today().into()).saturating_mul(DAY)))
+        Ok(all)
+    }
+
+    pub(crate) fn covered_until(&self) -> Result<Option<Seconds>> {
+        let mut days = Vec::new();
+        for master in self.keys_with_permits() {
+            days.extend(self.store.permits_until(master)?);
+        }
+
+        let first = days.into_iter().min();
+        Ok(first.map(|day| day.max(self.today().into()).saturating_mul(DAY)))
+    }
+
+    fn keys_with_permits(&self) -> impl Iterator<Item = MasterId> {
+        let previous = self.previous().map(|previous| &previous.master);
+        std::iter::once(&self.settings.master)
+            .chain(previous)
+            .filter(|master| master.permits == PermitPolicy::Required)
+            .map(|master| master.id)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use base::Hex;
 use base::error::causes;
@@ -16,7 +17,9 @@ use login::settings::Master;
 use login::{Error, Listing, Login, Refusal, Result};
 use mpin::server::PermitPolicy;
 use page::{NumberedShare, Permit, SealedShare, Shares};
+use serde::{Deserialize, Serialize};
 use service::fair::Place;
+use tokio::time::timeout;
 use wire::ProblemType;
 use wire::api::RecipientHex;
 
@@ -24,6 +27,22 @@ use super::state::Context;
 
 /// The lease is prolonged after so many permits, which take a few seconds.
 const BETWEEN_PROLONGINGS: usize = 10_000;
+/// How long a person waits for a permit that is not in stock. The page shows nothing until then.
+const PERMIT_WITHIN: Duration = Duration::from_secs(5);
+
+pub(super) enum TodaysPermit {
+    NotNeeded,
+    Given(Permit),
+    /// The permit is not in stock, and the D-TAs did not give it.
+    Missing,
+}
+
+/// Too few D-TAs give permits, so the stock is running out.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct PermitOutage {
+    /// How many devices have no permit for today.
+    pub shut_out: usize,
+}
 
 impl Context {
     /// Fetches missing permits for as many days as the D-TAs allow, nearest day first.
@@ -60,23 +79,50 @@ impl Context {
         fetched.and(self.on_store(|login| login.release(&lease)))
     }
 
-    /// Today's permit for a device that may log in. `None` if its master key needs none.
-    pub(super) async fn permit(&self, device: &DeviceName) -> Result<Option<Permit>> {
+    /// Today's permit for a device that may log in.
+    pub(super) async fn permit(&self, device: &DeviceName) -> Result<TodaysPermit> {
         let (day, (master, mut permit)) =
             self.decide(|login| Ok((login.today(), login.permit(device, login.today())?)))?;
         if !self.settings.needs_permits(master) {
-            return Ok(None);
+            return Ok(TodaysPermit::NotNeeded);
         }
+
         if permit.is_none() {
             let _place = self.place_at_dtas(device.user())?;
             self.decide(|login| login.ask_for_permit(device.user()))?;
-            self.fetch_permits(master, &[device.id()], day).await?;
+            self.try_for_permit(master, device.id(), day).await?;
             permit = self.decide(|login| login.permit(device, day))?.1;
         }
-        Ok(Some(Permit {
-            day,
-            permit: permit.ok_or(Refusal::Unavailable)?,
+        Ok(permit.map_or(TodaysPermit::Missing, |permit| {
+            TodaysPermit::Given(Permit { day, permit })
         }))
+    }
+
+    /// `None` while the D-TAs give permits. `are_too_few` says whether their last answers rule that out.
+    pub(super) async fn permit_outage(&self, are_too_few: bool) -> Result<Option<PermitOutage>> {
+        let (today, lacking) =
+            self.on_store(|login| Ok((login.today(), login.without_permit()?)))?;
+
+        // A gap in the stock, as after a restore, stops nobody if the D-TAs fill it. Only a request shows that they do,
+        // because a D-TA can answer and yet refuse permits.
+        let is_outage = match lacking.first() {
+            Some(&(master, device)) if !are_too_few && self.hearing.knows_revocations() => {
+                !self.try_for_permit(master, device, today).await?
+            }
+            _ => are_too_few,
+        };
+        Ok(is_outage.then_some(PermitOutage {
+            shut_out: lacking.len(),
+        }))
+    }
+
+    /// Fetches one permit while somebody waits. Returns whether the D-TAs gave it, or said that the device is revoked.
+    async fn try_for_permit(&self, master: MasterId, device: DeviceId, day: u32) -> Result<bool> {
+        match timeout(PERMIT_WITHIN, self.fetch_permits(master, &[device], day)).await {
+            Ok(Ok(())) => Ok(true),
+            Ok(Err(error)) if error.is_failure() => Err(error),
+            _ => Ok(false),
+        }
     }
 
     /// The shares are sealed to the device, so neither this process nor a portal can open them.

@@ -61,6 +61,7 @@ use crate::link::{
 
 pub use self::ask::{ask, back_up};
 pub use self::config::{Config, Database, Loaded, PreviousKey};
+pub use self::dtas::PermitOutage;
 pub use self::logs::{Account, Logs, Unchecked};
 pub use self::notes::ThroughVerifier;
 pub use self::state::{Cluster, Status, now};

@@ -9,13 +9,14 @@ use login::{Error, Refusal, Result, Secret};
 use qrcode::QrCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use service::http::{Reply, json_reply, reply, see_other};
+use service::http::{Reply, json_reply, reply, see_other, with};
 use wire::address::IpRange;
 
 use super::call::{Call, MARK, SESSION};
+use super::dtas::TodaysPermit;
 use super::relay::{posting, send_on};
 use super::state::Context;
-use crate::link::{Part, refusal_reply};
+use crate::link::{Part, REFUSAL, refusal_reply};
 
 /// Every proxy takes an address of this length.
 const LONGEST_GET: usize = 2_000;
@@ -198,7 +199,20 @@ async fn api(call: &Call) -> Result<Reply> {
             }
         }
         "/api/enrol" => json!(context.enrol(&call.json()?).await?),
-        "/api/permit" => json!(context.permit(&call.json()?).await?),
+        "/api/permit" => match context.permit(&call.json()?).await? {
+            TodaysPermit::NotNeeded => Value::Null,
+            TodaysPermit::Given(permit) => json!(permit),
+            TodaysPermit::Missing => {
+                // A device of an earlier release would not know a new code.
+                let refusal = Refusal::Unavailable;
+                let body = json!({ "error": refusal.code(), "no_permit": true });
+                return Ok(with(
+                    json_reply(refusal.status(), &body),
+                    REFUSAL,
+                    &refusal.code(),
+                ));
+            }
+        },
         "/api/key" => {
             let device = call.json()?;
             json!(context.decide(|login| login.moving(&device))?)

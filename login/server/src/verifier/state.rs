@@ -29,6 +29,7 @@ use tokio::time::timeout;
 
 use super::config::{Config, Loaded};
 use super::database;
+use super::dtas::PermitOutage;
 use super::logs::{Logs, Unchecked};
 use super::revocations::Hearing;
 use super::standing::{KEEPS_OUT, Occasion, Standing};
@@ -106,6 +107,9 @@ pub struct Status {
     /// How many more parties of a group may be away. Negative if too few serve.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare: Option<i32>,
+    /// Kept out of `health`: sessions and refresh tokens need no permit, so a load balancer must go on sending them here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub permit_outage: Option<PermitOutage>,
     /// For a group: whether fewer than t parties have given their revocations since the start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_lists: Option<bool>,
@@ -118,6 +122,13 @@ pub struct Status {
     /// Only with PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Cluster>,
+}
+
+impl Status {
+    /// Whether some device cannot log in, because its permits have run out and no new ones arrive.
+    pub fn is_out_of_permits(&self) -> bool {
+        self.permit_outage.is_some_and(|outage| outage.shut_out > 0)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -379,19 +390,23 @@ impl Context {
 
     pub(super) async fn status(&self) -> login::Result<Status> {
         let health = self.health(COMMIT_WITHIN).await;
-        let (counts, durability, verifiers) =
-            self.on_store(|login| Ok((login.counts()?, login.durability()?, login.crew()?)))?;
         let Troubles {
             dtas,
             remedies,
             spare,
+            too_few_for_permits,
         } = self.troubles().await;
+        let permit_outage = self.permit_outage(too_few_for_permits).await?;
+        let (counts, durability, verifiers) =
+            self.on_store(|login| Ok((login.counts()?, login.durability()?, login.crew()?)))?;
+
         Ok(Status {
             health,
             counts,
             dtas,
             remedies,
             spare,
+            permit_outage,
             lacks_lists: spare.map(|_| self.lacks_lists()),
             unapplied: block_in_place(|| lock(&self.verifier.standing).apps.waiting()),
             logs: Some(Logs {

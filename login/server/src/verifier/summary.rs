@@ -8,7 +8,7 @@ use login::dta_logs::{Findings, Unknown};
 use login::imports::LastImport;
 use login::mail::moment;
 
-use super::Account;
+use super::{Account, Status};
 
 pub const FEW_LISTS: &str =
     "too few parties have sent their revocations since the start, so some may be unknown here";
@@ -110,6 +110,34 @@ pub fn blind_spots(logs: &super::Logs) -> Vec<String> {
         )
     };
     overdue.map(line).collect()
+}
+
+/// The login's state in a word.
+pub fn state(status: &Status) -> &str {
+    match &status.health.reason {
+        Some(reason) => reason,
+        None if status.is_out_of_permits() => "no-permits",
+        None => "ready",
+    }
+}
+
+/// The remedy for an outage of [`permits`].
+pub const GET_PERMITS: &str = "have the D-TAs' operators bring them back, and check that the login may fetch permits. In an \
+    emergency, set `permits = \"off\"` in verifier.toml, but read its price first (docs/guide/site/emergencies.md)";
+
+/// How long the permits last. `None` if no device needs any.
+pub fn permits(status: &Status) -> Option<String> {
+    let until = moment(status.counts.covered_until?);
+    Some(match status.permit_outage.map(|outage| outage.shut_out) {
+        None => format!("for everybody until {until}"),
+        Some(0) => {
+            format!("for everybody until {until}; logins then fail, unless the D-TAs are back")
+        }
+        Some(count) => format!(
+            "have run out for {}, which cannot log in",
+            base::words::counted(count, "device")
+        ),
+    })
 }
 
 /// What is wrong with this verifier, if anything.

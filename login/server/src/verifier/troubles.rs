@@ -27,6 +27,8 @@ pub(super) struct Troubles {
     pub(super) remedies: BTreeMap<String, String>,
     /// How many more parties of a group may be away. With two groups, the lower number.
     pub(super) spare: Option<i32>,
+    /// Whether too few D-TAs serve a master key whose devices need permits.
+    pub(super) too_few_for_permits: bool,
 }
 
 impl Context {
@@ -34,6 +36,7 @@ impl Context {
     pub(super) async fn troubles(&self) -> Troubles {
         let (mut dtas, mut unasked, mut spares) = (BTreeMap::new(), Vec::new(), Vec::new());
         let mut remedies = BTreeMap::new();
+        let mut too_few_for_permits = false;
         for (master, client) in self.loaded.masters() {
             // A group's calls succeed without a member, so only the client knows that it failed them.
             let in_calls = BTreeMap::from_iter(client.troubles().await);
@@ -62,7 +65,12 @@ impl Context {
                 let known: &mut Option<_> = dtas.entry(dta.clone()).or_default();
                 *known = known.take().or(trouble);
             }
-            spares.extend(client.group().map(|group| group.spare(serving)));
+
+            let is_any_away = serving.len() < master.dtas.len();
+            let spare = client.group().map(|group| group.spare(serving));
+            let are_too_few = spare.map_or(is_any_away, |spare| spare < 0);
+            too_few_for_permits |= are_too_few && master.permits == PermitPolicy::Required;
+            spares.extend(spare);
         }
         let mut logged = lock(&self.verifier.in_trouble);
         for (dta, trouble) in dtas.iter().filter(|(dta, _)| !unasked.contains(dta)) {
@@ -78,6 +86,7 @@ impl Context {
             dtas,
             remedies,
             spare: spares.into_iter().min(),
+            too_few_for_permits,
         }
     }
 
