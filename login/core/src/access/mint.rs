@@ -156,9 +156,7 @@ impl Recognised<'_, '_> {
             store.end_sessions(Sessions::One(user, oldest))?;
         }
         let sid = sid.unwrap_or_else(SessionId::of_a_browser);
-        // The cookie names its session, so that a logout still finds the tokens once the row has been swept.
-        let named = (user, sid, Secret::long());
-        let cookie = Secret(settings.key.pack(Label::Cookie, &named, Seconds::MAX));
+        let cookie = login.new_cookie(user, sid, self.device().identity);
         store.save_session(&Minted(Session {
             hash: login.hash_of_cookie(&cookie),
             sid,

@@ -8,8 +8,8 @@ use crate::secrets::Label;
 use crate::{Browser, HOUR, Login, Refusal, Result, Secret};
 
 impl Login<'_> {
-    /// Ends the session that the ID token names, whoever brings it, and says where to go next. Any site can link here,
-    /// so the page asks before any other session of this browser ends.
+    /// Ends the session that the ID token names, whoever brings it, and says where to go next. If that is the browser's
+    /// own session, the person [signs out](Self::sign_out). Any site can link here, so otherwise the page asks first.
     ///
     /// # Errors
     /// If nothing has ended, and either the request has a mistake or there is no person to ask: `is_seen` is false for a
@@ -44,7 +44,14 @@ impl Login<'_> {
         let has_a_person = is_seen || browser.session.is_some();
         match &hint {
             Some(_) if asks && is_about_own => {}
-            Some(hint) => self.end_session_named(hint.sub, hint.sid)?,
+            Some(_) if is_about_own => self.sign_out(browser)?,
+            Some(hint) => {
+                // A cookie outlasts its session, and still leads to the device's earlier ones.
+                if self.has_had_session(browser, hint.sid) {
+                    self.sign_out(browser)?;
+                }
+                self.end_session_named(hint.sub, hint.sid)?;
+            }
             None if !has_a_person => {
                 let detail = "a server or a frame sent no valid id_token_hint";
                 self.complain(What::LogoutRefused, app, detail)?;

@@ -72,17 +72,14 @@ impl Login<'_> {
             })?;
 
             let client = named.client.as_deref();
-            for trace in entry.values() {
-                match client {
-                    Some(client) => self.store.end_visit(user, trace.sid, client)?,
-                    None => self.store.end_sessions(Sessions::One(user, trace.sid))?,
+            if let Some(client) = client {
+                for trace in entry.values() {
+                    self.store.end_visit(user, trace.sid, client)?;
                 }
-            }
-            match client {
-                Some(client) => self.end_tokens(user, client, named)?,
-                None => self
-                    .store
-                    .end_what_has_run_out(user, named.device, self.now)?,
+                self.end_tokens(user, client, named)?;
+            } else {
+                self.store
+                    .end_sessions(Sessions::InBrowser(user, named.device, Seconds::MAX))?;
             }
             self.note_routine(What::SessionEnded, user, Some(named.device), client)
         })

@@ -8,7 +8,8 @@ use crate::api::{Account, SessionView};
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Session, User};
 use crate::secrets::Label;
-use crate::{Error, Login, Refusal, Result, Secret};
+use crate::store::Sessions;
+use crate::{Error, Login, Refusal, Result, Seconds, Secret};
 
 /// A browser's cookies.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +26,14 @@ pub(crate) struct Named {
     pub(crate) user: UserId,
     pub(crate) sid: SessionId,
     device: DeviceId,
+}
+
+/// What a session's cookie says, so that a logout still finds the tokens once the session's row has been swept.
+struct Cookie {
+    user: UserId,
+    sid: SessionId,
+    /// The device on which the PIN was typed, and when. A cookie of 0.6.0 has neither.
+    pin: Option<(DeviceId, Seconds)>,
 }
 
 impl Login<'_> {
@@ -63,15 +72,32 @@ impl Login<'_> {
         Ok(self.with_session(browser, end)?.ok_or(Refusal::SignedOut)?)
     }
 
-    /// The person signs out of this browser. That ends its session, and also the device's earlier ones that have run
-    /// out, whose cookies went when the browser was closed.
+    /// The person signs out of this browser. That ends all of the device's browser sessions, also those whose cookies
+    /// went when the browser was closed.
     pub fn sign_out(&self, browser: &Browser) -> Result<()> {
         let end = |_: &Locked<'_, '_>, Named { user, sid, device }| {
             self.end_session(user, sid, device)?;
-            self.store.end_what_has_run_out(user, device, self.now)
+            self.store
+                .end_sessions(Sessions::InBrowser(user, device, Seconds::MAX))
         };
-        self.with_locked(|| self.named_by(browser), |named| named.user, end)
-            .map(drop)
+        let ended = self.with_locked(|| self.named_by(browser), |named| named.user, end)?;
+
+        // Earlier sessions may have outlasted this one. Later ones stay, or a copy of the cookie could end them for ever.
+        if ended.is_none()
+            && let Some(Cookie { user, sid, pin }) = self.cookie_of(browser)
+            && let Some((device, began)) = pin
+            && !self.store.has_cookie(user, sid)?
+        {
+            let earlier = Sessions::InBrowser(user, device, began);
+            self.as_user(user, |_| self.store.end_sessions(earlier))?;
+        }
+        Ok(())
+    }
+
+    /// Whether the browser's cookie was made for this session, even if nothing is left of the session.
+    pub(crate) fn has_had_session(&self, browser: &Browser, sid: SessionId) -> bool {
+        self.cookie_of(browser)
+            .is_some_and(|cookie| cookie.sid == sid)
     }
 
     /// Ends this session and no other. It does nothing a second time.
@@ -142,8 +168,7 @@ impl Login<'_> {
         {
             return Ok(Some(Named { user, sid, device }));
         }
-        let named = self.settings.key.unpack(Label::Cookie, &cookie.0, self.now);
-        let Some((user, sid, _)): Option<(_, _, Secret)> = named else {
+        let Some(Cookie { user, sid, .. }) = self.cookie_of(browser) else {
             return Ok(None);
         };
         // A later PIN has replaced this cookie.
@@ -152,6 +177,32 @@ impl Login<'_> {
         }
         let device = self.store.device_of_session(user, sid)?;
         Ok(device.map(|device| Named { user, sid, device }))
+    }
+
+    /// The device and the time share a member with the random part, because a verifier of 0.6.0 expects three members.
+    pub(crate) fn new_cookie(&self, user: UserId, sid: SessionId, device: DeviceId) -> Secret {
+        let rest = Secret(format!("{device} {} {}", self.now, Secret::long().0));
+        let members = (user, sid, rest);
+        Secret(
+            self.settings
+                .key
+                .pack(Label::Cookie, &members, Seconds::MAX),
+        )
+    }
+
+    fn cookie_of(&self, browser: &Browser) -> Option<Cookie> {
+        let packed = &browser.session.as_ref()?.0;
+        let (user, sid, rest): (_, _, Secret) =
+            self.settings.key.unpack(Label::Cookie, packed, self.now)?;
+
+        let mut words = rest.0.split(' ');
+        let device = words.next().and_then(|word| word.parse().ok());
+        let began = words.next().and_then(|word| word.parse().ok());
+        Some(Cookie {
+            user,
+            sid,
+            pin: device.zip(began),
+        })
     }
 
     fn awake_session(&self, browser: &Browser) -> Result<Option<Session>> {

@@ -31,6 +31,8 @@ pub(crate) enum Codes<'a> {
 pub(crate) enum Sessions<'a> {
     One(UserId, SessionId),
     On(UserId, DeviceId),
+    /// The sessions of a device's browser that began before this time. Screens and terminals that it approved stay.
+    InBrowser(UserId, DeviceId, Seconds),
     /// Of a few users, and at least one.
     Of(&'a [UserId]),
     BegunUntil(Seconds),
@@ -192,6 +194,7 @@ impl Store<'_> {
                 format!("{scope} AND ({filter} OR sid IN (SELECT sid FROM session WHERE {own}))");
             let unless_offline = match which {
                 Sessions::One(_, sid) if sid.is_of_a_browser() => "AND offline IS NULL",
+                Sessions::InBrowser(..) => "AND offline IS NULL",
                 _ => "",
             };
             [
@@ -205,6 +208,11 @@ impl Store<'_> {
         self.atomically(|| match which {
             Sessions::One(user, sid) => end("user = ?1", "sid = ?2", &[&user, &sid]),
             Sessions::On(user, device) => end("user = ?1", "device = ?2", &[&user, &device]),
+            Sessions::InBrowser(user, device, before) => {
+                let apart = SessionId::OF_ITS_OWN;
+                let filter = format!("device = ?2 AND began < ?3 AND sid NOT LIKE '{apart}%'");
+                end("user = ?1", &filter, &[&user, &device, &before])
+            }
             Sessions::Of(users) => {
                 let (among, users) = among(1, users);
                 end(&format!("user {among}"), "true", &users)

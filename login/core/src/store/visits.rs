@@ -82,26 +82,6 @@ impl Store<'_> {
         self.run(sql, &[&user, &client])
     }
 
-    /// Ends what is left of this device's earlier sessions in its browser, which have run out here while the applications' go on.
-    pub(crate) fn end_what_has_run_out(
-        &self,
-        user: UserId,
-        device: DeviceId,
-        now: Seconds,
-    ) -> Result<()> {
-        let stale = format!(
-            "user = ?1 AND device = ?2 AND sid NOT LIKE '{}%'
-             AND sid NOT IN (SELECT sid FROM session WHERE user = ?1 AND idle_until > ?3 AND expires > ?3)",
-            SessionId::OF_ITS_OWN
-        );
-        [
-            format!("DELETE FROM code WHERE {stale} AND offline IS NULL"),
-            format!("UPDATE visit SET due = 0 WHERE {stale} AND due IS NULL"),
-        ]
-        .iter()
-        .try_for_each(|sql| self.run(sql, &[&user, &device, &now]))
-    }
-
     /// Everybody who may still be signed in at some application.
     pub(crate) fn visitors(&self) -> Result<Vec<UserId>> {
         let sql = "SELECT id FROM user WHERE id IN (SELECT user FROM code UNION SELECT user FROM visit WHERE due IS NULL

@@ -502,6 +502,12 @@ impl Run {
                 let browser = cookie
                     .map(|cookie| self.cookies[cookie].clone())
                     .unwrap_or_default();
+                if let Some(cookie) = cookie
+                    && self.model.sessions[cookie].sid == sid_of(&tokens)
+                {
+                    let is_named = self.is_named(cookie);
+                    self.model.sign_out(cookie, is_named);
+                }
                 self.world
                     .log_out(&browser, &[("id_token_hint", text(&tokens["id_token"]))])
                     .unwrap();
@@ -880,12 +886,9 @@ impl Run {
         };
         if !is_asked_to || asks() {
             self.world.login().sign_out(browser).unwrap();
+            self.model.sign_out(cookie, is_named);
         }
-        let session = self.model.sessions[cookie].clone();
-        self.model.log_out(session.sid);
-        if is_named {
-            self.model.end_what_has_run_out(session.device);
-        }
+        self.model.log_out(self.model.sessions[cookie].sid);
     }
 
     fn end_session(&mut self, tokens: Pick, of_the_browser: bool) -> Option<()> {
@@ -914,7 +917,8 @@ impl Run {
             assert!(has_ended || !own.clone().any(|one| self.model.session_holds(one)));
             assert!(!has_ended || self.model.sessions.iter().any(is_awake));
             if has_ended {
-                self.model.log_out_browser(device.unwrap());
+                self.model
+                    .log_out_browser(device.unwrap(), crate::Seconds::MAX);
             }
         } else if is_apart {
             assert!(has_ended && self.model.grants[number].is_terminal);

@@ -1,10 +1,10 @@
-//! A logout ends the session that it names and no other, and the page says "signed out" only if that is true.
+//! A logout of a browser's own session ends all of that device's browser sessions. Any other ends only the one it names.
 
 use serde_json::Value;
 
 use super::site::{Approved, new_browser, site, text};
 use super::world::{BACK, World, id_token_keys, refused, says};
-use crate::{Browser, HOUR, Refusal};
+use crate::{Browser, HOUR, MINUTE, Refusal};
 
 const NEXT: (&str, &str) = ("post_logout_redirect_uri", BACK);
 
@@ -103,4 +103,46 @@ fn a_logout_without_a_hint_ends_the_chains_of_a_session_that_was_swept() {
     let tokens = world.login().renew("shop", &tokens, "").unwrap();
     world.login().sign_out(&browser).unwrap();
     says(world.login().renew("shop", &tokens, ""), "invalid_grant");
+}
+
+#[test]
+fn a_browsers_own_logout_ends_its_sessions_from_before_it_was_closed() {
+    let world = site();
+    let phone = world.person("kim", &[]);
+    let elsewhere = world.tokens(&world.sign_in(&world.add(&phone)), "shop", "openid");
+    let code = world.approve_a_terminal(&phone, "shop", "").unwrap();
+    let terminal = world.login().buy_at_terminal("shop", &code).unwrap();
+
+    for (is_by_hint, is_gone) in [(false, false), (true, false), (false, true), (true, true)] {
+        let closed = world.sign_in(&phone);
+        let earlier = world.tokens(&closed, "wiki", "openid");
+        let offline = world.tokens(&closed, "shop", "openid offline_access");
+        world.wait(MINUTE);
+        let browser = world.sign_in(&phone);
+        let own = world.tokens(&browser, "shop", "openid");
+        let log_out = || {
+            if is_by_hint {
+                assert_eq!(world.log_out(&browser, &[hint(&own), NEXT]).unwrap(), BACK);
+            } else {
+                world.login().sign_out(&browser).unwrap();
+            }
+        };
+        if is_gone {
+            // Like the sweep, a server's logout leaves nothing of this session but its cookie.
+            world.log_out(&Browser::default(), &[hint(&own)]).unwrap();
+        }
+        assert!(works(&world, &earlier));
+
+        log_out();
+        assert!(!works(&world, &own));
+        says(world.login().renew("wiki", &earlier, ""), "invalid_grant");
+        refused(world.login().own_sessions(&closed), Refusal::SignedOut);
+
+        // A copy of the old cookie ends no later session.
+        let later = world.tokens(&world.sign_in(&phone), "shop", "openid");
+        log_out();
+        for tokens in [&later, &offline, &elsewhere, &terminal] {
+            assert!(works(&world, tokens));
+        }
+    }
 }

@@ -214,29 +214,26 @@ impl Model {
         self.end(|grant| grant.session == Some(sid) && !grant.is_offline);
     }
 
-    /// Somebody ends a browser from the list of sessions.
-    pub(super) fn log_out_browser(&mut self, device: usize) {
-        let own = self.sessions.iter().filter(|one| one.device == device);
-        let awake = own.filter(|one| self.is_awake(one));
-        let awake = Vec::from_iter(awake.map(|one| one.sid));
-        for sid in awake {
-            self.log_out(sid);
-        }
-        self.end_what_has_run_out(device);
-    }
-
-    /// A person who signs out of a browser also ends the device's sessions that have run out.
-    pub(super) fn end_what_has_run_out(&mut self, device: usize) {
-        let awake = self
-            .sessions
-            .iter()
-            .filter(|session| self.is_awake(session));
-        let awake = Vec::from_iter(awake.map(|session| session.sid));
+    /// Ends the sessions of a device's browser that began before this time.
+    pub(super) fn log_out_browser(&mut self, device: usize, before: Seconds) {
+        self.end_cookies(|session| session.device == device && session.began < before);
         self.end(|grant| {
             grant.device == Some(device)
                 && !grant.is_offline
-                && grant.session.is_some_and(|sid| !awake.contains(&sid))
+                && grant.session.is_some()
+                && grant.began < before
         });
+    }
+
+    /// A person signs out. `is_named` says whether anything was left of the cookie's session.
+    pub(super) fn sign_out(&mut self, cookie: usize, is_named: bool) {
+        let session = self.sessions[cookie].clone();
+        let before = if is_named {
+            Seconds::MAX
+        } else {
+            session.began
+        };
+        self.log_out_browser(session.device, before);
     }
 
     /// It is replaced, with all that it has become.
