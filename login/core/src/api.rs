@@ -273,6 +273,18 @@ pub struct Asked {
     pub phone: bool,
     /// What to sign, all but `sub`.
     pub signing: Option<serde_json::Value>,
+    /// The value to pass to `/api/onward`, if the browser has got a session that is enough for this request.
+    pub onward: Option<String>,
+}
+
+/// How a person returns to the application whose request is stale.
+#[derive(Serialize)]
+pub struct WayBack {
+    /// The name that people know the application by.
+    pub application: String,
+    pub address: Secret,
+    /// The browser sent no mark: it has been closed since, or it blocks cookies.
+    pub lacks_cookie: bool,
 }
 
 /// Whether a device is under the previous master key.

@@ -265,12 +265,16 @@ impl Key {
         text: &str,
         now: Seconds,
     ) -> Option<(Seconds, T)> {
-        let (body, _) = text
-            .split_once('.')
+        text.split_once('.')
             .filter(|(body, tag)| self.vouches(tag, label, &[body]))?;
-        let (expires, value): (Seconds, T) =
-            serde_json::from_slice(&BASE64.decode(body).ok()?).ok()?;
+        let (expires, value) = Self::read_unverified(text)?;
         (now < expires).then_some((expires, value))
+    }
+
+    /// The expiry and the value that a packed text claims to have. Anybody may have written them.
+    pub(crate) fn read_unverified<T: DeserializeOwned>(text: &str) -> Option<(Seconds, T)> {
+        let (body, _) = text.split_once('.')?;
+        serde_json::from_slice(&BASE64.decode(body).ok()?).ok()
     }
 }
 

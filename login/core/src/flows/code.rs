@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::access::{Admitted, Flow, Locked, OFFLINE, Recognised};
-use crate::api::Asked;
+use crate::api::{Asked, WayBack};
 use crate::applications::{Form, Hinted, Mode, Response};
 use crate::events::What;
 use crate::ids::{DeviceId, SessionId, UserId};
 use crate::records::{Authorization, Session, User, Via};
-use crate::secrets::Label;
+use crate::secrets::{Key, Label};
 use crate::settings::{App, SCOPES};
 use crate::store::Sessions;
 use crate::{
@@ -48,6 +48,9 @@ pub(super) struct Request {
     languages: Option<String>,
     /// The hash of the pushed request that has the text to sign.
     pub(super) signing: Option<String>,
+    /// A session is enough if its PIN is younger than so many seconds. Without a value, the request needs its own PIN.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_age: Option<u64>,
 }
 
 /// What a PIN that was typed for a request has shown.
@@ -77,6 +80,14 @@ impl Request {
             Some(wanted) if *wanted != user => Err(Refusal::OtherUser.into()),
             _ => Ok(()),
         }
+    }
+
+    /// Whether this session saves the person the PIN.
+    fn accepts(&self, user: &User, session: &Session, now: Seconds) -> bool {
+        self.max_age
+            .is_some_and(|most| now.abs_diff(session.began) < most)
+            && self.expect_user(user.id).is_ok()
+            && self.hint.as_ref().is_none_or(|hint| user.answers_to(hint))
     }
 }
 
@@ -108,7 +119,7 @@ impl Login<'_> {
                 self.complain_of(What::RequestRefused, Some(app), form, error, description)?;
                 (error, description)
             }
-            request => match self.decide(form, app, &request?, browser) {
+            request => match self.decide(form, app, request?, browser) {
                 Err(Error::OAuth(error, description)) => (error, description),
                 decided => return decided,
             },
@@ -129,13 +140,20 @@ impl Login<'_> {
         ))
     }
 
-    pub fn asked(&self, request: &str, browser: &Browser) -> Result<Asked> {
-        let (app, request) = self.held_request(request, browser)?;
+    pub fn asked(&self, packed: &str, browser: &Browser) -> Result<Asked> {
+        let (app, request) = self.held_request(packed, browser)?;
         let signed_in = self.session(browser)?;
-        let is_refused = |(user, session): (User, Session)| {
+        let is_refused = |(user, session): &(User, Session)| {
             let checked = self.check_entry(session.device, user.id, app, Flow::Code);
             matches!(checked, Err(Error::Refused(Refusal::NotAllowed)))
         };
+        let refuses = request.signing.is_none() && signed_in.as_ref().is_some_and(is_refused);
+
+        // The person may have typed the PIN in another tab since.
+        let onward = signed_in
+            .filter(|(user, session)| !refuses && request.accepts(user, session, self.now))
+            .map(|(_, session)| self.pack_onward(packed, &Entry::Session(session.sid)));
+
         Ok(Asked {
             phone: Flow::Phone.is_on_at(app, self) && request.signing.is_none(),
             signing: request
@@ -149,7 +167,41 @@ impl Login<'_> {
             hint: request.user.map(|user| user.to_string()).or(request.hint),
             languages: request.languages,
             posts: request.mode == Mode::FormPost,
-            refuses: request.signing.is_none() && signed_in.is_some_and(is_refused),
+            refuses,
+            onward,
+        })
+    }
+
+    /// Leads from a stale request to its application, which gets `login_required` and can start again.
+    ///
+    /// A browser that was closed has lost its mark, so the request cannot be verified. It need not be: the address is a
+    /// request to `/authorize` that anybody could write, and no session is young enough for it.
+    pub fn way_back(&self, packed: &str, browser: &Browser) -> Option<WayBack> {
+        let (_, request): (_, Request) = Key::read_unverified(packed)?;
+        let asked = &request.authorization;
+        let app = self.settings.app(&asked.client)?;
+        if !app.has_among(&app.redirect, &asked.redirect) {
+            return None;
+        }
+
+        let mode = json!(request.mode);
+        let challenge = asked.challenge.as_deref();
+        let fields = [
+            ("client_id", Some(app.id.as_str())),
+            ("redirect_uri", Some(asked.redirect.as_str())),
+            ("state", request.state.as_deref()),
+            ("response_type", Some("code")),
+            ("response_mode", mode.as_str()),
+            ("scope", Some("openid")),
+            ("code_challenge", challenge),
+            ("code_challenge_method", challenge.and(Some("S256"))),
+            ("prompt", Some("none")),
+            ("max_age", Some("0")),
+        ];
+        Some(WayBack {
+            application: app.name.as_ref().unwrap_or(&app.id).clone(),
+            address: Response::new("/authorize", Mode::Query, &fields).url(),
+            lacks_cookie: browser.marks.is_empty(),
         })
     }
 
@@ -173,7 +225,7 @@ impl Login<'_> {
         }
     }
 
-    /// Proof that the PIN was typed for `request`. The page may need to show news before it continues.
+    /// Proof that `request` has the PIN that it needs. The page may need to show news before it continues.
     pub(super) fn pack_onward(&self, request: &str, entry: &Entry) -> String {
         let expires = self.now + READING_TIME;
         self.fleeting().pack(
@@ -371,6 +423,7 @@ impl Login<'_> {
             hint: form.owned("login_hint"),
             languages: form.owned("ui_locales"),
             signing,
+            max_age: None,
         };
         match serde_json::json!(request).to_string().len() <= LONGEST_REQUEST {
             true => Ok(request),
@@ -393,31 +446,23 @@ impl Login<'_> {
         &self,
         form: &Form,
         app: &App,
-        request: &Request,
+        mut request: Request,
         browser: &Browser,
     ) -> Result<Response> {
         let (prompt, max_age) = prompt_and_max_age(form)?;
         let is_silent = prompt.contains(&"none");
-        let needs_a_person =
-            request.signing.is_some() || app.can_be_posed_as(&request.authorization.redirect);
-        let will_do = |user: &User, session: &Session| {
-            !needs_a_person
-                && !prompt
-                    .iter()
-                    .any(|word| ["login", "select_account"].contains(word))
-                && max_age.is_none_or(|most| self.now.abs_diff(session.began) < most)
-                && request.expect_user(user.id).is_ok()
-                && request
-                    .hint
-                    .as_ref()
-                    .is_none_or(|hint| user.answers_to(hint))
-        };
+        let needs_a_pin = request.signing.is_some()
+            || app.can_be_posed_as(&request.authorization.redirect)
+            || prompt.contains(&"login")
+            || prompt.contains(&"select_account");
+        request.max_age = (!needs_a_pin).then_some(max_age.unwrap_or(u64::MAX));
+
         let granted = self.with_session(browser, |who, session| {
-            if !will_do(who.user(), session) {
+            if !request.accepts(who.user(), session, self.now) {
                 return Ok(None);
             }
             self.keep_awake(session)?;
-            self.grant_in(session, &who.enter(app, Flow::Code)?, request)
+            self.grant_in(session, &who.enter(app, Flow::Code)?, &request)
                 .map(Some)
         });
         match granted {
@@ -438,7 +483,7 @@ impl Login<'_> {
         let packed =
             self.settings
                 .key
-                .pack(Label::RequestOf(mark), request, self.now + REQUEST_LIFE);
+                .pack(Label::RequestOf(mark), &request, self.now + REQUEST_LIFE);
         Ok(Response::new(
             &self.page(),
             Mode::Fragment,

@@ -1,8 +1,9 @@
 //! When a right PIN gets the application's code at once, and when the device must ask for it with `onward`.
 
 use super::site::{Approved, code_at, new_browser, site};
-use super::world::{Phone, RIGHT, SIGN_IN, World, refused, says};
+use super::world::{BACK, Phone, RIGHT, SIGN_IN, World, refused, says};
 use crate::api::Purpose;
+use crate::applications::Form;
 use crate::{Browser, Finished, HOUR, Refusal, Tested};
 
 /// A right PIN for a request of `shop` with the parameters `more`, up to its pairing.
@@ -94,4 +95,74 @@ fn a_refused_person_and_a_request_that_expires_during_the_pairing_still_get_the_
     let approved = without_a_code(&world, &browser, finished);
     refused(approved.code(&world.login()), Refusal::NotAllowed);
     assert_eq!((world.events("not-allowed"), world.count("code")), (1, 0));
+}
+
+#[test]
+fn a_waiting_request_takes_another_tabs_session_only_if_a_new_request_would() {
+    let mut world = site();
+    let phone = world.person("kim", &[]);
+    let mut browser = new_browser();
+    let waiting = [
+        (("state", "s"), true),
+        (("max_age", "61"), true),
+        (("max_age", "60"), false),
+        (("login_hint", "kim"), true),
+        (("login_hint", "ann"), false),
+        (("prompt", "login"), false),
+        (("prompt", "select_account"), false),
+    ]
+    .map(|(field, goes_on)| {
+        (
+            world.request(&browser, "shop", &[field]).unwrap(),
+            field,
+            goes_on,
+        )
+    });
+    let plain = &waiting[0].0;
+    assert!(
+        world
+            .login()
+            .asked(plain, &browser)
+            .unwrap()
+            .onward
+            .is_none()
+    );
+
+    world.sign_in_at(&mut browser, &phone).unwrap();
+    world.wait(60);
+    for (request, field, goes_on) in &waiting {
+        let login = world.login();
+        let onward = login.asked(request, &browser).unwrap().onward;
+        assert_eq!(onward.is_some(), *goes_on, "{field:?}");
+        if let Some(onward) = onward {
+            let back = login.onward(&onward, &browser).unwrap().url();
+            login.buy("shop", &code_at(&back).unwrap()).unwrap();
+        }
+    }
+
+    world.change_app("shop", |app| app.groups = vec!["staff".to_owned()]);
+    let asked = world.login().asked(plain, &browser).unwrap();
+    assert!(asked.refuses && asked.onward.is_none());
+}
+
+#[test]
+fn a_stale_request_leads_back_to_a_registered_address_and_never_gets_a_code() {
+    let mut world = site();
+    let request = world
+        .request(&new_browser(), "shop", &[("state", "a&b")])
+        .unwrap();
+    world.wait(HOUR);
+    let other = world.sign_in(&world.person("kim", &[]));
+
+    let way = world.login().way_back(&request, &other).unwrap();
+    let query = way.address.0.strip_prefix("/authorize?").unwrap();
+    let form = Form::parse(query.as_bytes());
+    let back = world.login().authorize(&form, &other).unwrap().url();
+    assert!(back.0.starts_with(&format!("{BACK}?error=login_required&")));
+    assert!(back.0.contains("&state=a%26b&") && code_at(&back).is_none());
+
+    world.change_app("shop", |app| app.redirect.clear());
+    for packed in [request.as_str(), "", ".", "e30.x", &request[9..]] {
+        assert!(world.login().way_back(packed, &other).is_none());
+    }
 }

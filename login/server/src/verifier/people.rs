@@ -183,7 +183,10 @@ async fn api(call: &Call) -> Result<Reply> {
     };
     let (context, browser) = (&call.context, call.browser());
     let answer = match path {
-        "/api/context" => page_context(call)?,
+        "/api/context" => match page_context(call) {
+            Err(Error::Refused(Refusal::StaleRequest)) => return stale_request(call),
+            answer => answer?,
+        },
         "/api/invitation" => {
             let Code { code } = call.json()?;
             match context.decide(|login| login.invited(&code)) {
@@ -324,6 +327,19 @@ fn page_context(call: &Call) -> Result<Value> {
         "help": config.help_contact,
         "words": call.settings().words,
     }))
+}
+
+/// Refuses a call of `context`, and says how to get back to the application.
+fn stale_request(call: &Call) -> Result<Reply> {
+    let AskContext { request } = call.json()?;
+    let request = request.unwrap_or_default();
+    let back = call
+        .context
+        .decide(|login| Ok(login.way_back(&request, &call.browser())))?;
+
+    let refusal = Refusal::StaleRequest;
+    let answer = json!({ "error": refusal.code(), "back": back });
+    Ok(json_reply(refusal.status(), &answer))
 }
 
 async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
