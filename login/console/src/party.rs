@@ -103,7 +103,8 @@ impl Party {
         Ok(self.set_cookie(see_other(url.as_str()), &state, &kept.0, 3_600))
     }
 
-    /// `None` if this browser did not start that login, or has finished it. The caller deletes the cookie `state`.
+    /// `None` if this browser did not start that login, has finished it, or has let it expire. The caller deletes the
+    /// cookie `state`.
     pub async fn receive(
         &self,
         head: &Parts,
@@ -113,6 +114,10 @@ impl Party {
         let Some(kept) = self.cookie(head, state) else {
             return Ok(None);
         };
+        if query.get("error") == Some("login_required") {
+            return Ok(None);
+        }
+
         let (verifier, wanted) = kept.split_once('.').unwrap_or((kept, ""));
         let code = query
             .get("code")

@@ -142,6 +142,12 @@ await sees(phone, 'This device was revoked');
 await tap('Forget me on this device');
 await sees(phone, 'Have an invitation?');
 
+// The browser restarts with that tab. The sample application starts its login again, by the code that the console uses.
+await phone.context().clearCookies({ name: /dta-browser-/ });
+await phone.reload();
+await tap('Zurück zu example');
+await sees(phone, 'Haben Sie eine Einladung?');
+
 // Two people at one desktop. One forgets the PIN, and the new device replaces the locked one.
 for (const command of ['add', 'invite']) {
   await desktop.goto(dta('user', command, 'Bob'));

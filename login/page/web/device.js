@@ -19,27 +19,49 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
  * @typedef {{ name: string, wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {?{ day: number, permit: string }} Permit It is `null` if the login uses no permits.
+ * @typedef {{ application: string, address: string, lacks_cookie: boolean }} WayBack
  * @typedef {{ memory: WebAssembly.Memory, reserve(length: number): number, run(): number, address(): number }} Library
  */
 
 const P256 = { name: 'ECDSA', namedCurve: 'P-256' };
+/** The time limit of a call, in milliseconds. The portal gives up on its verifier after 30 seconds. */
+export const ANSWER_WITHIN = 40_000;
+/**
+ * The refusals of `finish` that are the verifier's verdict. After any other failure, the try may have counted. That
+ * includes `expired`, which a browser gets when it repeats a request whose connection has broken.
+ */
+const VERDICTS = [
+  ...['wrong-pin', 'locked', 'revoked', 'removed', 'disabled'],
+  ...['malformed', 'bad-signature', 'bad-proof', 'proof-required'],
+  ...['stale-request', 'other-user', 'not-allowed', 'no-passwords', 'unknown-application', 'unknown-redirect'],
+  ...['unknown-code', 'unknown-phone-code', 'too-many', 'too-many-devices', 'too-many-enrolments'],
+];
 
 /** The message is an error code, which login/page/words maps to a text. */
 export class Refusal extends Error {
-  /** @param {string} code @param {number} [left] */
-  constructor(code, left = 0) {
+  /** @param {string} code @param {number} [left] @param {?WayBack} [back] */
+  constructor(code, left = 0, back = null) {
     super(code);
     this.left = left;
+    this.back = back;
   }
 }
 
 /** @param {string} name @param {object} body @returns {Promise<any>} */
 export async function call(name, body) {
+  const signal = AbortSignal.timeout(ANSWER_WITHIN);
   const options = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) };
-  const answer = await fetch(`/api/${name}`, options)
-    .then((reply) => reply.json())
-    .catch(() => ({ error: 'offline' }));
-  if (answer?.error) throw new Refusal(answer.used ? 'used-code' : answer.error, answer.left);
+  const reply = await fetch(`/api/${name}`, { ...options, signal }).catch(() => {
+    throw new Refusal(signal.aborted ? 'no-answer' : 'offline');
+  });
+
+  const answer = await reply.json().catch(() => undefined);
+  if (answer?.error) {
+    const code = answer.used ? 'used-code' : answer.no_permit ? 'no-permit' : answer.error;
+    throw new Refusal(code, answer.left, answer.back);
+  }
+  // An ingress may have put its own error page in the place of the answer.
+  if (!reply.ok || answer === undefined) throw new Refusal('no-answer');
   return answer;
 }
 
@@ -186,15 +208,22 @@ async function prove(local, pin, purpose, goesOnward = false) {
   };
   const kept = permits.get(local);
   // The refusal `expired` says that the day has changed since the permit was fetched. It costs no try.
-  const { begun, factors, u } = await begin(kept === undefined ? await fetchPermit(local) : kept).catch((error) =>
-    error.message === 'expired' ? fetchPermit(local).then(begin) : Promise.reject(error),
-  );
+  const { begun, factors, u } = await begin(kept === undefined ? await fetchPermit(local) : kept).catch((error) => {
+    // An ingress may hide that refusal, so no failure keeps the permit.
+    permits.delete(local);
+    return error.message === 'expired' ? fetchPermit(local).then(begin) : Promise.reject(error);
+  });
 
   const { login, y, takes_proof } = begun;
   const answer = await compute({ prove: { ...factors, y, login } });
   const [v, proof] = [answer.slice(0, u.length), answer.slice(u.length)];
   const signature = hex(await signText(local, ['dta login v1', login, identity, u, y, v].join('\n')));
-  return call(goesOnward ? 'finish?onward' : 'finish', { login, v, signature, ...(takes_proof && { proof }) });
+  const finish = { login, v, signature, ...(takes_proof && { proof }) };
+  const accepted = await call(goesOnward ? 'finish?onward' : 'finish', finish).catch((error) =>
+    VERDICTS.includes(error.message) ? Promise.reject(error) : null,
+  );
+  if (!accepted?.new_devices) throw new Refusal('no-verdict');
+  return accepted;
 }
 
 /** A compact JWS by this device's key. The verifier expects exactly this header. @param {Local} local @param {object} claims */
@@ -216,8 +245,12 @@ export async function prepare() {
   if (!crypto.subtle || !self.WebAssembly) throw new Refusal('browser');
   const integrity = document.documentElement.dataset.library;
   // A copy in the cache that has another hash is of another release, or forged.
-  const library = () =>
-    fetch('/page.wasm', { integrity }).catch(() => fetch('/page.wasm', { integrity, cache: 'reload' }));
+  const library = () => {
+    const options = { integrity, signal: AbortSignal.timeout(ANSWER_WITHIN) };
+    return fetch('/page.wasm', options)
+      .catch(() => fetch('/page.wasm', { ...options, cache: 'reload' }))
+      .catch((error) => Promise.reject(options.signal.aborted ? new Refusal('no-answer') : error));
+  };
   compiled ??= await WebAssembly.compileStreaming(library());
   return compiled;
 }

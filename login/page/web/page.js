@@ -19,6 +19,7 @@ import { isGuessable } from './guessable.js';
 import { askApproval, showDigits, showSignedIn, usePhone } from './phone.js';
 import { showSessions } from './sessions.js';
 import {
+  act,
   brand,
   button,
   byId,
@@ -27,6 +28,7 @@ import {
   fetchWords,
   h,
   listed,
+  onFailure,
   p,
   pinForm,
   post,
@@ -41,10 +43,10 @@ import {
 import { mayVerifyPeople } from './wrapping.js';
 
 /**
- * @import { Accepted, Device, Invited, Local, Purpose } from './device.js'
+ * @import { Accepted, Device, Invited, Local, Purpose, WayBack } from './device.js'
  * @import { Screen } from './phone.js'
  * @typedef {{ name: string, device: string, devices: Device[] }} Account
- * @typedef {{ application: string, name: ?string, hint: ?string, languages: ?string, posts: boolean, refuses: boolean, phone: boolean, signing: ?Signing }} Asked
+ * @typedef {{ application: string, name: ?string, hint: ?string, languages: ?string, posts: boolean, refuses: boolean, phone: boolean, signing: ?Signing, onward?: ?string }} Asked
  * @typedef {{ authorization_details: { text: string, sha256?: string }[] }} Signing
  * @typedef {{ id: string, name: ?string, form: boolean }} Taker An application that takes one-time passwords.
  * @typedef {{ site: ?string, logo: boolean, help: ?string, words?: Record<string, Record<string, string>> }} Look
@@ -71,6 +73,8 @@ let context;
 let chosenLanguage = '';
 /** @type {?Screen} */
 let approving = null;
+/** The heading of the last view that only waits for a sign-in, so that nothing is lost if it goes. @type {?Node} */
+let waiting = null;
 
 const wish = () => new URLSearchParams(location.hash.slice(1));
 const signingIn = () => ({ to: 'sign-in', request: context.asked?.signing ? null : wish().get('request') });
@@ -89,9 +93,16 @@ async function start() {
   // The words come beside the context, which seldom asks for another language.
   void fetchWords([chosenLanguage, ...navigator.languages]);
   const code = document.documentElement.dataset.error;
+  // A form's `onward` has expired, but its request may still lead somewhere.
+  if (code === 'stale-request' && wish().has('request'))
+    return location.replace(new URL(`.${location.hash}`, import.meta.url));
+
   const failure = code ? new Refusal(code) : await refresh().catch((error) => error);
   // A refusal is shown with the site's look and texts too, if the verifier answers.
-  if (failure) context = await call('context', {}).catch(() => ({}));
+  if (failure) {
+    const look = is(failure, 'no-answer') ? Promise.reject(failure) : call('context', {});
+    context = await look.catch(() => ({}));
+  }
   const wishes = [chosenLanguage, ...(context.asked?.languages?.split(' ') ?? []), ...navigator.languages];
   offerLanguages(await speak(wishes, context.words ?? {}));
   brand(context);
@@ -99,6 +110,7 @@ async function start() {
     if (failure) throw failure;
     await Promise.all([prepare(), firstView()]);
   } catch (error) {
+    if (error instanceof Refusal && error.back) return expired(error.back);
     show(
       t('problem.title'),
       p(explain(error)),
@@ -106,6 +118,36 @@ async function start() {
       button(t('problem.home'), () => location.assign(new URL('.', import.meta.url)), 'quiet'),
     );
   }
+}
+
+/** The person takes this step, because a browser that blocks cookies would go round in circles. @param {WayBack} way */
+function expired({ application, address, lacks_cookie }) {
+  show(
+    t('stale.title'),
+    p(t('stale.how', { application })),
+    lacks_cookie && p(t('stale.cookies')),
+    button(t('stale.back', { application }), () => location.replace(address), 'main'),
+  );
+}
+
+/** Shows a view that `askAgain` may replace. @type {typeof show} */
+function showWaiting(title, ...parts) {
+  show(title, ...parts);
+  waiting = byId('title');
+}
+
+/** While this tab waited, the person may have signed in at another, or the request may have expired. */
+async function askAgain() {
+  const view = waiting;
+  if (document.hidden || !view?.isConnected) return;
+
+  const standing = (/** @type {Context} */ { asked, account }) =>
+    asked ? asked.refuses : Boolean(account) && !isForSomethingElse();
+  const hasChanged = await call('context', { request: wish().get('request') }).then(
+    (now) => Boolean(now.asked?.onward) || standing(now) !== standing(context),
+    (error) => is(error, 'stale-request'),
+  );
+  if (hasChanged && waiting === view && view.isConnected) await act(start);
 }
 
 function firstView() {
@@ -129,6 +171,7 @@ function firstView() {
   if (wish().has('password') && !taker()?.form) throw new Refusal('no-passwords');
   if (isForSomethingElse()) return welcome();
   if (context.asked?.refuses) return notAllowed();
+  if (context.asked?.onward) return goOn({ onward: context.asked.onward });
   return context.account && !context.asked ? account(context.account) : welcome();
 }
 
@@ -166,7 +209,7 @@ async function welcome() {
 
 async function chooseUser() {
   const people = (await locals()).map((local) => button(local.name, () => signIn(local)));
-  show(t('who.title'), sentBy(), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
+  showWaiting(t('who.title'), sentBy(), ...people, phoneOffer(), button(t('who.new'), askForCode, 'quiet'));
 }
 
 /** @param {Local} local @returns {Promise<void>} */
@@ -175,12 +218,15 @@ async function signIn(local) {
   const previous = is(refusal, 'removed') && (await fallBack(local));
   if (previous) return signIn(previous);
   if (is(refusal, ...FINAL)) return deviceIsOut(local, refusal);
+  if (refusal instanceof Refusal)
+    return noPinNow(refusal, () => signIn(local), phoneOffer('quiet'), button(t('pin.other'), chooseUser, 'quiet'));
+
   const { why, submit, purpose, then, more, at } = task();
   const refused = at && (await refusalOf(local, at.wanted));
   if (refused) return turnAway(local, at, refused);
   const attempt = (/** @type {string} */ pin) =>
     afterMoving(local, pin, (device, itsPin) => tryPin(device, itsPin, purpose, then));
-  show(
+  showWaiting(
     t('pin.title', { name: local.name }),
     ...why,
     pinForm({ ...local, submit }, attempt),
@@ -191,6 +237,17 @@ async function signIn(local) {
   // The focus is on the PIN, which may be far below the beginning of a text to sign.
   scrollTo(0, 0);
 }
+
+/** Without today's permit, no PIN can work. @param {unknown} refusal @param {() => unknown} again @param {Task['more']} more */
+function noPinNow(refusal, again, ...more) {
+  showWaiting(t('outage.title'), p(explain(refusal)), button(t('problem.again'), again, 'main'), ...more);
+}
+
+/** An action of the account that opens a view with a PIN. @param {Local} local @param {() => unknown} view @returns {() => unknown} */
+const withPermit = (local, view) => () =>
+  fetchPermit(local).then(view, (refusal) =>
+    is(refusal, ...FINAL) ? deviceIsOut(local, refusal) : noPinNow(refusal, withPermit(local, view), back(home)),
+  );
 
 /** Asks before the PIN, so that nobody types it in vain. @param {Local} local @param {Purpose} wanted */
 const refusalOf = ({ device }, wanted) =>
@@ -392,15 +449,19 @@ function news({ wrong, new_devices }, then) {
 /** An application's code lasts a minute, so request it only after the user has read everything. @param {Partial<Accepted>} accepted */
 async function goOn(accepted) {
   const { onward } = accepted;
+  // The view stays while the application loads, and must not fetch a second code.
+  waiting = null;
   if (onward && context.asked?.posts) {
     // A request for a signature is used up by now.
     if (!context.asked.signing) await refresh();
-    if (!context.asked.refuses) return post('/authorize?onward', 'onward', onward);
+    if (!context.asked.refuses) return post(`/authorize?onward${location.hash}`, 'onward', onward);
   }
   try {
     const { redirect } = onward ? await call('onward', { onward }) : accepted;
     return redirect ? location.replace(redirect) : await home();
   } catch (error) {
+    // The answer to an earlier call was lost, and `onward` works once.
+    if (is(error, 'expired')) throw new Refusal('stale-request');
     if (!is(error, 'not-allowed')) throw error;
     return refresh().then(() => notAllowed());
   }
@@ -416,7 +477,7 @@ const setUpAgain = (title, how) => askForCode(title, how, context.mail && contex
 
 async function askForCode(title = t('code.title'), how = t('code.how'), mail = context.mail) {
   const { verify_at } = context;
-  show(
+  showWaiting(
     title,
     sentBy(),
     phoneOffer(),
@@ -552,17 +613,32 @@ async function account(mine) {
     h(
       'ul',
       {},
-      ...mine.devices.map((device) => deviceRow(device, t('remove.do'), () => remove(local, device, mine.devices))),
+      ...mine.devices.map((device) =>
+        deviceRow(
+          device,
+          t('remove.do'),
+          withPermit(local, () => remove(local, device, mine.devices)),
+        ),
+      ),
     ),
     button(
       t('add.title'),
-      () => codeFor(local, { to: 'add-device' }, t('add.title'), t('add.why'), t('add.how', { site: location.host })),
+      withPermit(local, () =>
+        codeFor(local, { to: 'add-device' }, t('add.title'), t('add.why'), t('add.how', { site: location.host })),
+      ),
       'main',
     ),
-    button(t('change.title'), () => changePin(local, mine)),
+    button(
+      t('change.title'),
+      withPermit(local, () => changePin(local, mine)),
+    ),
     button(t('sessions.title'), () => showSessions(home)),
     screenOffer(),
-    !!context.passwords?.length && button(t('otp.title'), () => password(local, context.passwords ?? [])),
+    !!context.passwords?.length &&
+      button(
+        t('otp.title'),
+        withPermit(local, () => password(local, context.passwords ?? [])),
+      ),
     button(t('out.do'), () => signOut(null)),
     h('small', {}, t('account.dtas', { dtas: context.dtas.join(', ') })),
   );
@@ -690,5 +766,9 @@ function nobodyHere() {
 }
 
 byId('site').textContent = location.host;
+onFailure((error) => (is(error, 'stale-request') ? start() : Promise.reject(error)));
 addEventListener('hashchange', start);
+addEventListener('focus', askAgain);
+// A phone may show a tab without giving it the focus.
+document.addEventListener('visibilitychange', askAgain);
 void start();

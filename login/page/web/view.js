@@ -1,5 +1,5 @@
 // Words and building blocks. Everything becomes a text node, so a name is never parsed as markup.
-import { Refusal } from './device.js';
+import { ANSWER_WITHIN, Refusal } from './device.js';
 
 /** @typedef {Node | string | false | null | undefined} Part */
 
@@ -23,7 +23,8 @@ export function fetchWords(wishes) {
   const language = firstAmong(wishes, BUILT_IN);
   let texts = fetched.get(language);
   if (!texts) {
-    texts = fetch(new URL(`words/${language}.json`, import.meta.url)).then((reply) => reply.json());
+    const signal = AbortSignal.timeout(ANSWER_WITHIN);
+    texts = fetch(new URL(`words/${language}.json`, import.meta.url), { signal }).then((reply) => reply.json());
     fetched.set(language, texts);
     // After a failure, the next caller tries again.
     texts.catch(() => fetched.delete(language));
@@ -105,15 +106,23 @@ export function show(title, ...parts) {
   /** @type {HTMLElement} */ (view.querySelector('[data-first]') ?? heading).focus();
 }
 
+/** @type {(error: unknown) => unknown} */
+let recover = (error) => Promise.reject(error);
+
+/** Lets `handler` deal with the failures of all actions. The view shows those that it rejects. @param {typeof recover} handler */
+export function onFailure(handler) {
+  recover = handler;
+}
+
 /** Runs one action at a time, so that a double click uses only one try. @param {() => unknown} action */
-async function act(action) {
+export async function act(action) {
   if (root.classList.contains('busy')) return;
   root.classList.add('busy');
   byId('message').textContent = '';
   try {
     await action();
   } catch (error) {
-    complain(error);
+    await Promise.resolve(error).then(recover).catch(complain);
   } finally {
     root.classList.remove('busy');
   }
@@ -126,6 +135,8 @@ function complain(error) {
   input?.setAttribute('aria-invalid', 'true');
   input?.addEventListener('input', () => input.removeAttribute('aria-invalid'), { once: true });
   input?.focus();
+  // On a small screen, the message may have pushed the button out of view.
+  input?.form?.scrollIntoView({ block: 'nearest' });
 }
 
 /** @param {string} label @param {() => unknown} action @param {'main' | 'quiet' | ''} [kind] */

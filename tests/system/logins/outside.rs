@@ -51,6 +51,11 @@ fn a_person_changes_the_pin_on_a_page_with_the_sites_own_look() {
 }
 
 #[test]
+fn the_page_tells_the_truth_after_a_wait_a_lost_answer_and_an_outage() {
+    with_a_clock("mishaps", |_| String::new());
+}
+
+#[test]
 fn oidc_client_ts_stays_signed_in_and_forms_are_posted() {
     in_a_browser(&LoginSite::start(), "applications");
 }
@@ -148,15 +153,19 @@ fn a_help_desk_works_in_the_console() {
     in_a_browser(&LoginSite::start(), "console");
 }
 
-/// Runs a story in which `root` administers and `desk` is the help desk. The story can stop the verifier's clock.
-/// `keys` go into `verifier.toml` too.
+/// Runs a story in which `root` administers and `desk` is the help desk.
 fn at_the_console(name: &str, keys: impl FnOnce(&LoginSite) -> String) {
+    let desk = "help_desk = { group = 'desk', admin_group = 'root' }";
+    with_a_clock(name, |site| format!("{}\n{desk}", keys(site)));
+}
+
+/// Runs a story that can set the verifier's clock. `keys` go into `verifier.toml`.
+fn with_a_clock(name: &str, keys: impl FnOnce(&LoginSite) -> String) {
     let mut site = LoginSite::prepare("https");
     // On PostgreSQL, the verifier takes its time from the database.
     site.clock = Some(Clock::new(&site.path("clock"), Monotonic::Stays));
     let mut site = site.running();
-    let desk = "help_desk = { group = 'desk', admin_group = 'root' }";
-    site.configure("verifier", &format!("{}\n{desk}", keys(&site)));
+    site.configure("verifier", &keys(&site));
     site.start_verifier();
     // Nothing else goes by that clock.
     site.clock = None;

@@ -81,7 +81,7 @@ fn every_language_has_every_text_with_the_same_blanks() {
     let codes = between(&unknown, " `", '`')
         .skip(1)
         .chain(between(scripts, "Refusal('", '\''))
-        .chain(["offline", "used-code"]);
+        .chain(["no-permit", "offline", "used-code"]);
     let mut needed: BTreeSet<_> = codes.map(|code| format!("error.{code}")).collect();
     needed.extend(
         [" t('", "(t('", "{t('"]
