@@ -26,6 +26,7 @@ pub mod text;
 pub mod time;
 #[cfg(unix)]
 mod user;
+pub mod words;
 
 pub use error::{Error, Exit, Result};
 pub use hex::{Hash, Hex, HexError, sha256};
