@@ -4,13 +4,14 @@ use audit::Entry;
 use serde_json::{Map, Value};
 
 use super::customer_watch::CustomerWatch;
+use super::enrolments::Enrolments;
 use super::facts::text;
 use super::html::moment;
 use super::place::operator;
 use super::uptime::{Gap, GapKind};
 
 /// The rules and their meanings, the gravest first. They also appear at the end of the page and in docs/reference/dta/audit.md.
-pub(super) const RULES: [(&str, &str); 18] = [
+pub(super) const RULES: [(&str, &str); 20] = [
     (
         "impossible",
         "an entry contradicts earlier ones, such as a share issued while sealed; this rule checks the whole log",
@@ -21,11 +22,16 @@ pub(super) const RULES: [(&str, &str); 18] = [
          show that it was the first fetch",
     ),
     (
+        "client-share",
+        "the client share of an enrolled identity was fetched again",
+    ),
+    (
         "burst",
         "on one day a customer had over 5 times its usual number of one kind, and at least 20 client shares, 20 \
          revocations or 100 time permits",
     ),
     ("lift", "a revocation was lifted"),
+    ("resumed", "a suspended customer was resumed"),
     ("signing-key", "an existing customer got a new signing key"),
     (
         "powerful-act",
@@ -119,6 +125,7 @@ pub(super) struct Watch {
     /// The check value of the log key at the last unlock.
     log_key: Option<String>,
     customers: CustomerWatch,
+    pub(super) enrolments: Enrolments,
 }
 
 impl Watch {
@@ -141,6 +148,9 @@ impl Watch {
 
         if let Some((rule, what)) = self.customers.look_at(entry, fields) {
             say(rule, what);
+        }
+        if let Some(what) = self.enrolments.look_at(entry, fields) {
+            say("client-share", what);
         }
 
         let said = |name: &str| text(fields, name);
@@ -196,6 +206,10 @@ impl Watch {
                         said("config")
                     ),
                 );
+            }
+            "customer-resumed" => {
+                let what = format!("{} was resumed by {}", said("customer"), operator(fields));
+                say("resumed", what);
             }
             "start-refused" => say("refused-start", said("reason")),
             "unlock-share" if !matches!(said("verdict").as_str(), "accepted" | "duplicate") => {

@@ -2,7 +2,8 @@
 
 use audit::Event;
 
-use super::super::testing::{event, november};
+use super::super::facts::{Facts, Period};
+use super::super::testing::{each_entry, event, november};
 use super::*;
 
 const INIT: &str = r#"{"event":"ceremony-init","authority":"0707070707070707070707070707070707070707070707070707070707070707",
@@ -106,11 +107,13 @@ fn rules_of(events: impl IntoIterator<Item = (u64, Event)>) -> Vec<&'static str>
     found.rows().map(|one| one.first.rule).collect()
 }
 
-/// The rules triggered by one list of entries per day, starting on the first of the month.
+/// The rules triggered by one list of entries per day, starting on the first of the month. Each day has an identity of
+/// its own.
 fn days(days: Vec<Vec<String>>) -> Vec<&'static str> {
     let of_day = |(day, entries): (usize, Vec<String>)| {
         entries
             .into_iter()
+            .map(move |text| text.replace(&"1d".repeat(32), &format!("{day:064}")))
             .map(move |text| (24 * day as u64, event(&text)))
     };
     rules_of(
@@ -259,14 +262,23 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
             assert_eq!(rules(log), Vec::<&str>::new(), "{rule}: {log:?}");
         }
     }
-    // This test and the next cover all rules.
+    // The other rules have tests of their own.
     let tested = cases.map(|(rule, ..)| rule);
     let rest: Vec<_> = RULES
         .iter()
         .map(|(name, _)| *name)
         .filter(|name| !tested.contains(name))
         .collect();
-    assert_eq!(rest, ["impossible", "burst", "many-refused"]);
+    assert_eq!(
+        rest,
+        [
+            "impossible",
+            "client-share",
+            "burst",
+            "resumed",
+            "many-refused"
+        ]
+    );
 }
 
 #[test]
@@ -334,6 +346,29 @@ fn a_change_of_hsms_is_listed_once_whether_or_not_it_is_committed() {
 
     // Day 30 is after the period.
     assert!(listed(&[(29, &opened), (30, &added), (31, &opened)]).is_empty());
+}
+
+#[test]
+fn a_share_that_is_fetched_again_and_a_resumed_customer_are_listed() {
+    let share = client_shares(1).remove(0);
+    let permit = permits(1).remove(0);
+    assert!(rules(&[&share, &share, &permit]).is_empty());
+    assert_eq!(rules(&[&share, &permit, &share]), ["client-share"]);
+
+    let [suspended, resumed] =
+        ["customer-suspended", "customer-resumed"].map(|name| of_acme(name, r#""generation":1"#));
+    assert!(rules(&[&suspended]).is_empty());
+    assert_eq!(rules(&[&suspended, &resumed]), ["resumed"]);
+}
+
+#[test]
+fn an_enrolment_from_before_the_period_counts() {
+    let day = |day: u8| format!("2026-11-{day}T00:00:00.000Z").parse().unwrap();
+    let mut facts = Facts::of(Period::new(day(10), day(12)).unwrap());
+    let fetches = [0, 10 * 24].map(|hour| (hour, event(&client_shares(1)[0])));
+    each_entry(fetches, |entry| facts.take(entry));
+
+    assert_eq!((facts.entries, facts.findings.count()), (1, 1));
 }
 
 #[test]

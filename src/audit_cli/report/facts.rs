@@ -1,5 +1,5 @@
 //! Gathers the report's facts in one pass over the log. Memory grows with the number of days, customers and manual
-//! actions, not with the amount issued.
+//! actions, and up to a limit with the number of enrolled identities.
 
 use std::collections::BTreeMap;
 
@@ -256,11 +256,12 @@ impl Facts {
         }
 
         // Entries before the period set the baseline for anomalies in it. Of the many that are only counted, the rules
-        // need just the server shares.
+        // need all fields only of the shares.
+        self.watch.enrolments.take_permits(entry);
         let day = self.period.day_of(entry.wall());
         let place = Place::of(entry.event);
         let is_counted = matches!(place, Place::Activity | Place::Refusals);
-        if day.is_none() && is_counted && entry.event != "server-share" {
+        if day.is_none() && is_counted && !matches!(entry.event, "server-share" | "client-share") {
             return;
         }
 

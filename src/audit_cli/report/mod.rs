@@ -5,6 +5,7 @@ mod anomalies;
 mod chart;
 mod customer_watch;
 mod daily;
+mod enrolments;
 mod facts;
 mod findings;
 mod html;

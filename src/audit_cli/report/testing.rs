@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use audit::{Clock, Event, Log, Options, Origin, Reading, Timestamp, VerifierKey};
+use audit::{Clock, Entry, Event, Log, Options, Origin, Reading, Timestamp, VerifierKey};
 use auditor::SignedEntries;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
@@ -24,18 +24,27 @@ pub(super) fn event(text: &str) -> Event {
 /// The facts for November from a log of these events. Each event comes with its offset in hours from the start of the
 /// month.
 pub(super) fn november(events: impl IntoIterator<Item = (u64, Event)>) -> Facts {
-    let directory = tempfile::tempdir().unwrap();
-    let log = directory.path().join("audit");
-    let key = write(&log, events);
     let from = Timestamp::from_unix_millis(FIRST);
     let until = Timestamp::from_unix_millis(FIRST + 30 * 24 * AN_HOUR);
     let mut facts = Facts::of(Period::new(from, until).unwrap());
-    let mut entries = SignedEntries::open(&log, &key, &[]).unwrap();
-    while let Some(entry) = entries.next_entry().unwrap() {
-        facts.take(&entry);
-    }
+    each_entry(events, |entry| facts.take(entry));
     facts.finish();
     facts
+}
+
+/// Writes a log of these events, and reads it back.
+pub(super) fn each_entry(
+    events: impl IntoIterator<Item = (u64, Event)>,
+    mut take: impl FnMut(&Entry<'_>),
+) {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("audit");
+    let key = write(&log, events);
+
+    let mut entries = SignedEntries::open(&log, &key, &[]).unwrap();
+    while let Some(entry) = entries.next_entry().unwrap() {
+        take(&entry);
+    }
 }
 
 fn write(directory: &Path, events: impl IntoIterator<Item = (u64, Event)>) -> VerifierKey {

@@ -201,7 +201,7 @@ impl East {
     /// On most days a few people enrol a device, and now and then somebody loses one.
     fn working_day(&mut self, day: u64) {
         for device in 0..day % 4 {
-            self.client_share(day + device);
+            self.client_share(DEVICES + 4 * day + device);
         }
         if day.is_multiple_of(9) {
             self.revoke(day);
@@ -264,5 +264,5 @@ fn merged(mut first: Value, second: Value) -> Value {
 }
 
 fn hash(number: u64) -> String {
-    format!("{number:02x}").repeat(32)
+    format!("{number:04x}").repeat(16)
 }
