@@ -136,13 +136,13 @@ grep '^https://login.example/' login.log >invitation
 echo 904711 >pin
 dta device enroll --invitation invitation --device alice.device --pin-file pin --ca-file fullchain.pem >/dev/null
 dta app add shop --redirect https://shop.example/callback >/dev/null 2>&1
-# The last seven backups stay, however old they are.
+# The backups of 30 earlier days stay, however old they are.
 folder=/var/backups/dta-login/login
 rm -f "$folder"/nightly-*
-touch -d '40 days ago' "$folder"/nightly-2020-01-0{1..7}T000000.db
+for day in 2020-01-{01..31}; do touch -d "$day" "$folder/nightly-${day}T000000.db"; done
 systemctl start dta-login-backup@login.service
 backups=("$folder"/nightly-*.db)
-[ "${#backups[@]}" = 7 ]
+[ "${#backups[@]}" = 31 ]
 [ -s "${backups[-1]}" ]
 dta doctor login
 is_silent systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,console,login-backup,login-export,login-import}@login.service \

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use base::files::raw;
 use base::time::{Timestamp, unix_seconds};
@@ -13,8 +13,9 @@ use site::Kind;
 use site::files::entries;
 
 const PREFIX: &str = "nightly-";
-const KEPT_FOR: Duration = Duration::from_secs(30 * 86_400);
-/// So many backups stay whatever the clock says.
+/// Only days with a backup count. So a clock that is years ahead counts for one day, and not for years.
+const KEPT_FOR_DAYS: usize = 30;
+/// So many backups stay, even if a clock that was behind has dated them.
 const ALWAYS_KEPT: usize = 7;
 /// Before so many backups, only the first of each day stays. A script that adds customers makes thousands.
 const UNTHINNED: usize = 100;
@@ -106,20 +107,21 @@ impl Set {
 
     /// Call this only after a new backup has succeeded.
     pub(super) fn drop_old(folder: &Path) {
-        let is_old = |set: &Self| {
-            let age = modified(&set.state()).and_then(|time| time.elapsed().ok());
-            age.is_some_and(|age| age > KEPT_FOR)
-        };
+        let today = unix_seconds() / 86_400;
 
         // Each sort counts by itself. A login without a recovery key has no whole set.
         let (whole, others): (Vec<_>, Vec<_>) =
             Self::all_in(folder).into_iter().partition(Self::is_whole);
         for sets in [whole, others] {
+            let written = sets.iter().filter_map(Self::written_on);
+            let past_days = BTreeSet::from_iter(written.filter(|day| *day < today));
+            let oldest_kept = past_days.into_iter().nth_back(KEPT_FOR_DAYS - 1);
+
             let mut days = BTreeSet::new();
             for (set, newer) in sets.iter().zip((0..sets.len()).rev()) {
+                let is_old = set.written_on().is_some_and(|day| Some(day) < oldest_kept);
                 let is_first_of_its_day = days.insert(set.day());
-                if newer >= ALWAYS_KEPT && is_old(set) || newer >= UNTHINNED && !is_first_of_its_day
-                {
+                if newer >= ALWAYS_KEPT && is_old || newer >= UNTHINNED && !is_first_of_its_day {
                     set.remove();
                 }
             }
@@ -128,9 +130,12 @@ impl Set {
 
     /// The set's day by its name and by its file. A wrong clock can spoil the first, and a copy the second.
     fn day(&self) -> [Option<u64>; 2] {
-        let written = modified(&self.state())
-            .and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
-        [self.time(), written.map(|it| it.as_secs())].map(|seconds| Some(seconds? / 86_400))
+        [self.time().map(|time| time / 86_400), self.written_on()]
+    }
+
+    fn written_on(&self) -> Option<u64> {
+        let written = modified(&self.state())?.duration_since(SystemTime::UNIX_EPOCH);
+        Some(written.ok()?.as_secs() / 86_400)
     }
 
     /// The configuration goes first, so that no set seems whole without its state. A file that stays is tried again at
@@ -153,13 +158,16 @@ fn modified(file: &Path) -> Option<SystemTime> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
-    /// Adds a set that seems to be from 1970.
-    fn add(folder: &Path, is_whole: bool) -> Set {
+    /// Adds a set that seems to be from this day, counted from 1970.
+    fn add(folder: &Path, day: u64, is_whole: bool) -> Set {
         let set = Set::next(folder, Kind::Dta);
         let state = fs::File::create(set.state()).unwrap();
-        state.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        let written = SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400);
+        state.set_modified(written).unwrap();
         if is_whole {
             fs::write(set.configuration(), "").unwrap();
         }
@@ -167,14 +175,24 @@ mod tests {
     }
 
     #[test]
+    fn backups_under_a_clock_that_is_years_ahead_push_no_others_out() {
+        let folder = tempfile::tempdir().unwrap();
+        let days = (0..29).chain([unix_seconds() / 86_400; 10]);
+        let made = Vec::from_iter(days.map(|day| add(folder.path(), day, true)));
+
+        Set::drop_old(folder.path());
+        assert_eq!(Set::all_in(folder.path()), made);
+    }
+
+    #[test]
     fn failed_backups_do_not_crowd_out_the_last_whole_ones() {
         let folder = tempfile::tempdir().unwrap();
-        let made = Vec::from_iter((0..18).map(|number| add(folder.path(), number < 9)));
+        let made = Vec::from_iter((0..64).map(|day| add(folder.path(), day, day < 32)));
 
         Set::drop_old(folder.path());
         assert_eq!(
             Set::all_in(folder.path()),
-            [&made[2..9], &made[11..]].concat()
+            [&made[2..32], &made[34..]].concat()
         );
     }
 }

@@ -107,11 +107,12 @@ impl<'a> Login<'a> {
     /// Deletes what has expired. Old events stay while the verifiers differ, since this one's period may be the wrong one.
     pub fn sweep(&self) -> Result<()> {
         let crew = self.recent_crew()?;
-        let oldest_event = match crew.iter().all(|one| one.settings == crew[0].settings) {
-            true => self.now - self.settings.keep_events,
-            false => Seconds::MIN,
+        let keep_events = if crew.iter().all(|one| one.settings == crew[0].settings) {
+            self.settings.keep_events
+        } else {
+            Seconds::MAX
         };
-        self.store.sweep(self.now, oldest_event)
+        self.store.sweep(self.now, keep_events)
     }
 
     /// A checked copy of the database, without what has expired: a file that has no name, and its length.

@@ -28,10 +28,13 @@ impl Login<'_> {
         if self.due_letter(duty)?.is_none() {
             return Ok(None);
         }
+
+        let confirmed = self.store.confirmed_time(self.now);
+        let is_clock_right = confirmed.is_some_and(|time| self.now - time < MINUTE);
         self.atomically(|| {
             self.store.lock("the outbox")?;
             while let Some(mut letter) = self.due_letter(duty)? {
-                if self.now - letter.made_at > GIVE_UP_AFTER {
+                if confirmed.is_some_and(|time| time - letter.made_at > GIVE_UP_AFTER) {
                     self.note(What::MailDropped, letter.user, letter.device, None)?;
                 } else if let Some(mail) = self.write_out(&letter)? {
                     // Longer than a mail command may take, so that two mailers do not send it at once.
@@ -39,6 +42,9 @@ impl Login<'_> {
                     letter.tries += 1;
                     self.store.save_letter(&letter)?;
                     return Ok(Some((letter.id, mail)));
+                } else if letter.device.is_none() && !is_clock_right {
+                    // The invitation may only seem to have expired. The others can wait too: enrolling needs the D-TAs.
+                    break;
                 }
                 self.store.drop_letter(letter.id)?;
             }

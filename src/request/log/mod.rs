@@ -107,7 +107,10 @@ pub(super) fn run(args: &LogArgs) -> Result {
     let outcomes = wait(futures_util::future::join_all(
         names.iter().map(|name| check.of(name)),
     ))?;
-    NoteFiles::of(&own).remove_old();
+    // A D-TA that has served us has confirmed this machine's clock.
+    if outcomes.iter().any(|outcome| outcome.is_ok()) {
+        NoteFiles::of(&own).remove_old();
+    }
     let reported = report(Vec::from_iter(names.into_iter().zip(outcomes)));
 
     // The login compares the log with its notes by itself.

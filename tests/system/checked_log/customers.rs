@@ -553,6 +553,26 @@ fn strangers_get_only_proofs_and_a_customer_only_its_own_entries() {
 }
 
 #[test]
+fn old_notes_stay_until_a_d_ta_has_confirmed_the_clock() {
+    let (dta, acme) = site();
+    acme.fetch().ok();
+    dta.sign_all();
+    acme.sh("touch seen/notes/dta-old.1").ok();
+
+    let closed = crate::common::process::free_port();
+    acme.sh(&format!(
+        "sed -i.right -E '/^url/s|:[0-9]+|:{closed}|' customer.toml"
+    ))
+    .ok();
+    assert_eq!(acme.statement(&[]).0, 1);
+    acme.sh("test -e seen/notes/dta-old.1 && mv customer.toml.right customer.toml")
+        .ok();
+
+    assert_eq!(acme.statement(&[]).0, 0);
+    acme.sh("test ! -e seen/notes/dta-old.1").ok();
+}
+
+#[test]
 fn no_request_waits_for_a_proof_or_a_note_that_cannot_be_had() {
     let (dta, acme) = site();
     acme.fetch().ok();

@@ -105,6 +105,8 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_
         east.sh("dta restore ../away/east --check; find ../away/ -type f -exec sha256sum {} + | cut -c-64 | tee now >>ever").ok();
         assert_eq!(east.sh("grep -vxFf now ever || true").ok(), "");
     };
+    // A year seems to pass between two backups, and none is dropped for that.
+    let before = sets(&east);
     for _ in 0..7 {
         copy_and_note();
         east.sh(&format!(
@@ -112,7 +114,12 @@ fn a_wrong_clock_neither_hides_the_last_backup_nor_prunes_it_and_the_copy_loses_
         ))
         .ok();
     }
-    assert_eq!(sets(&east), 7);
+    assert_eq!(sets(&east), before + 7);
+
+    // The copy keeps what the folder has dropped.
+    east.sh(&format!("ls -d {FOLDER}/nightly-* | head -2 | xargs rm"))
+        .ok();
+    copy_and_note();
 
     // Of one day's 150 backups, the first stays beside the newest hundred.
     east.sh(&format!(

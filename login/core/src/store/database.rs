@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use base::sync::lock;
 
@@ -67,6 +68,8 @@ pub struct Database {
     /// The schema in PostgreSQL was not ours when it was last examined.
     pub(super) is_foreign: AtomicBool,
     pub(super) refunds: Arc<Refunds>,
+    /// The last time that a D-TA has confirmed, and when it did.
+    pub(super) confirmed: Mutex<Option<(Seconds, Instant)>>,
 }
 
 impl Database {
@@ -183,6 +186,7 @@ impl Database {
             doubted: AtomicBool::default(),
             is_foreign: AtomicBool::default(),
             refunds: Arc::default(),
+            confirmed: Mutex::default(),
         }
     }
 

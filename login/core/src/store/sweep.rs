@@ -1,18 +1,50 @@
 //! Deletes many rows without holding up a login: it finds them while others write, and deletes a few at a time.
+//!
+//! A machine may boot with its clock years ahead. So nothing lasting is deleted by a time that no D-TA has confirmed.
 
+use std::time::Instant;
+
+use base::sync::lock;
 use sql::Value;
 
 use super::columns::{ToColumn, Values};
 use super::crew::SILENT_FOR;
-use super::{AT_ONCE, Store, places};
+use super::{AT_ONCE, Database, Store, places};
 use crate::{DAY, HOUR, Result, Seconds};
 
 /// How many keys are in memory.
 const FOUND_AT_ONCE: usize = 50_000;
 
+impl Database {
+    /// Records that another machine's clock has reached `time`.
+    pub fn confirm_time(&self, time: Seconds) {
+        *lock(&self.confirmed) = Some((time, Instant::now()));
+    }
+}
+
 impl Store<'_> {
-    /// Deletes what has expired, and the events from before `oldest_event`.
-    pub(crate) fn sweep(&self, now: Seconds, oldest_event: Seconds) -> Result<()> {
+    /// The latest time up to `now` that has surely come. `None` if no D-TA has answered since the start.
+    ///
+    /// The monotonic clock carries a confirmation through an outage of the D-TAs, since nobody can set that clock.
+    pub(crate) fn confirmed_time(&self, now: Seconds) -> Option<Seconds> {
+        let (time, at) = (*lock(&self.database.confirmed))?;
+        Some(now.min(time + at.elapsed().as_secs().cast_signed()))
+    }
+
+    /// Deletes what has expired, and the events that are older than `keep_events`.
+    pub(crate) fn sweep(&self, now: Seconds, keep_events: Seconds) -> Result<()> {
+        // These rows last only minutes, and strangers can make some of them.
+        self.purge("errand", "hash", "expires <= ?1", &[&now])?;
+        self.purge("pending", "hash", "expires <= ?1", &[&now])?;
+        self.purge("verifier", "name", "seen_at < ?1", &[&(now - SILENT_FOR)])?;
+
+        if let Some(confirmed) = self.confirmed_time(now) {
+            self.sweep_lasting(confirmed, keep_events)?;
+        }
+        self.database.empty_log()
+    }
+
+    fn sweep_lasting(&self, now: Seconds, keep_events: Seconds) -> Result<()> {
         let abandoned = "last_login IS NULL AND owed = ?1 AND NOT EXISTS (SELECT 1 FROM invitation WHERE device = identity)";
         for (table, key, condition, value) in [
             ("invitation", "hash", "expires <= ?1", now),
@@ -20,18 +52,15 @@ impl Store<'_> {
             ("code", "hash", "expires <= ?1", now),
             ("visit", "sid", "expires <= ?1", now),
             ("spent", "rowid", "expires <= ?1", now),
-            ("errand", "hash", "expires <= ?1", now),
-            ("pending", "hash", "expires <= ?1", now),
             // They stay beyond their expiry, in case the clock is set back.
             ("answered", "expires", "expires < ?1", now - HOUR),
             ("permit", "device", "day < ?1", now / DAY),
-            ("event", "rowid", "at < ?1", oldest_event),
+            ("event", "rowid", "at < ?1", now.saturating_sub(keep_events)),
             ("device", "identity", abandoned, 0),
-            ("verifier", "name", "seen_at < ?1", now - SILENT_FOR),
         ] {
             self.purge(table, key, condition, &[&value])?;
         }
-        self.database.empty_log()
+        Ok(())
     }
 
     /// A row that a login has locked is left for the next time.

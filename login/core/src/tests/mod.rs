@@ -41,3 +41,4 @@ mod spending;
 mod terminals;
 mod tries;
 mod world;
+mod wrong_clock;

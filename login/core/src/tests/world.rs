@@ -151,6 +151,7 @@ impl World {
     pub(super) fn login_from<'a>(&'a self, address: &'a str) -> Result<Login<'a>> {
         let mut login = Login::new(self.database(), &self.settings, address)?;
         login.now = self.now.get();
+        self.database().confirm_time(login.now);
         Ok(login)
     }
 

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use super::chores::rest;
 use super::dtas::{Permits, at_dta, here, permit_days};
-use super::state::{Context, Verifier};
+use super::state::{Context, Verifier, now};
 use super::troubles::{is_shut_out, offer_of, remedy_for};
 
 /// How long a start waits for the lists, before it makes do with one.
@@ -278,6 +278,9 @@ impl Contact<'_> {
         let list = list.map_err(|error| causes(&error));
         let imported = before.and_then(|(asked_at, settled)| {
             if let Ok(list) = &list {
+                // A D-TA serves only requests whose time fits its own clock. It has not seen PostgreSQL's time, and ours
+                // may have been set meanwhile, so the earlier of the two counts.
+                context.verifier.database.confirm_time(asked_at.min(now()));
                 self.import(list, asked_at, &confirmed, settled)?;
             }
             Ok(asked_at)
