@@ -185,6 +185,16 @@ impl Visit<'_> {
                 );
             }
         }
+        if let Some(database) = &config.database
+            && database.trusts_any_ca()
+        {
+            self.say(
+                Level::Warn,
+                "database",
+                "any public CA or CA of this system can vouch for PostgreSQL, and a false server gets the password in the clear",
+                "set `database.ca_file` in verifier.toml to the certificate of the servers' own CA, and restart the verifier",
+            );
+        }
         let status = config
             .operator_socket
             .exists()

@@ -248,4 +248,24 @@ fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_i
             None => assert!(said.contains("--database-ca-file"), "{said}"),
         }
     }
+
+    // The doctor warns where no CA is named, unless the server is behind a Unix socket.
+    let root =
+        sh("grep -l ^database.ca_file */etc/dta/login/verifier.toml | tail -1 | cut -d/ -f1");
+    let root = root.trim();
+    for (edit, warns) in [
+        ("", false),
+        ("/^database.ca_file/d", true),
+        (
+            "s|@localhost:[0-9]*/[[:alnum:]_]*|@/login?host=$PWD|",
+            false,
+        ),
+    ] {
+        sh(&format!(
+            "sed -i \"{edit}\" {root}/etc/dta/login/verifier.toml"
+        ));
+        let said = site.run(&format!("doctor login --root {root}")).stdout;
+        assert!(said.contains("database"), "{said}");
+        assert_eq!(said.contains("any public CA"), warns, "{said}");
+    }
 }

@@ -86,6 +86,15 @@ impl FromStr for Address {
     }
 }
 
+impl Address {
+    /// Whether some server is reached over TLS, and not through a Unix socket.
+    pub fn uses_tls(&self) -> bool {
+        self.hosts
+            .iter()
+            .any(|(host, _)| matches!(host, Host::Tcp(_)))
+    }
+}
+
 impl Server {
     /// Without `ca`, which is PEM, the servers' certificates must come from a public CA, or one of the system's.
     pub fn new(

@@ -171,6 +171,12 @@ impl Database {
         self.connections.get()
     }
 
+    /// Whether every public CA, and every CA of the system, can vouch for a server.
+    pub fn trusts_any_ca(&self) -> bool {
+        let address = self.url.parse::<sql::Address>();
+        self.ca_file.is_none() && address.is_ok_and(|address| address.uses_tls())
+    }
+
     pub(super) fn server(&self) -> Result<sql::Server> {
         let address = self
             .url
