@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use base::error::{failed, refused};
+use base::error::refused;
 use base::sync::lock;
 use base::{Exit, Hash, Result};
 use bytes::Bytes;
@@ -89,7 +89,7 @@ impl Session {
         let body = tokio::time::timeout(FORM_WITHIN, read_body(body, LONGEST_FORM)).await;
         let body = body.ok().and_then(Result::ok);
         let form = Form::parse(&body.ok_or_else(|| {
-            failed(format!(
+            refused(format!(
                 "the form did not arrive whole, or has more than {} KiB",
                 LONGEST_FORM >> 10
             ))
@@ -218,6 +218,7 @@ impl Console {
             desk: &member.desk,
             admin_group: member.admin_group.as_deref(),
             frame: Frame {
+                path,
                 name: &member.name,
                 administers: member.administers,
                 apps: &member.apps,
@@ -301,7 +302,7 @@ impl Console {
         let cookie = Secret::long();
 
         if !session.is_fresh() {
-            return Err(failed("the login's clock is behind the console's"));
+            return Err(refused("the login's clock is behind the console's"));
         }
         self.membership(&session).await?;
         let wanted = see_other(&session.entered.wanted);

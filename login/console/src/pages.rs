@@ -3,6 +3,7 @@
 
 pub(crate) mod administration;
 pub(crate) mod app_form;
+mod health;
 pub(crate) mod powers;
 pub(crate) mod review;
 pub(crate) mod users;
@@ -18,11 +19,7 @@ use login::{Event, Seconds, Secret, State, Tally, User};
 use login_server::link::HTML;
 use login_server::portal::files::FILES;
 use login_server::verifier::operator::{Invited, Outcome, Owner};
-use login_server::verifier::summary::{
-    FEW_LISTS, VERIFIERS_DIFFER, blind_spots, import_trouble, risk, room, theft, unknown_request,
-    unsuspended,
-};
-use login_server::verifier::{Status, summary};
+use login_server::verifier::summary::{theft, unknown_request};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use qrcode::QrCode;
 use qrcode::render::svg;
@@ -32,10 +29,14 @@ use crate::events::Found;
 
 /// For one field. A browser becomes slow with more.
 pub(crate) const MOST_SUGGESTED: usize = 500;
+const FAILED: &str = "the console got no usable answer from the login. If you have sent a change, check whether it was made. \
+                      If this goes on, tell the login's operator, who finds the cause in the console's log";
 const NO_EVENTS: &str = "Nothing has happened yet.";
 
 /// What every page of a session has.
 pub(crate) struct Frame<'a> {
+    /// The path of the request.
+    pub(crate) path: &'a str,
     pub(crate) name: &'a str,
     pub(crate) administers: bool,
     /// The names of the applications, by their ids.
@@ -70,10 +71,20 @@ pub(crate) fn address_of_group(group: &str) -> String {
     format!("/group?name={}", in_query(group))
 }
 
+/// What a person reads about an error. They can act on a refusal. The causes of a failure go to the log.
+pub(crate) fn reason_for(error: &base::Error) -> String {
+    if error.exit() == base::Exit::Refused {
+        return error.to_string();
+    }
+
+    tracing::warn!(error = base::error::causes(error), "a request has failed");
+    FAILED.to_owned()
+}
+
 /// For somebody who has no session.
 pub(crate) fn problem(status: u16, error: &base::Error) -> Reply {
     let content = html! {
-        p { (sentence(&error.to_string())) }
+        p { (sentence(&reason_for(error))) }
         p { a href="/" { "Go to the start" } }
     };
     page(status, "That did not work", html! {}, content)
@@ -94,56 +105,8 @@ pub(crate) fn kept() -> Reply {
 
 impl Frame<'_> {
     pub(crate) fn overview(&self, status: &Status, days: &[Tally], events: &[Event]) -> Reply {
-        let Status {
-            health,
-            counts,
-            dtas,
-            ..
-        } = status;
-        let mut parts = vec![(
-            "Login".to_owned(),
-            health.issuing && !status.is_out_of_permits(),
-            summary::state(status).to_owned(),
-        )];
-        for (name, trouble) in dtas {
-            parts.push((
-                format!("D-TA {name}"),
-                trouble.is_none(),
-                trouble.as_deref().unwrap_or("answers").to_owned(),
-            ));
-        }
-        let mut add = |what: &str, is_well, text: &str| {
-            parts.push((what.to_owned(), is_well, text.to_owned()))
-        };
-        status
-            .spare
-            .inspect(|spare| add("Group", *spare > 0, &room(*spare)));
-        status
-            .lacks_lists
-            .filter(|lacks| *lacks)
-            .inspect(|_| add("Revocations", false, FEW_LISTS));
-        if let Some(permits) = summary::permits(status) {
-            add("Permits", status.permit_outage.is_none(), &permits);
-        }
-        if let Some(trouble) = counts.last_import.as_ref().and_then(import_trouble) {
-            add("Import of users", false, &trouble);
-        }
-        if let Some(cluster) = &status.cluster {
-            let trouble =
-                risk(&cluster.durability).or((!cluster.agrees()).then_some(VERIFIERS_DIFFER));
-            add(
-                "Database",
-                trouble.is_none(),
-                trouble.unwrap_or("has a synchronous standby"),
-            );
-        }
+        let counts = &status.counts;
         let logs = status.logs.clone().unwrap_or_default();
-        for spot in blind_spots(&logs)
-            .into_iter()
-            .chain(unsuspended(&logs.findings))
-        {
-            add("Logs", false, &spot);
-        }
         let figures = [
             ("Users", counts.users),
             ("Devices", counts.devices),
@@ -153,7 +116,7 @@ impl Frame<'_> {
         let content = html! {
             @if let Some(alarm) = theft(&logs.findings) {
                 h2 { "Alarm" }
-                p { strong { "Signing key" } (badge(false, &alarm)) }
+                p { strong { "Signing key" } (badge(Tone::Error, &alarm)) }
                 (unknown_requests(&logs.findings))
                 p { "Tell the login's operator now. The login needs new keys." }
                 @if self.administers {
@@ -163,7 +126,7 @@ impl Frame<'_> {
             (search("", html! {}))
             dl.figures { @for (what, count) in figures { div { dt { (what) } dd { (count) } } } }
             h2 { "Health" }
-            ul { @for (what, is_well, text) in &parts { li { strong { (what) } (badge(*is_well, text)) } } }
+            (health::list(status))
             h2 { "Logins by day" }
             (chart(days))
             h2 { "Latest events" }
@@ -188,10 +151,10 @@ impl Frame<'_> {
             ..
         } = owner;
         let state = match (user.is_disabled(), user.is_unlisted()) {
-            (false, _) => badge(true, "enabled"),
-            (true, false) => badge(false, "disabled"),
+            (false, _) => badge(Tone::Good, "enabled"),
+            (true, false) => badge(Tone::Notice, "disabled"),
             (true, true) => badge(
-                false,
+                Tone::Notice,
                 "disabled, because the last import did not list this user",
             ),
         };
@@ -219,7 +182,10 @@ impl Frame<'_> {
             );
             vec![
                 html! { (device.label) },
-                badge(device.state == State::Active, device.state.as_str()),
+                badge(
+                    Tone::Notice.unless(device.state == State::Active),
+                    device.state.as_str(),
+                ),
                 html! { (moment(device.enrolled_at)) " by " (maker_of(device, devices)) },
                 html! { (moment(device.last_login.unwrap_or_default())) },
                 html! {
@@ -434,20 +400,38 @@ impl Frame<'_> {
     }
 
     fn page(&self, status: u16, title: &str, content: Markup) -> Reply {
+        let item = |path: &str, name: &str| {
+            let current = if path == self.path {
+                Some("page")
+            } else {
+                (section_of(self.path) == Some(path)).then_some("true")
+            };
+            html! { a href=(path) aria-current=[current] { (name) } }
+        };
         let links = html! {
             nav {
-                a href="/" { "Overview" }
-                a href="/users" { "Users" }
-                a href="/add" { "Add a user" }
-                a href="/events" { "Events" }
+                (item("/", "Overview"))
+                (item("/users", "Users"))
+                (item("/add", "Add a user"))
+                (item("/events", "Events"))
                 @if self.administers {
-                    a href="/groups" { "Groups" }
-                    a href="/apps" { "Applications" }
+                    (item("/groups", "Groups"))
+                    (item("/apps", "Applications"))
                 }
                 a href=(self.logout) { "Sign out " (visible(self.name)) }
             }
         };
         page(status, title, links, content)
+    }
+}
+
+/// The item of the menu below which a page lies.
+fn section_of(path: &str) -> Option<&'static str> {
+    match path.split('/').nth(1)? {
+        "user" | "describe" | "invite" | "remind" | "remove" | "revoke" => Some("/users"),
+        "group" => Some("/groups"),
+        "app" => Some("/apps"),
+        _ => None,
     }
 }
 
@@ -501,7 +485,7 @@ fn address_with_source(owner: &Owner) -> Markup {
         @if let Some(source) = owner.address_source() {
             ", given by " (visible(&source.given_by))
             @if source.needs_confirming {
-                div { (badge(false, "It invites nobody until somebody confirms it. Ask the user first.")) }
+                div { (badge(Tone::Notice, "It invites nobody until somebody confirms it. Ask the user first.")) }
             }
         }
     }
@@ -533,7 +517,7 @@ fn chart(days: &[Tally]) -> Markup {
             li title=(said) {
                 svg role="img" aria-label=(said) viewBox="0 0 1 100" preserveAspectRatio="none" {
                     rect y=(rounded(100.0 - right)) width="1" height=(rounded(right)) {}
-                    rect.bad y=(rounded(100.0 - right - wrong)) width="1" height=(rounded(wrong)) {}
+                    rect.notice y=(rounded(100.0 - right - wrong)) width="1" height=(rounded(wrong)) {}
                 }
                 strong aria-hidden="true" { (logins) }
                 small aria-hidden="true" { (date[5..]) }
@@ -542,7 +526,7 @@ fn chart(days: &[Tally]) -> Markup {
     };
     html! {
         ol.chart { @for day in days { (bar(day)) } }
-        p.legend { (badge(true, "logins")) (badge(false, "wrong PINs")) "Days end at midnight UTC." }
+        p.legend { (badge(Tone::Good, "logins")) (badge(Tone::Notice, "wrong PINs")) "Days end at midnight UTC." }
     }
 }
 
@@ -586,8 +570,24 @@ fn search(text: &str, more: Markup) -> Markup {
     }
 }
 
-fn badge(is_well: bool, text: &str) -> Markup {
-    html! { span.badge.bad[!is_well] { (visible(text)) } }
+/// The colour of a badge.
+#[derive(Clone, Copy, PartialEq)]
+enum Tone {
+    Good,
+    /// Amber: worth knowing, though nothing has failed.
+    Notice,
+    /// Red.
+    Error,
+}
+
+impl Tone {
+    fn unless(self, is_good: bool) -> Self {
+        if is_good { Self::Good } else { self }
+    }
+}
+
+fn badge(tone: Tone, text: &str) -> Markup {
+    html! { span.badge.notice[tone == Tone::Notice].bad[tone == Tone::Error] { (visible(text)) } }
 }
 
 fn link(name: &str) -> Markup {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base::Result;
-use base::error::failed;
+use base::error::{failed, refused};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::header::SET_COOKIE;
 use http::request::Parts;
@@ -121,7 +121,7 @@ impl Party {
         let (verifier, wanted) = kept.split_once('.').unwrap_or((kept, ""));
         let code = query
             .get("code")
-            .ok_or_else(|| failed(query.get("error").unwrap_or("no code was received")))?;
+            .ok_or_else(|| refused(query.get("error").unwrap_or("no code was received")))?;
         let address = self.address();
         let form = [
             ("grant_type", "authorization_code"),

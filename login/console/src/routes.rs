@@ -224,7 +224,7 @@ impl Visit<'_> {
                 Exit::Refused => 409,
                 _ => 503,
             };
-            self.frame.mistake(status, &error.to_string())
+            self.frame.mistake(status, &pages::reason_for(&error))
         })
     }
 

@@ -1,7 +1,7 @@
 // Hana at the help desk. Ivan is not of it, and Eve's name is markup.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
@@ -44,8 +44,22 @@ await sees(other, 'only for members of the group desk');
 
 await hana.goto(DESK);
 await examine(hana, 'console-overview', 'D-TA two');
-assert.match(await hana.locator('.chart').ariaSnapshot(), /[12] logins, 0 wrong PINs/);
+assert.match(await hana.locator('.chart').ariaSnapshot(), /(1 login|2 logins), 0 wrong PINs/);
 if (!EARLIER) forTheManual('console', await pictureOf(hana, 'tbody tr:nth-child(3)'));
+
+const current = hana.locator('nav [aria-current]');
+const red = hana.locator('.bad');
+assert.equal(await current.innerText(), 'Overview');
+assert.deepEqual(await red.allInnerTexts(), []);
+
+// The verifier is out of reach for a moment.
+const consoleSocket = socket.slice(1, -1).replace('operator', 'console');
+renameSync(consoleSocket, `${consoleSocket}.aside`);
+await hana.reload();
+await sees(hana, 'no usable answer from the login');
+assert.doesNotMatch(await hana.innerText('main'), /os error|\.sock/);
+renameSync(`${consoleSocket}.aside`, consoleSocket);
+await hana.reload();
 
 // A night whose export has left no list.
 const notice = hana.getByRole('listitem').filter({ hasText: 'Import of users' });
@@ -54,6 +68,7 @@ assert.throws(() => dta('user', 'import', 'exported-users'), /cannot read export
 await hana.reload();
 await examine(hana, 'console-import-failed', 'Import of users');
 assert.match(await notice.innerText(), /failed at 20/);
+assert.match(await red.innerText(), /failed at 20/);
 assert.match(dta('doctor', '--root', '.'), /WARN import +failed at 20/);
 // The command counts in hours, and the socket in seconds. So the next import becomes overdue while Hana works.
 const order = request({ socketPath: socket.slice(1, -1), method: 'POST' });
@@ -85,6 +100,8 @@ await click(hana, 'Revoke: Chrome on Linux');
 await examine(hana, 'console-revoke', 'can never sign in again');
 await click(hana, 'Revoke for good');
 await examine(hana, 'console-user', 'revoked');
+assert.equal(await current.innerText(), 'Users');
+assert.deepEqual(await red.allInnerTexts(), []);
 const token = await hana.locator('[name=token]').first().getAttribute('value');
 await click(hana, 'Invite with a QR code');
 await sees(hana, 'Show this only to');

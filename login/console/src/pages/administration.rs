@@ -16,8 +16,8 @@ use service::http::Reply;
 use super::app_form::{AppForm, Existing};
 use super::powers::powers;
 use super::{
-    Frame, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query, link,
-    listed, naming, person_fields, suggesting, table,
+    Frame, Tone, address_of, address_of_group, alert, badge, facts, group_link, hidden, in_query,
+    link, listed, naming, person_fields, suggesting, table,
 };
 use crate::terms;
 
@@ -151,7 +151,7 @@ impl Frame<'_> {
                 (link(&user.name))
                 small {
                     (visible(&user.display_name().unwrap_or_default())) " "
-                    @if user.is_disabled() { (badge(false, "disabled")) }
+                    @if user.is_disabled() { (badge(Tone::Notice, "disabled")) }
                 }
             };
             vec![who, self.leaving(user, group, "group")]
@@ -195,7 +195,7 @@ impl Frame<'_> {
             vec![
                 html! {
                     (app_link(app))
-                    @if app.may_enrol { small { (badge(false, "may enrol a device for anybody")) } }
+                    @if app.may_enrol { small { (badge(Tone::Notice, "may enrol a device for anybody")) } }
                 },
                 html! { (app.id) },
                 match app.groups.is_empty() {
@@ -305,5 +305,5 @@ fn warning_list(warnings: &[String]) -> Markup {
         let field = terms::fields().find(|field| place.ends_with(&format!("`{}", field.key)))?;
         Some(format!("{}: {}", field.label, terms::with_labels(doubt)))
     };
-    html! { @for warning in warnings { p { (badge(false, labelled(warning).as_ref().unwrap_or(warning))) } } }
+    html! { @for warning in warnings { p { (badge(Tone::Notice, labelled(warning).as_ref().unwrap_or(warning))) } } }
 }

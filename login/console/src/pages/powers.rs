@@ -8,7 +8,7 @@ use login_server::verifier::administration::Application;
 use maud::{Markup, html};
 
 use super::administration::app_link;
-use super::{badge, group_link, listed, table};
+use super::{Tone, badge, group_link, listed, table};
 
 pub(super) fn powers(shown: &Application) -> Markup {
     // Without `..`, a new setting does not compile until this page shows it.
@@ -96,7 +96,7 @@ pub(super) fn powers(shown: &Application) -> Markup {
     html! {
         ul.powers {
             @if *may_enrol {
-                li { (badge(false, "It may enrol a device for anybody, so whoever has its secret can sign in as any user, everywhere.")) }
+                li { (badge(Tone::Notice, "It may enrol a device for anybody, so whoever has its secret can sign in as any user, everywhere.")) }
             }
             li {
                 @if groups.is_empty() { "Everybody may enter." }

@@ -17,7 +17,7 @@ use service::http::Reply;
 
 use super::powers::powers;
 use super::users::WHOM_A_REMINDER_REACHES;
-use super::{Frame, address_with_source, badge, facts, hidden};
+use super::{Frame, Tone, address_with_source, badge, facts, hidden};
 use crate::terms::{self, Field, Kind};
 
 /// The page's address. Its form leads there too.
@@ -200,7 +200,7 @@ fn doubts(owner: &Owner) -> Markup {
     html! {
         @if !doubts.is_empty() {
             h2 { "What came through the help desk" }
-            ul { @for doubt in doubts { li { (badge(false, doubt)) } } }
+            ul { @for doubt in doubts { li { (badge(Tone::Notice, doubt)) } } }
             p {
                 "A member of the help desk may be able to sign in as " (name) ", and would gain this group. "
                 "Unless you know that all of this belongs to " (name) ", cancel. Then revoke those devices, correct the address, "

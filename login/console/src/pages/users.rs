@@ -9,7 +9,7 @@ use login_server::verifier::operator::Owner;
 use maud::{Markup, html};
 use service::http::Reply;
 
-use super::{Frame, badge, in_query, link, search, table};
+use super::{Frame, Tone, badge, in_query, link, search, table};
 
 pub(crate) const USERS_AT_ONCE: u32 = 50;
 pub(super) const WHOM_A_REMINDER_REACHES: &str = "A reminder mails a new invitation to each enabled user who has never set up a device, \
@@ -101,10 +101,10 @@ fn row(Owner { user, devices, .. }: &Owner) -> Vec<Markup> {
         html! { (shown.email) },
         html! {
             @if user.is_disabled() {
-                (badge(false, "disabled"))
+                (badge(Tone::Notice, "disabled"))
             } @else {
                 (count(State::Active))
-                @if locked > 0 { small { (badge(false, &format!("{locked} locked"))) } }
+                @if locked > 0 { small { (badge(Tone::Notice, &format!("{locked} locked"))) } }
             }
         },
     ]

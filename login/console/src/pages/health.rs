@@ -1,0 +1,104 @@
+//! The overview's list of what works and what does not.
+
+use login_server::verifier::{Status, summary};
+use maud::{Markup, html};
+
+use super::{Tone, badge};
+
+pub(super) fn list(status: &Status) -> Markup {
+    let mut rows = Vec::new();
+    let mut add = |what: &str, tone, text: &str| {
+        rows.push(html! { li { strong { (what) } (badge(tone, text)) } });
+    };
+
+    let is_ready = status.health.issuing && !status.is_out_of_permits();
+    add(
+        "Login",
+        Tone::Error.unless(is_ready),
+        summary::state(status),
+    );
+    for (name, trouble) in &status.dtas {
+        let text = trouble
+            .as_deref()
+            .map_or("answers", |why| without_causes(name, why));
+        add(
+            &format!("D-TA {name}"),
+            Tone::Error.unless(trouble.is_none()),
+            text,
+        );
+    }
+
+    if let Some(spare) = status.spare {
+        let tone = if spare < 0 {
+            Tone::Error
+        } else {
+            Tone::Notice.unless(spare > 0)
+        };
+        add("Group", tone, &summary::room(spare));
+    }
+    if status.lacks_lists == Some(true) {
+        add("Revocations", Tone::Notice, summary::FEW_LISTS);
+    }
+    if let Some(permits) = summary::permits(status) {
+        let tone = if status.is_out_of_permits() {
+            Tone::Error
+        } else {
+            Tone::Notice.unless(status.permit_outage.is_none())
+        };
+        add("Permits", tone, &permits);
+    }
+
+    let last_import = status.counts.last_import.as_ref();
+    if let Some(trouble) = last_import.and_then(summary::import_trouble) {
+        add("Import of users", Tone::Error, &trouble);
+    }
+    if let Some(cluster) = &status.cluster {
+        let difference = (!cluster.agrees()).then_some(summary::VERIFIERS_DIFFER);
+        match summary::risk(&cluster.durability).or(difference) {
+            Some(risk) => add("Database", Tone::Notice, risk),
+            None => add("Database", Tone::Good, "has a synchronous standby"),
+        }
+    }
+
+    let mut logs = status.logs.clone().unwrap_or_default();
+    for (dta, unchecked) in &mut logs.unchecked {
+        unchecked.why = without_causes(dta, &unchecked.why).to_owned();
+    }
+    for spot in summary::blind_spots(&logs) {
+        add("Logs", Tone::Notice, &spot);
+    }
+    if let Some(what) = summary::unsuspended(&logs.findings) {
+        add("Logs", Tone::Error, &what);
+    }
+
+    html! { ul { @for row in rows { (row) } } }
+}
+
+/// The first link of a chain of errors about this D-TA. `dta status` shows an operator the whole chain.
+fn without_causes<'a>(dta: &str, chain: &'a str) -> &'a str {
+    let chain = chain.strip_prefix(&format!("D-TA {dta}")).unwrap_or(chain);
+    let chain = chain.trim_start_matches([':', ' ']);
+    chain.split_once(": ").map_or(chain, |(first, _)| first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_console_shows_no_chain_of_errors() {
+        for (chain, shown) in [
+            (
+                "D-TA east: cannot be reached: Connection refused (os error 111)",
+                "cannot be reached",
+            ),
+            ("D-TA east has not answered yet", "has not answered yet"),
+            (
+                "the TLS handshake failed: UnknownIssuer",
+                "the TLS handshake failed",
+            ),
+        ] {
+            assert_eq!(without_causes("east", chain), shown);
+        }
+    }
+}
