@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::{causes, refused};
+use base::words::{agreeing, counted};
 use client::{Client, Config, LogReview, failure};
 use login::mail::moment;
 use login_server::verifier::operator::Order;
@@ -205,10 +206,17 @@ impl Decision {
             }
         };
         let gone = match review.seen {
-            Some(seen) => format!("Up to {seen} entries that you had seen are gone."),
+            Some(seen) => format!(
+                "Up to {} gone.",
+                agreeing(
+                    seen,
+                    "entry that you had seen is",
+                    "entries that you had seen are"
+                )
+            ),
             None => "All entries that you had seen are gone.".to_owned(),
         };
-        let shown = format!("{says} Its new log has {size} entries. {gone}");
+        let shown = format!("{says} Its new log has {}. {gone}", counted(size, "entry"));
         console::before_a_question(!self.yes);
         print_wrapped("", &shown);
         print_wrapped(

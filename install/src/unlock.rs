@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use base::error::usage;
+use base::words::counted;
 use base::{Error, Exit, Result};
 use ceremony::keys::sharefile::ShareFileName;
 use control::operator::{AuthorityState, StatusReport};
@@ -21,7 +22,10 @@ pub(crate) type Scripted = (PathBuf, PathBuf);
 pub(crate) fn pair_up(keys: Vec<PathBuf>, files: &[PathBuf], order: &str) -> Result<Vec<Scripted>> {
     if keys.len() != files.len() {
         let (keys, files) = (keys.len(), files.len());
-        let what = format!("{keys} keys and {files} --passphrase-file do not pair up");
+        let what = format!(
+            "{} and {files} --passphrase-file do not pair up",
+            counted(keys, "key")
+        );
         return Err(usage(what).remedy_is(order));
     }
     Ok(keys.into_iter().zip(files.iter().cloned()).collect())

@@ -11,11 +11,12 @@ use audit::files::shown;
 use audit::{Checkpoint, CheckpointFault, NoteError, TreeHead, VerifierKey};
 use auditor::{ConsistencyProof, ProveError};
 use base::error::causes;
+use base::words::counted;
 use serde_json::{Value, json};
 
 use super::input;
 use super::seen_dir::{self, ForkFile};
-use super::words::{counted, entries};
+use super::words::entries;
 
 /// What somebody has kept of a log that has ended.
 pub(super) struct EndedLog {
@@ -76,7 +77,7 @@ impl EndedLog {
     pub(super) fn compare(&self, directory: &Path, signed: Option<TreeHead>) -> Comparison<'_> {
         let mut unchecked = self.damage.clone();
         if self.of_other_keys > 0 {
-            let count = counted(self.of_other_keys, "checkpoint", "checkpoints");
+            let count = counted(self.of_other_keys, "checkpoint");
             unchecked.push(format!("--vkey lacks the key of {count}"));
         }
 

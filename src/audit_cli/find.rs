@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use audit::{Entry, Event, IdentityTag, LogKey};
 use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
+use base::words::{agreeing, counted};
 use base::{Error, Exit, Hex, Result};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ use super::input::{self, MAX_IDENTITY_FILE};
 use super::reading::{Bar, Read as WasRead, next, refusal_with, signed_entries};
 use super::show::line;
 use super::which_log::WhichLog;
-use super::words::counted;
 
 const IDENTITY: Needed = Needed {
     what: "the identity",
@@ -198,7 +198,7 @@ impl Found {
         let place = match (read.begin, read.tail) {
             (0, 0) => String::new(),
             (begin, 0) => format!(" in the entries from {begin} on"),
-            (0, _) => format!(" in the first {}", counted(size, "entry", "entries")),
+            (0, _) => format!(" in the first {}", counted(size, "entry")),
             (begin, _) => format!(" in the entries from {begin} on, before entry {size}"),
         };
         let of = |event: &str| self.counts.get(event).copied().unwrap_or_default();
@@ -209,12 +209,12 @@ impl Found {
         };
         // A refused request is read only up to the reason for refusal. So only a refusal for a revoked identity names
         // the identity.
-        let permits = counted(
+        let permits = agreeing(
             of("time-permits"),
             "entry with time permits",
             "entries with time permits",
         );
-        let refused = counted(of("refused"), "request", "requests");
+        let refused = counted(of("refused"), "request");
         let revoked = self.revoked_by(read);
         format!("{issued}\nalso:     {permits}, {refused} refused as revoked\nrevoked:  {revoked}")
     }

@@ -7,6 +7,7 @@ use auditor::{ConsistencyProof, CosignatureError, WitnessKey};
 use base::error::{causes, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::time::unix_seconds;
+use base::words::{agreeing, counted};
 use base::{Error, Exit, Result};
 use bytes::Bytes;
 use client::{ClientError, DtaError, Follower, Unproved, failure};
@@ -139,16 +140,19 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
         } else {
             match &unproved {
                 None => {
-                    println!("followed: {size} entries, which contain every earlier checkpoint")
+                    println!(
+                        "followed: {} every earlier checkpoint",
+                        agreeing(size, "entry, which contains", "entries, which contain")
+                    )
                 }
                 Some(Unproved { why, .. }) => {
-                    println!("followed: {size} entries, NOT PROVED: {why}")
+                    println!("followed: {}, NOT PROVED: {why}", counted(size, "entry"))
                 }
             }
             for (name, last, why) in &told {
                 match (why, last) {
                     (None, Some((size, time))) => {
-                        println!("cosigned: {size} entries by {name} at {time}")
+                        println!("cosigned: {} by {name} at {time}", counted(size, "entry"))
                     }
                     _ => println!(
                         "NOT COSIGNED by {name}: {}",
@@ -240,12 +244,14 @@ impl Witness {
                 Some(proof) => proof,
                 None if old > latest.head().size => {
                     return Err(self.contradicts(&format!(
-                        "has cosigned {old} entries, more than the log has"
+                        "has cosigned {}, more than the log has",
+                        counted(old, "entry")
                     )));
                 }
                 None => {
                     return Err(Uncosigned::Silent(format!(
-                        "the D-TA gives no valid proof from {old} entries"
+                        "the D-TA gives no valid proof from {}",
+                        counted(old, "entry")
                     )));
                 }
             };
@@ -258,7 +264,7 @@ impl Witness {
                 Answer::Lines(lines) => return self.keep(&latest, &lines, follower.evidence()),
                 Answer::OtherSize(size) => old = size,
                 Answer::OtherLog => {
-                    let how = format!("has cosigned another log of {old} entries");
+                    let how = format!("has cosigned another log of {}", counted(old, "entry"));
                     return Err(self.contradicts(&how));
                 }
                 Answer::Silence(why) => return Err(Uncosigned::Silent(why)),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use audit::Checkpoint;
 use auditor::{ConsistencyProof, InclusionProof, ProofError, ProveError};
 use base::files::{self, Privacy};
+use base::words::counted;
 use base::{Error, Exit, Result};
 use serde_json::json;
 use site::output::{is_json, print_json};
@@ -117,8 +118,8 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
             let proof = ConsistencyProof::parse(&text).map_err(refused)?;
             let checkpoint = proof.check(old, &key).map_err(refused)?;
             let said = format!(
-                "the log of {} entries begins with the {} that you knew",
-                checkpoint.head().size,
+                "the log of {} begins with the {} that you knew",
+                counted(checkpoint.head().size, "entry"),
                 old.size
             );
             (checkpoint, said, json!({ "old": old.size }))
@@ -168,8 +169,8 @@ fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
         return Ok(());
     }
     let what = format!(
-        "the proof is for a log of {} entries, but {} covers {}",
-        found.size,
+        "the proof is for a log of {}, but {} covers {}",
+        counted(found.size, "entry"),
         path.display(),
         expected.size
     );

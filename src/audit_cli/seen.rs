@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use audit::files::shown;
 use audit::{Checkpoint, CheckpointFault, NoteError, TreeHead, VerifierKey};
 use base::files::raw::read_regular;
+use base::words::counted;
 use base::{Error, Exit, Hash, Result};
 use ceremony::unlock::{SeenError, SeenFile, history};
 use quorum::AuthorityId;
@@ -127,7 +128,8 @@ fn open_all(
     }
     if of_other_keys > 0 {
         let text = format!(
-            "{of_other_keys} checkpoints in {} are not checked, because --vkey lacks their key",
+            "{} in {} cannot be checked, because --vkey lacks the key",
+            counted(of_other_keys, "checkpoint"),
             path.display()
         );
         console::print_complaint("warning: ", &text);

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, Progress, Timestamp, TreeHead};
 use auditor::{CosignatureError, Impossible, VerifyError, VerifyOptions, WitnessKey};
+use base::words::{agreeing, counted};
 use base::{Error, Exit, Result};
 use serde_json::{Value, json};
 use site::output::{is_json, print_json};
@@ -14,7 +15,7 @@ use super::reading::{
     Bar, OUTDATED, is_of_the_log, missing, refusal_with, refuse_impossible, said_of,
 };
 use super::which_log::WhichLog;
-use super::words::{counted, entries, which_are_signed};
+use super::words::{entries, which_are_signed};
 use super::{seen, witness};
 
 /// Arguments of `dta audit verify`.
@@ -124,7 +125,10 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     }
     match report.tiles {
         Some(1) => println!("tiles:    1 file matches the entries"),
-        Some(tiles) => println!("tiles:    {tiles} files match the entries"),
+        Some(tiles) => println!(
+            "tiles:    {} the entries",
+            agreeing(tiles, "file matches", "files match")
+        ),
         None => println!("tiles:    none here"),
     }
     if let Some(path) = &report.underived_tile {
@@ -163,12 +167,15 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     match report.unsigned_tail {
         0 => {}
         1 => println!("unsigned: the last entry has no checkpoint yet"),
-        tail => println!("unsigned: the last {tail} entries have no checkpoint yet"),
+        tail => println!(
+            "unsigned: the last {} no checkpoint yet",
+            agreeing(tail, "entry has", "entries have")
+        ),
     }
     if report.torn_bytes > 0 {
         println!(
             "torn:     {} at the end, an incomplete entry",
-            counted(report.torn_bytes, "byte", "bytes")
+            counted(report.torn_bytes, "byte")
         );
     }
     for path in &report.passed_over {

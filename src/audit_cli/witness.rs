@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use audit::{Checkpoint, Clock, Origin, SystemClock, VerifierKey};
 use auditor::{ConsistencyProof, WitnessKey, WitnessKeyError, WitnessSecret};
 use base::files::{self, Privacy};
+use base::words::counted;
 use base::{Error, Exit, Result};
 use serde_json::json;
 use service::owner::GiveBack;
@@ -150,9 +151,16 @@ fn cosign(args: CosignArgs) -> Result {
             "since": last.map(|last| last.head().size),
         }));
     }
-    println!("cosigned: {} entries, root {}", head.size, head.root);
+    println!(
+        "cosigned: {}, root {}",
+        counted(head.size, "entry"),
+        head.root
+    );
     match last {
-        Some(last) => println!("since:    {} entries, all unchanged", last.head().size),
+        Some(last) => println!(
+            "since:    {}, all unchanged",
+            counted(last.head().size, "entry")
+        ),
         None => println!("since:    nothing: this is the first checkpoint of this log"),
     }
     println!("written:  {}", args.out.display());

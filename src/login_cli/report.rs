@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 
 use base::error::failed;
+use base::words::counted;
 use login::api::{DeviceView, SessionView};
 use login::dta_logs::Findings;
 use login::imports::shared_address;
@@ -35,8 +36,7 @@ pub(super) fn list(owners: &[Owner]) {
             _ if can_move && cannot_move => "old key, cannot move".to_owned(),
             _ if can_move => "old key".to_owned(),
             _ if cannot_move => "cannot move".to_owned(),
-            1 => "1 device".to_owned(),
-            count => format!("{count} devices"),
+            count => counted(count, "device"),
         };
         println!(
             "{:<24} {state:<11} {}",
@@ -166,8 +166,8 @@ pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
         }
     }
     println!(
-        "{} devices {}",
-        owners.len(),
+        "{} {}",
+        counted(owners.len(), "device"),
         if dry_run {
             "would be revoked"
         } else {
@@ -312,14 +312,16 @@ pub(super) fn status(
     println!("state     {}{place}", summary::state(status));
     println!("users     {}", counts.users);
     println!(
-        "devices   {} active, {} locked, {} revocations owed",
-        counts.devices, counts.locked, counts.owed
+        "devices   {} active, {} locked, {} owed",
+        counts.devices,
+        counts.locked,
+        counted(counts.owed, "revocation")
     );
     if let Some(permits) = summary::permits(status) {
         println!("permits   {permits}");
     }
     if counts.mails > 0 {
-        println!("outbox    {} mails", counts.mails);
+        println!("outbox    {}", counted(counts.mails, "mail"));
     }
     if counts.logouts > 0 {
         println!(
@@ -333,8 +335,9 @@ pub(super) fn status(
             |until| format!("they can move until {}", moment(until)),
         );
         println!(
-            "old key   {} devices of {} users; {outlook}",
-            counts.devices_to_move, counts.users_to_move
+            "old key   {} of {}; {outlook}",
+            counted(counts.devices_to_move, "device"),
+            counted(counts.users_to_move, "user")
         );
     }
     if let Some(last) = &counts.last_import {

@@ -1,5 +1,6 @@
 //! `dta status` for a D-TA, and `dta lock`.
 
+use base::words::counted;
 use base::{Error, Exit, Result};
 use control::operator::{
     AuditState, AuthorityState, DrillStatus, Hindrance, HsmCheckpoint, HsmState, Op, OpenDrill,
@@ -148,7 +149,7 @@ fn describe_audit(report: &StatusReport) -> String {
         (AuditState::Blocked, None) => "blocked".to_owned(),
         (AuditState::Blocked, Some(reason)) => format!("blocked: {reason}"),
     };
-    format!("{} entries, {state}", report.audit.size)
+    format!("{}, {state}", counted(report.audit.size, "entry"))
 }
 
 /// `unlock 2026-11-20T18:48:00Z - next by 2027-05-19T18:48:00Z OVERDUE`
@@ -223,8 +224,8 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
                 Exit::Sealed,
                 "the authority is sealed",
                 &format!(
-                    "have {missing} more of the {} holders run `dta unlock{site}`{}",
-                    report.set.n,
+                    "have {missing} more of the {} run `dta unlock{site}`{}",
+                    counted(report.set.n, "holder"),
                     report.unless_practice()
                 ),
             )

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use base::error::{Context, conflict, failed, refused, usage};
+use base::words::agreeing;
 use base::{Error, Result, files};
 use control::apart::keep_from_approvers;
 use control::approval::Approved;
@@ -219,7 +220,12 @@ impl<'a> Deal<'a> {
         if !self.collector.is_complete() {
             let (have, need) = (self.collector.have(), set.threshold().m());
             let message = format!(
-                "only {have} holders of the new admin set opened their shares; {need} are needed"
+                "only {}; {need} are needed",
+                agreeing(
+                    have,
+                    "holder of the new admin set opened their share",
+                    "holders of the new admin set opened their shares"
+                )
             );
             return Err(
                 refused(message).remedy_is("have M holders of the new set bring their keys")

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base::error::{failed, refused, usage};
 use base::files::{self, Privacy};
+use base::words::counted;
 use base::{Error, Result};
 use control::armour::LONGEST_ARMOUR;
 use control::operator::{
@@ -308,12 +309,6 @@ fn report(progress: &DrillProgress) {
         println!("compared  {compared} of them with the running D-TA");
         println!("{}", drill::NOTHING_CHANGED);
     }
-}
-
-/// `1 customer`, `2 customers`
-pub(crate) fn counted(number: u64, what: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{number} {what}{plural}")
 }
 
 fn write_request(args: &DrillArgs, path: &Path) -> Result {

@@ -5,6 +5,7 @@ use std::path::Path;
 use base::Result;
 use base::error::usage;
 use base::files::{self, Privacy};
+use base::words::counted;
 use control::drill::{LONGEST_REPORT, SignedReport};
 use control::operator::{Op, StatusReport};
 use site::console::{self, Needed, Quiet, print_wrapped};
@@ -12,7 +13,7 @@ use site::output::{is_json, print_json};
 use state::backup::Backup;
 
 use super::DomainDrill;
-use super::command::{DrillArgs, counted, give_text, say};
+use super::command::{DrillArgs, give_text, say};
 use crate::cli::backup::read_backup;
 use crate::cli::share_args::{Arrival, Arrivals};
 use crate::drill;

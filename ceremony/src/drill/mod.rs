@@ -15,6 +15,7 @@ mod script;
 
 use std::fmt::Display;
 
+use base::words::counted;
 use base::{Hex, Result, json};
 use control::holder::HolderPublic;
 use holder::person::FalseEntry;
@@ -172,10 +173,10 @@ impl Matter for Claim<'_> {
         lines.extend(shown::roster(self.set.roster(), holder));
         lines.extend(FalseEntry::latest(self.chain, holder).map(Line::note));
         let text = format!(
-            "With {} shares, this machine opens the backup and its {}. You give your share, and sign a report that the \
+            "With {}, this machine opens the backup and its {}. You give your share, and sign a report that the \
              backup opens. If it does not, the report is thrown away.",
-            self.set.threshold().m(),
-            command::counted(report.keys.len() as u64, "master key")
+            counted(self.set.threshold().m(), "share"),
+            counted(report.keys.len() as u64, "master key")
         );
         lines.push(Line::text(text));
         lines

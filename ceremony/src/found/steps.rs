@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 
+use base::words::{agreeing, counted};
 use control::approval::approved_by;
 use control::plan::{Plan, SetPlan};
 use control::steps::Step;
@@ -131,8 +132,9 @@ pub(super) fn dry_shares(plan: &Plan) -> Step {
         .map(|(_, set)| usize::from(set.threshold.n()))
         .sum();
     let line = format!(
-        "dry pass: sealed {shares} shares to the holders' keys, wrote them and read them back; also sealed each to a \
-         throw-away key and opened it"
+        "dry pass: sealed {} to the holders' keys, wrote them and read them back; also sealed each to a \
+         throw-away key and opened it",
+        counted(shares, "share")
     );
     Step::new("dry-shares", line)
 }
@@ -249,7 +251,14 @@ pub(crate) fn drill(plan: &Plan) -> Vec<Step> {
 
 pub(crate) fn drill_shares(plan: &Plan) -> Step {
     let m = plan.unlock.threshold.m();
-    let line = format!("drill: {m} holders opened their share files again");
+    let line = format!(
+        "drill: {} again",
+        agreeing(
+            m,
+            "holder opened their share file",
+            "holders opened their share files"
+        )
+    );
     Step::new("drill-shares", line)
 }
 

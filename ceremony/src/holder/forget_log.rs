@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base::words::counted;
 use base::{Error, Exit, Result};
 use quorum::AuthorityId;
 use serde_json::json;
@@ -49,6 +50,10 @@ pub(crate) fn run_forget_log(args: &ForgetLogArgs) -> Result {
     if is_json() {
         return print_json(&json!({ "forgotten": { "size": log.size, "root": log.root } }));
     }
-    println!("forgotten: {} entries, root {}", log.size, log.root);
+    println!(
+        "forgotten: {}, root {}",
+        counted(log.size, "entry"),
+        log.root
+    );
     Ok(())
 }

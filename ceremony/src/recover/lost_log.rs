@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use audit::{Checkpoint, VerifierKey};
 use auditor::VerifyOptions;
 use base::error::{Context, refused};
+use base::words::counted;
 use base::{Exit, Result, files};
 use control::logbook::verifier_of_all;
 use state::backup::Backup;
@@ -56,8 +57,8 @@ impl LostLog {
             let (have, theirs) = (known.last.head(), given.head());
             if have.size == theirs.size && have.root != theirs.root {
                 let message = format!(
-                    "the backup's checkpoint and the one you passed are from two different logs, both with {} entries",
-                    have.size
+                    "the backup's checkpoint and the one you passed are from two different logs, both with {}",
+                    counted(have.size, "entry")
                 );
                 return Err(refused(message).remedy_is(
                     "stop: one of the two is forged; ask the witnesses, and find out who had access to the node key",
@@ -86,17 +87,23 @@ impl LostLog {
         let size = self.last.head().size;
         match self.source {
             Source::Backup => {
-                format!("the backup's checkpoint shows {size} entries in the lost log")
+                format!(
+                    "the backup's checkpoint shows {} in the lost log",
+                    counted(size, "entry")
+                )
             }
             Source::Same => format!(
-                "your checkpoint equals the backup's, and shows {size} entries in the lost log"
+                "your checkpoint equals the backup's, and shows {} in the lost log",
+                counted(size, "entry")
             ),
             Source::Unproven => format!(
-                "the last known checkpoint shows {size} entries in the lost log; only a copy of the log could prove \
-                 that it extends the backup's checkpoint"
+                "the last known checkpoint shows {} in the lost log; only a copy of the log could prove \
+                 that it extends the backup's checkpoint",
+                counted(size, "entry")
             ),
             Source::Copy => format!(
-                "a copy of the lost log, which matches every checkpoint; the last known one shows {size} entries"
+                "a copy of the lost log, which matches every checkpoint; the last known one shows {}",
+                counted(size, "entry")
             ),
         }
     }

@@ -1,5 +1,6 @@
 //! The script for a restore. Its lines come from its steps, as the command's output does.
 
+use base::words::agreeing;
 use quorum::Manifest;
 
 use super::steps;
@@ -94,7 +95,8 @@ fn after(in_backup: &Manifest) -> Section {
                 "if the log is lost, two minutes have passed, because the record of spent nonces is lost with it",
             ),
             to_do(format!(
-                "{m} holders have each unlocked, alone, when the command called them"
+                "{} unlocked, alone, when the command called them",
+                agreeing(m, "holder has", "holders have each")
             )),
             to_do("command: dta status - it says: unlocked"),
             to_do("every change that the screen reported as lost is made again, revocations first"),

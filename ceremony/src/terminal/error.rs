@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use base::Exit;
+use base::words::counted;
 use control::holder::HolderName;
 use site::console::ConsoleError;
 
@@ -37,7 +38,11 @@ pub enum PrompterError {
         #[source]
         source: Box<AskError>,
     },
-    #[error("{} did not appear within {minutes} minutes", path.display())]
+    #[error(
+        "{} did not appear within {}",
+        path.display(),
+        counted(minutes, "minute")
+    )]
     NoScan { path: PathBuf, minutes: u64 },
     #[error("this key belongs to {have}; it is not the key that the plan lists for {want}")]
     OtherKey { have: HolderName, want: HolderName },

@@ -6,6 +6,7 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
+use base::words::agreeing;
 use control::holder::HolderName;
 use quorum::{HolderKey, ShareIndex};
 use site::console::{self, Needed, print_wrapped};
@@ -110,7 +111,14 @@ impl Keyboard {
             if have >= need.into() {
                 return Ok(absent);
             }
-            let too_few = format!("only {have} holders of the new set are here; {need} are needed");
+            let too_few = format!(
+                "only {} here; {need} are needed",
+                agreeing(
+                    have,
+                    "holder of the new set is",
+                    "holders of the new set are"
+                )
+            );
             console::complain(
                 &too_few,
                 Some("answer again when they have come, or end with Ctrl-C"),

@@ -1,5 +1,6 @@
 //! The first mismatch found in a ceremony's documents.
 
+use base::words::{agreeing, counted};
 use control::approval::NotApproved;
 use control::change::ExamineError;
 use quorum::{ChainError, SetKind};
@@ -62,7 +63,8 @@ pub enum Misfit {
     OtherCeremony,
     /// The manifest that the ceremony produced is not among those supplied.
     #[error(
-        "the transcript names {wanted} as its result, but that is not among the {given} manifests passed"
+        "the transcript names {wanted} as its result, but that is not among the {} passed",
+        counted(given, "manifest")
     )]
     NoSuchManifest {
         given: usize,
@@ -89,7 +91,12 @@ pub enum Misfit {
         need: u8,
     },
     #[error(
-        "only {have} new holders have confirmed their shares; at least {need} must, even with waivers"
+        "only {}; at least {need} must, even with waivers",
+        agreeing(
+            have,
+            "new holder has confirmed their share",
+            "new holders have confirmed their shares"
+        )
     )]
     TooFewConfirmed {
         /// How many confirmed.

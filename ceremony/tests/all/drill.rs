@@ -136,7 +136,7 @@ fn a_report_counts_with_the_signatures_of_m_domain_holders_over_what_they_proved
     );
     assert_eq!(
         refused(|signed| signed.signatures.truncate(1)),
-        "the report has 1 signatures from domain holders but needs 2"
+        "the report has 1 signature from domain holders but needs 2"
     );
     assert_eq!(
         refused(|signed| signed.signatures[0].name = "emil".parse().unwrap()),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::failure::is_outage;
 use crate::seen::{LogError, ResponseKeyError};
+use base::words::counted;
 use mpin::{CombineError, DecodeError, ProofError, ShareMismatch};
 use wire::api::{CommitmentHex, FieldError, IdentityHex, KeyVersion, PermitDate, Suite};
 use wire::chunk_line::ChunkError;
@@ -411,7 +412,7 @@ impl DtaError {
 fn late(waited: Duration) -> String {
     match waited.as_secs() {
         0 => "has not answered yet".to_owned(),
-        seconds => format!("did not answer within {seconds} seconds"),
+        seconds => format!("did not answer within {}", counted(seconds, "second")),
     }
 }
 

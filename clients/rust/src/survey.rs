@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::error::causes;
+use base::words::counted;
 use tokio::time::{Instant, timeout_at};
 use wire::api::{
     CustomerInfo, CustomerStatus, FieldError, Introduction, Limits, MAX_CHUNK_PERMITS, Operation,
@@ -226,16 +227,18 @@ impl<'a> Survey<'a> {
             );
             if own.permit_days < all.permit_days {
                 return Some(format!(
-                    "has a permit window of {}, and the group of {} days",
-                    own.permit_days, all.permit_days
+                    "has a permit window of {}, and the group of {}",
+                    own.permit_days,
+                    counted(all.permit_days, "day")
                 ));
             }
             // No client needs more than one chunk at a time.
             let needed = (all.permits_at_once as usize).min(MAX_CHUNK_PERMITS);
             ((own.permits_at_once as usize) < needed).then(|| {
                 format!(
-                    "gives {} permits at once, and the group {}",
-                    own.permits_at_once, all.permits_at_once
+                    "gives {} at once, and the group {}",
+                    counted(own.permits_at_once, "permit"),
+                    all.permits_at_once
                 )
             })
         };

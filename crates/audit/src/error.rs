@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::Exit;
+use base::words::{agreeing, counted};
 
 use crate::checkpoint::CheckpointFault;
 use crate::note::NoteError;
@@ -188,8 +189,9 @@ pub enum OpenError {
     },
     /// The journal has fewer entries than were signed.
     #[error(
-        "the audit log has {found} entries, but {} covers {signed}: the log was truncated, or replaced with an older \
+        "the audit log has {}, but {} covers {signed}: the log was truncated, or replaced with an older \
          copy",
+        counted(found, "entry"),
         path.display()
     )]
     Shorter {
@@ -199,8 +201,9 @@ pub enum OpenError {
     },
     /// The journal's entries are not those that were signed.
     #[error(
-        "the first {size} entries of the audit log do not match {}: their root is {found}, but the signed root is \
+        "the first {} not match {}: their root is {found}, but the signed root is \
          {signed}",
+        agreeing(size, "entry of the audit log does", "entries of the audit log do"),
         path.display()
     )]
     Differs {

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use base::files::raw;
+use base::words::counted;
 
 use crate::files;
 use crate::tile::{Content, MAX_TILE_BYTES, Tile, WIDTH};
@@ -48,12 +49,17 @@ pub enum TileError {
         other: Range<u64>,
     },
     #[error(
-        "{} is not a valid tile for a log of {size} entries",
-        files::shown(path)
+        "{} is not a valid tile for a log of {}",
+        files::shown(path),
+        counted(size, "entry")
     )]
     Stray { path: PathBuf, size: u64 },
     /// The tiles do not match the known tree.
-    #[error("the tiles in {} do not match the first {size} entries", directory.display())]
+    #[error(
+        "the tiles in {} do not match the first {}",
+        directory.display(),
+        counted(size, "entry")
+    )]
     Differ { directory: PathBuf, size: u64 },
 }
 

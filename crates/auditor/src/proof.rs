@@ -5,6 +5,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use base::words::{agreeing, counted};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
@@ -324,9 +325,12 @@ fn write_end(formatter: &mut fmt::Formatter<'_>, hashes: &[Hash], note: &str) ->
 /// Why building a proof failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProveError {
-    #[error("the checkpoint covers only {size} entries, which do not include entry {index}")]
+    #[error(
+        "the checkpoint covers only {} not include entry {index}",
+        agreeing(size, "entry, which does", "entries, which do")
+    )]
     NotCovered { index: u64, size: u64 },
-    #[error("a log of {old} entries cannot grow into one of {new}")]
+    #[error("a log of {} cannot grow into one of {new}", counted(old, "entry"))]
     Backwards { old: u64, new: u64 },
     #[error(transparent)]
     Tile(#[from] TileError),
@@ -338,7 +342,10 @@ pub enum ProveError {
     #[error("the stored entry {index} is not the one that was signed")]
     OtherEntry { index: u64 },
     /// The tiles are well formed, but do not match the checkpoint.
-    #[error("the tiles do not match the {size} entries that the checkpoint covers")]
+    #[error(
+        "the tiles do not match the {} that the checkpoint covers",
+        counted(size, "entry")
+    )]
     Unsigned { size: u64 },
     /// The later log does not extend the earlier one.
     #[error(
@@ -410,10 +417,15 @@ pub enum ProofError {
     /// The entry's `index` field differs from its position in the signed tree.
     #[error("the entry claims to be number {said}, but is number {index}")]
     Index { said: u64, index: u64 },
-    #[error("it starts from {found} entries, but the earlier checkpoint covers {expected}")]
+    #[error(
+        "it starts from {}, but the earlier checkpoint covers {expected}",
+        counted(found, "entry")
+    )]
     OtherOld { found: u64, expected: u64 },
     #[error(
-        "it does not prove that the log of {new} entries begins with the {old} entries of the earlier checkpoint"
+        "it does not prove that the log of {} begins with the {} of the earlier checkpoint",
+        counted(new, "entry"),
+        counted(old, "entry")
     )]
     Inconsistent { old: u64, new: u64 },
 }

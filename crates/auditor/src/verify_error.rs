@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use base::Exit;
+use base::words::counted;
 
 use audit::checkpoint::{CheckpointFault, ReadCheckpointError};
 use audit::error::MISNAMED_REMEDY;
@@ -67,7 +68,8 @@ pub enum VerifyError {
     #[error(transparent)]
     BadEntry(#[from] BadEntry),
     #[error(
-        "the log ends after {found} entries, but {} covers {signed}: entry {found} is the first one missing",
+        "the log ends after {}, but {} covers {signed}: entry {found} is the first one missing",
+        counted(found, "entry"),
         path.display()
     )]
     Shorter {
@@ -86,8 +88,9 @@ pub enum VerifyError {
     #[error("{} is not the checkpoint that closed the shard", path.display())]
     Closing { path: PathBuf },
     #[error(
-        "{} covers {size} entries, but neither they nor their tiles are available: the log begins with entry {begin}",
-        path.display()
+        "{} covers {}, but neither they nor their tiles are available: the log begins with entry {begin}",
+        path.display(),
+        counted(size, "entry")
     )]
     Unreachable {
         path: PathBuf,
@@ -114,9 +117,10 @@ pub enum VerifyError {
     },
     /// Entries and tiles disagree, and no available checkpoint shows which was changed.
     #[error(
-        "{} does not match {}, and no available checkpoint covers it: the latest covers {covered} entries",
+        "{} does not match {}, and no available checkpoint covers it: the latest covers {}",
         named(entries, *offset, path),
-        tile.display()
+        tile.display(),
+        counted(covered, "entry")
     )]
     Disputed {
         /// The entry, or a range that contains it.
@@ -283,10 +287,14 @@ fn ends_elsewhere(journal: &Path, found: u64, checkpoint: &Path, signed: u64) ->
     let (journal, checkpoint) = (journal.display(), checkpoint.display());
     match found < signed {
         true => {
-            format!("{journal} ends before entry {found}, but {checkpoint} covers {signed} entries")
+            format!(
+                "{journal} ends before entry {found}, but {checkpoint} covers {}",
+                counted(signed, "entry")
+            )
         }
         false => format!(
-            "{journal} has an extra entry {signed}: its closing checkpoint {checkpoint} covers only {signed} entries"
+            "{journal} has an extra entry {signed}: its closing checkpoint {checkpoint} covers only {}",
+            counted(signed, "entry")
         ),
     }
 }

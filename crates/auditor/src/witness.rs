@@ -10,6 +10,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
+use base::words::counted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use sha2::{Digest, Sha256};
@@ -323,20 +324,26 @@ pub enum CosignatureError {
 pub enum WitnessError {
     /// The checkpoint covers fewer entries than the last cosigned one.
     #[error(
-        "the checkpoint covers {new} entries, but this witness has already cosigned {last}: the checkpoint is old, \
-         or the log was truncated"
+        "the checkpoint covers {}, but this witness has already cosigned {last}: the checkpoint is old, \
+         or the log was truncated",
+        counted(new, "entry")
     )]
     Smaller { last: u64, new: u64 },
     #[error(
-        "this witness has already cosigned a different log of {size} entries: the log was forked"
+        "this witness has already cosigned a different log of {}: the log was forked",
+        counted(size, "entry")
     )]
     Fork { size: u64 },
     /// No consistency proof was supplied.
     #[error(
-        "there is no proof that the log of {new} entries begins with the {last} already cosigned"
+        "there is no proof that the log of {} begins with the {last} already cosigned",
+        counted(new, "entry")
     )]
     NoProof { last: u64, new: u64 },
-    #[error("the proof leads to a log of {shown} entries, but the checkpoint covers {new}")]
+    #[error(
+        "the proof leads to a log of {}, but the checkpoint covers {new}",
+        counted(shown, "entry")
+    )]
     OtherProof { shown: u64, new: u64 },
     #[error("the proof was rejected")]
     Proof(#[from] ProofError),

@@ -8,6 +8,7 @@
 
 use std::fmt;
 
+use base::words::{agreeing, counted};
 use base::{Hex, json};
 use quorum::{HolderKey, HolderSignature, HolderSigningKey, Name, Purpose, Timestamp, Version1};
 use serde::{Deserialize, Serialize};
@@ -112,7 +113,12 @@ impl fmt::Display for Bad {
 
 /// The plan has too few valid approvals.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the plan needs {needed} approvals of this exact file but has {}{}", .given.len(), listed(.given, .bad))]
+#[error(
+    "the plan needs {} of this exact file but has {}{}",
+    counted(needed, "approval"),
+    .given.len(),
+    listed(.given, .bad)
+)]
 pub struct NotApproved {
     pub needed: u8,
     /// The approvers whose approvals count.
@@ -372,7 +378,10 @@ pub fn approved_by(names: &dyn fmt::Display, plan: &impl Approvable) -> String {
 
 /// The line for the step that checks a plan's approvals, for a caller that knows only how many are needed.
 pub fn approved(names: &dyn fmt::Display, needed: u8) -> String {
-    format!("approved by {names}; {needed} approvals are needed")
+    format!(
+        "approved by {names}; {} needed",
+        agreeing(needed, "approval is", "approvals are")
+    )
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The report of a drill of the domain set. Its holders sign it offline; the authority checks it against its own
 //! manifests and logs it.
 
+use base::words::counted;
 use base::{Hex, json};
 use quorum::{
     AuthorityId, Holder, HolderSignature, ManifestChain, Name, Purpose, SetId, ShareIndex,
@@ -156,7 +157,10 @@ pub enum DrillError {
     /// A signature that does not verify, or appears twice.
     #[error("the signature of {0} on the report is invalid or repeated")]
     Signature(Name),
-    #[error("the report has {have} signatures from domain holders but needs {need}")]
+    #[error(
+        "the report has {} from domain holders but needs {need}",
+        counted(have, "signature")
+    )]
     TooFew { have: usize, need: u8 },
 }
 

@@ -4,6 +4,7 @@
 //! Use this only for public hashes: nothing here is wiped from memory.
 
 use base::error::{refused, usage};
+use base::words::counted;
 use bip39::{Error, Language, Mnemonic};
 
 /// How many words a hash has.
@@ -16,7 +17,10 @@ const WORDS_A_LINE: usize = 6;
 #[non_exhaustive]
 pub enum BadWords {
     /// The wrong number of words.
-    #[error("found {0} words, but a 32-byte hash has {WORDS}")]
+    #[error(
+        "found {}, but a 32-byte hash has {WORDS}",
+        counted(.0, "word")
+    )]
     Count(usize),
     #[error("word {number} ({word}) is not on the BIP-39 list")]
     Unknown {
@@ -113,7 +117,10 @@ impl Typed {
         let again = format!("have {reader} read the words again, six at a time");
 
         if typed.len() < needed {
-            let what = format!("found {} words, but {needed} are needed", typed.len());
+            let what = format!(
+                "found {}, but {needed} are needed",
+                counted(typed.len(), "word")
+            );
             return Err(usage(what).remedy_is(again));
         }
         if let Some(at) = typed.iter().position(Option::is_none) {

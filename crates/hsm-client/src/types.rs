@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 pub use base::seal::plain_name;
+use base::words::counted;
 use serde::{Deserialize, Serialize};
 
 use crate::error::HsmError;
@@ -222,12 +223,15 @@ impl OfficerInfo {
         }
         let limits = match self.longest_pin {
             Some(longest) => format!("{shortest} to {longest} characters"),
-            None => format!("{shortest} characters or more"),
+            None => format!("{} or more", counted(shortest, "character")),
         };
         Err(crate::HsmError::NewPinRefused {
             token: self.token.clone(),
             whose: whose.to_owned(),
-            problem: format!("it has {length} characters, but the token requires {limits}"),
+            problem: format!(
+                "it has {}, but the token requires {limits}",
+                counted(length, "character")
+            ),
         })
     }
 }

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeSet;
 
+use base::words::agreeing;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -405,7 +406,14 @@ pub enum AdminFault {
         need: u8,
     },
     /// Fewer than M holders of the new set confirmed.
-    #[error("{have} holders of the new set confirmed their shares, but {need} are needed")]
+    #[error(
+        "{}, but {need} are needed",
+        agreeing(
+            have,
+            "holder of the new set confirmed their share",
+            "holders of the new set confirmed their shares"
+        )
+    )]
     TooFewConfirmations {
         have: usize,
         /// M of the new set.

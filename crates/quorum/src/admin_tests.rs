@@ -195,7 +195,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
     alone.confirmations.pop();
     assert_eq!(
         chain.clone().append(alone).unwrap_err().fault.to_string(),
-        "1 holders of the new set confirmed their shares, but 2 are needed"
+        "1 holder of the new set confirmed their share, but 2 are needed"
     );
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use base::words::counted;
 use serde::{Deserialize, Serialize};
 
 use crate::feldman::Commitments;
@@ -176,7 +177,7 @@ pub enum SetError {
     #[error(transparent)]
     Threshold(#[from] ThresholdError),
     /// The roster does not have N holders.
-    #[error("the roster has {have} holders, but N is {n}")]
+    #[error("the roster has {}, but N is {n}", counted(have, "holder"))]
     RosterSize {
         /// Holders in the roster.
         have: usize,

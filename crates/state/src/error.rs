@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use base::Exit;
+use base::words::counted;
 use mpin::Suite;
 use quorum::{AdminChainError, ChainError};
 
@@ -242,7 +243,10 @@ pub enum ChangeError {
     )]
     TooManyRevocations,
     /// The customer has reached its share of the revocations, which leaves room for others.
-    #[error("customer {id} has {held} revocations, which is its current limit")]
+    #[error(
+        "customer {id} has {}, which is its current limit",
+        counted(held, "revocation")
+    )]
     TooManyOfCustomer { id: CustomerId, held: usize },
     #[error("the policy does not allow suite {suite}")]
     SuiteNotAllowed { suite: Suite },

@@ -17,6 +17,7 @@
 //! random numbers, so the attacker cannot find another set of rows with the same XOR. Changing one row computes only
 //! two elements, however large the table is.
 
+use base::words::counted;
 use hmac::{Hmac, Mac};
 use rusqlite::Connection;
 use sha2::Sha256;
@@ -199,7 +200,8 @@ impl Macs {
         let (written, mac) = &table_entry(stored.tables.get(&table).copied(), table)?;
         if *written != have {
             return Err(tampered(format!(
-                "it has {have} rows, but {written} were written"
+                "it has {}, but {written} were written",
+                counted(have, "row")
             )));
         }
         if !same(&self.table(table, &stored.rows), mac) {

@@ -110,7 +110,7 @@ fn a_revocation_removed_changed_or_put_back_by_hand_is_noticed_at_unlock() {
     for (sql, message) in [
         (
             "DELETE FROM revocation WHERE key LIKE 'bank/01%'".to_owned(),
-            table("it has 1 rows, but 2 were written"),
+            table("it has 1 row, but 2 were written"),
         ),
         (
             "DELETE FROM revocation WHERE key LIKE 'bank/01%'; \
@@ -150,7 +150,7 @@ fn what_was_changed_by_hand_is_not_blessed_by_the_next_change() {
     change.unwrap();
     assert!(
         open.unlock_error()
-            .contains("it has 1 rows, but 2 were written")
+            .contains("it has 1 row, but 2 were written")
     );
 
     // A step prepared from an outdated state is refused too.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy, raw};
 use base::text::Text;
+use base::words::{agreeing, counted};
 use base::{Hash, Result};
 use client::{Client, PermitDate, Source, failure};
 use login::id_tokens::IdTokenKey;
@@ -308,8 +309,8 @@ fn expect_a_settled_login(status: &Status, is_stolen: bool) -> Result {
     if counts.move_until.is_some() && counts.devices_to_move > 0 && !is_stolen {
         return refusal(
             &format!(
-                "{} devices have not moved to the present keys yet",
-                counts.devices_to_move
+                "{} not moved to the present keys yet",
+                agreeing(counts.devices_to_move, "device has", "devices have")
             ),
             "wait until they have, or until their last day. After a theft, pass --stolen, and invite them again",
         );
@@ -398,7 +399,8 @@ fn threshold_of(
     let needed = in_force.map_or(pinned.dtas.len(), usize::from);
     if answers.len() < needed {
         return Err(usage(format!(
-            "it takes {needed} D-TAs today to impersonate a user, and only {} would be left",
+            "it takes {} today to impersonate a user, and only {} would be left",
+            counted(needed, "D-TA"),
             answers.len()
         ))
         .remedy_is("have another D-TA accept the request, and pass its answer too"));
@@ -454,8 +456,12 @@ fn describe(config: &Config, status: &Status, is_stolen: bool, threshold: Option
     ));
     if status.counts.devices_to_move > 0 {
         say(&format!(
-            "{} devices under an even earlier key need invitations.",
-            status.counts.devices_to_move
+            "{}.",
+            agreeing(
+                status.counts.devices_to_move,
+                "device under an even earlier key needs an invitation",
+                "devices under an even earlier key need invitations"
+            )
         ));
     }
     if let Some(threshold) = threshold {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{refused, usage};
+use base::words::counted;
 use login::{Restored, Trust};
 use login_server::verifier::{Loaded, database};
 use site::consent::confirm;
@@ -69,7 +70,10 @@ pub(super) fn run(args: &RestoreArgs, source: &Source) -> Result {
         )?;
         let facts = serde_json::json!({ "ok": true, "kind": Kind::Login, "backup": source.state, "users": users });
         return output::print(&facts, |_| {
-            console::say(&format!("This database would do. It has {users} users."))
+            console::say(&format!(
+                "This database would do. It has {}.",
+                counted(users, "user")
+            ))
         });
     }
     // Whoever names a folder has not seen which file that means.
@@ -105,8 +109,8 @@ fn trust(is_unverified: bool) -> Trust {
 fn announce(restored: &Restored) {
     let note = |line: &str| console::note(&format!("{line}\n"));
     println!(
-        "restored {} users; invitations and sessions have ended",
-        restored.users
+        "restored {}; invitations and sessions have ended",
+        counted(restored.users, "user")
     );
     if !restored.verified {
         note(

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use audit::VerifierKey;
 use audit::files::anchor_path;
 use base::error::{causes, conflict, refused, usage};
+use base::words::counted;
 use base::{Error, Hex, Result};
 use ceremony::cli::backup::read_backup;
 use ceremony::recover::no_domain_set;
@@ -143,7 +144,8 @@ impl DtaRestore<'_> {
         let log_entries = self.verify_copy(None)?.map(|(_, entries)| entries);
         if let Some(entries) = log_entries {
             console::say(&format!(
-                "The copy of its audit log verifies, and has {entries} entries."
+                "The copy of its audit log verifies, and has {}.",
+                counted(entries, "entry")
             ));
         }
         self.say_lost_with(self.named_log()?.as_deref())?;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use base::error::{conflict, usage};
 use base::text::LONGEST_FILE;
+use base::words::counted;
 use base::{Result, files};
 use login::{Database, Trust};
 use login_server::verifier::{self, Loaded, database};
@@ -96,7 +97,7 @@ impl Restore<'_> {
                 &[&Kind::Login.target(&site.name), &site.unit("verifier")],
             )?;
             let users = database::restore(&loaded, &self.source.state, Trust::Macs)?.users;
-            console::say(&format!("It is restored, with {users} users."));
+            console::say(&format!("It is restored, with {}.", counted(users, "user")));
         }
 
         heading(4, 4, "the services");
@@ -191,12 +192,12 @@ impl Restore<'_> {
 
     fn describe_login(&self, trial: &Trial) {
         let what = format!(
-            "This is the login at {}, as it was at {}, with {} users.",
+            "This is the login at {}, as it was at {}, with {}.",
             self.configuration
                 .setting("verifier", "issuer")
                 .unwrap_or_default(),
             self.made(),
-            trial.users
+            counted(trial.users, "user")
         );
         print_wrapped("", &what);
         let settings = "changes to this machine's configuration since the backup".to_owned();

@@ -10,6 +10,7 @@ pub(crate) mod users;
 
 use std::collections::BTreeMap;
 
+use base::words::counted;
 use login::api::{DeviceView, SessionKind, SessionView};
 use login::applications::Form;
 use login::ids::UserId;
@@ -18,6 +19,7 @@ use login::names::visible;
 use login::{Event, Seconds, Secret, State, Tally, User};
 use login_server::link::HTML;
 use login_server::portal::files::FILES;
+use login_server::verifier::Status;
 use login_server::verifier::operator::{Invited, Outcome, Owner};
 use login_server::verifier::summary::{theft, unknown_request};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -511,7 +513,11 @@ fn chart(days: &[Tally]) -> Markup {
         let [right, wrong] =
             [day.logins, day.wrong_pins].map(|count| 100.0 * f64::from(count) / f64::from(most));
         let (date, (logins, wrong_pins)) = (&moment(day.from)[..10], (day.logins, day.wrong_pins));
-        let said = format!("{date}: {logins} logins, {wrong_pins} wrong PINs");
+        let said = format!(
+            "{date}: {}, {}",
+            counted(logins, "login"),
+            counted(wrong_pins, "wrong PIN")
+        );
         let rounded = |length: f64| format!("{length:.1}");
         html! {
             li title=(said) {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::Hash;
+use base::words::counted;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -286,7 +287,7 @@ impl Login<'_> {
                     "these requests are acknowledged already".to_owned(),
                 ));
             }
-            let detail = format!("{} requests", last - findings.acknowledged);
+            let detail = counted(last - findings.acknowledged, "request");
             findings.acknowledged = last;
             findings.unknown.retain(|one| one.number > last);
             self.record(&Note {

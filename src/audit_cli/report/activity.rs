@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
+use base::words::counted;
 use maud::{Markup, html};
 
-use super::super::words::counted;
 use super::chart::{Strip, chart};
 use super::facts::{Days, Facts, Issued, Kind, sum};
 use super::html::table;
@@ -105,7 +105,7 @@ pub(super) fn each_day(days: &[String], facts: &Facts) -> Markup {
     html! {
         (table(&head, &rows, ""))
         @if quiet > 0 {
-            p { "On " (counted(quiet, "day", "days")) " the log shows nothing issued or refused." }
+            p { "On " (counted(quiet, "day")) " the log shows nothing issued or refused." }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Anomalies for an auditor to review. The rules are fixed and named, so that two auditors get the same findings.
 
 use audit::Entry;
+use base::words::agreeing;
 use serde_json::{Map, Value};
 
 use super::customer_watch::CustomerWatch;
@@ -225,7 +226,10 @@ impl Watch {
             "log-repaired" => {
                 say(
                     "log-trouble",
-                    format!("repaired: {} bytes were truncated", said("removed")),
+                    format!(
+                        "repaired: {} truncated",
+                        agreeing(said("removed"), "byte was", "bytes were")
+                    ),
                 );
             }
             "log-unblocked" => {

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use audit::{Checkpoint, Clock, Progress, SystemClock, Timestamp, TreeHead, VerifierKey};
 use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport};
 use base::files::{self, Privacy};
+use base::words::{agreeing, counted};
 use base::{Error, Exit, Result};
 use serde_json::json;
 use site::output::{is_json, print_json};
@@ -132,9 +133,9 @@ pub(super) fn report(args: ReportArgs) -> Result {
     } else {
         println!("written:  {}", args.out.display());
         println!(
-            "period:   {} entries, {} things to look at",
-            facts.entries,
-            facts.findings.count()
+            "period:   {}, {} to look at",
+            counted(facts.entries, "entry"),
+            counted(facts.findings.count(), "thing")
         );
         accepted.iter().for_each(Comparison::print);
     }
@@ -199,7 +200,13 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
         ),
     ];
     if let Some(tiles) = report.tiles {
-        lines.push(("tiles", format!("{tiles} files match the entries")));
+        lines.push((
+            "tiles",
+            format!(
+                "{} the entries",
+                agreeing(tiles, "file matches", "files match")
+            ),
+        ));
     }
     if let Some(path) = &report.underived_tile {
         let signed = words::which_are_signed(report.signed, report.size);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use audit::Timestamp;
+use base::words::counted;
 
-use super::super::words::counted;
 use super::facts::{MAX_ROWS, Period, Rows};
 use super::html::{duration, moment};
 use super::uptime::{Gap, GapKind};
@@ -72,7 +72,7 @@ impl Gaps {
                 moment(nights.from),
                 moment(nights.to),
                 "24 to 36 h each".to_owned(),
-                counted(nights.count, "quiet night", "quiet nights") + " without an entry",
+                counted(nights.count, "quiet night") + " without an entry",
             ]
         }));
         rows
@@ -131,7 +131,7 @@ impl Backups {
         let mut rows = self.pauses.clone();
         rows.more += self.left_out;
         for (user, backups) in users {
-            let made = counted(backups.count, "backup", "backups");
+            let made = counted(backups.count, "backup");
             rows.rows.push(vec![
                 moment(backups.from),
                 moment(backups.to),

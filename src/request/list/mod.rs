@@ -10,6 +10,7 @@ mod part;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::words::counted;
 use base::{Error, Exit, Result, files};
 use client::{Chunk, Client, ClientError, DayRange, Issued};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -79,10 +80,7 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
         );
     }
     println!("written: {}", order.out.display());
-    let people = match identities.len() - revoked {
-        1 => "1 identity".to_owned(),
-        people => format!("{people} identities"),
-    };
+    let people = counted(identities.len() - revoked, "identity");
     println!("permits: {permits}, for {people}");
     if revoked > 0 {
         println!("revoked: {revoked}; their lines show where, and from which day");

@@ -16,6 +16,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use base::files::raw::sync_parent;
+use base::words::counted;
 use base::{Error, Exit, Result};
 use client::{Issued, Revoked};
 use rustix::fs::FlockOperation;
@@ -313,8 +314,11 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
         serde_json::from_slice(first).map_err(|_| "the file is not a list of permits")?;
     if found != *head {
         return Err(format!(
-            "the file was started for a different list, days or encoding: {} identities, {} days from {}, {}",
-            found.identities, found.days, found.from, found.encoding
+            "the file was started for a different list, days or encoding: {}, {} from {}, {}",
+            counted(found.identities, "identity"),
+            counted(found.days, "day"),
+            found.from,
+            found.encoding
         ));
     }
     whole.length = first.len();

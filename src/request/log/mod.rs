@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use base::error::{causes, failed, refused, usage};
 use base::time::{Timestamp, unix_seconds};
+use base::words::counted;
 use base::{Error, Result};
 use client::{Client, Config, DtaError, LogError, LoggedRequest, NoteFiles, NoteIndex, Source};
 use serde_json::json;
@@ -305,7 +306,12 @@ fn alarm(dta: &str, unknown: &[LoggedRequest], unlisted: u64) -> Option<String> 
     let count = unknown.len() as u64 + unlisted;
     let keys = BTreeSet::from_iter(unknown.iter().map(|one| one.note.keyid.as_str()));
     let keys = Vec::from_iter(keys).join(", ");
-    (count > 0).then(|| format!("D-TA {dta} has served {count} requests that you have not noted, under the signing key {keys}"))
+    (count > 0).then(|| {
+        format!(
+            "D-TA {dta} has served {} that you have not noted, under the signing key {keys}",
+            counted(count, "request")
+        )
+    })
 }
 
 fn verdict(statement: &Statement) -> Option<Error> {

@@ -6,6 +6,7 @@ use std::fmt;
 use base::Result;
 use base::error::failed;
 use base::time::unix_seconds;
+use base::words::counted;
 use client::{LoggedRequest, News, NoteFiles, NoteIndex, Page, Unproved};
 use serde::Serialize;
 
@@ -147,18 +148,20 @@ impl fmt::Display for Statement {
         match &self.unproved {
             None => writeln!(
                 out,
-                "{dta}: its log of {size} entries contains all that you have seen"
+                "{dta}: its log of {} contains all that you have seen",
+                counted(size, "entry")
             )?,
             Some(unproved) => writeln!(
                 out,
-                "{dta}: its log of {size} entries is NOT PROVED: {}",
+                "{dta}: its log of {} is NOT PROVED: {}",
+                counted(size, "entry"),
                 unproved.why
             )?,
         }
         writeln!(
             out,
-            "  read         {} entries from entry {from} on",
-            to.saturating_sub(*from)
+            "  read         {} from entry {from} on",
+            counted(to.saturating_sub(*from), "entry")
         )?;
         if !self.days.is_empty() {
             writeln!(
@@ -187,11 +190,12 @@ impl fmt::Display for Statement {
         if self.more_news > 0 {
             writeln!(out, "  changed      {} more", self.more_news)?;
         }
-        writeln!(out, "  noted        {} requests", self.accounted)?;
+        writeln!(out, "  noted        {}", counted(self.accounted, "request"))?;
         for (keyid, count) in &self.cannot_tell {
             writeln!(
                 out,
-                "  cannot tell  {count} requests under {keyid}, which was not declared"
+                "  cannot tell  {} under {keyid}, which was not declared",
+                counted(count, "request")
             )?;
         }
         for (from, to) in &self.gaps {

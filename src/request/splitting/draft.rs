@@ -5,6 +5,7 @@ use std::path::Path;
 
 use base::error::{Context, failed, refused, usage};
 use base::time::unix_seconds;
+use base::words::{agreeing, counted};
 use base::{Hex, Result};
 use client::config::{DtaPins, KeyPin};
 use client::{Client, Config, Group, Offer, Source, Survey, Wait};
@@ -325,9 +326,7 @@ impl Draft {
         match customers.iter().find(|(name, customer)| !is_old(name) && days(customer) < longest) {
             None => Ok(()),
             Some((name, customer)) => Err(refused(format!(
-                "the check `permit-window` failed for D-TA {name}: it issues permits for {} days, the others for up to {longest}",
-                days(customer)
-            ))
+                "the check `permit-window` failed for D-TA {name}: it issues permits for {}, the others for up to {longest}", counted(days(customer), "day")))
             .remedy_is("ask its operator to give you the same policy as the others, with `dta customer policy set`")),
         }
     }
@@ -372,7 +371,12 @@ impl Draft {
         let needed = group.map_or(dealers.len(), |group| group.threshold().into());
         if dealers.len() < needed {
             let what = format!(
-                "{needed} parties must hand on their parts, but only {} of the new group can",
+                "{}, but only {} of the new group can",
+                agreeing(
+                    needed,
+                    "party must hand on its part",
+                    "parties must hand on their parts"
+                ),
                 dealers.len()
             );
             return Err(refused(what).remedy_is("keep more members, or name more with --dealer; a dealer can leave in a second split"));

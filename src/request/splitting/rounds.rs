@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::error::{Context, causes, conflict, refused};
 use base::time::unix_seconds;
+use base::words::counted;
 use base::{Error, Exit, Hash, Hex, Result};
 use client::{Client, ClientError, Config, Source};
 use futures_util::future::join_all;
@@ -190,14 +191,14 @@ impl<'a> Carrier<'a> {
         for (dta, synced) in synced {
             if synced.added > 0 {
                 self.args.say(&format!(
-                    "{dta} got {} revocations from the others",
-                    synced.added
+                    "{dta} got {} from the others",
+                    counted(synced.added, "revocation")
                 ));
             }
             if synced.unnamed > 0 {
                 let what = format!(
-                    "D-TA {dta} has {} revocations without identities, which the others may lack",
-                    synced.unnamed
+                    "D-TA {dta} has {} without identities, which the others may lack",
+                    counted(synced.unnamed, "revocation")
                 );
                 return Err(conflict(what).remedy_is(
                     "it was restored from a backup: revoke those devices again from your own records, then run this again",

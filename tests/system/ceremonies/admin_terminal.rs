@@ -107,7 +107,7 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
     let mut terminal = at_the_terminal(&dta, &reset);
     // While too few of the new holders are here, nobody is asked for a share.
     call_the_roll(&mut terminal, &["y", "n", "n"]);
-    terminal.expect("error: only 1 holders of the new set are here; 2 are needed");
+    terminal.expect("error: only 1 holder of the new set is here; 2 are needed");
     call_the_roll(&mut terminal, &["y"; 3]);
     let share = |holder| share_of(&dta, holder, "admin-1").display().to_string();
     terminal.answer("no more holders):", &share("ann"));

@@ -44,7 +44,7 @@ const MENDABLE: [(Wrong, &str); 8] = [
     ),
     (
         Wrong::Policy("permit_window_days = 3\nmax_batch = 1"),
-        "gives 1 permits at once",
+        "gives 1 permit at once",
     ),
     (
         Wrong::Policy("ip_ranges = [\"192.0.2.0/24\"]"),

@@ -92,7 +92,7 @@ fn every_command_of_the_auditors_guide_works() {
     let said = shell(directory.path(), &filled).ok();
     for expected in [
         "seen:     1 earlier checkpoint is part of this log",
-        "things to look at",
+        " to look at",
         "exported: ",
         "proved: entry 3 of ",
         "entries by witness.example/one at ",

@@ -100,7 +100,7 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     let second = started_hsm();
     let said = dta.add_hsm(&second.socket(), "hsm2", &[1]).failed(2);
     assert!(
-        said.contains("1 holders are present, but 2 are needed"),
+        said.contains("1 holder is present, but 2 are needed"),
         "{said}"
     );
     let said = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();

@@ -523,7 +523,7 @@ fn follow_on_two_machines(commands: &str) {
     let said = shell(&site.path("."), &format!("{stage}\n{commands}")).ok();
     assert_eq!(said.matches("\nverifier  ").count(), 2, "{said}");
     assert!(
-        said.contains("restored 1 users") && said.lines().last().unwrap().starts_with("alice"),
+        said.contains("restored 1 user;") && said.lines().last().unwrap().starts_with("alice"),
         "{said}"
     );
 }

@@ -139,7 +139,7 @@ fn files_in(text: &str) -> BTreeSet<String> {
 }
 
 /// The text of every Rust file in the repository, by its path from the root.
-fn sources() -> BTreeMap<String, String> {
+pub(super) fn sources() -> BTreeMap<String, String> {
     let mut sources = BTreeMap::new();
     let mut folders = vec![String::new()];
     while let Some(folder) = folders.pop() {
@@ -161,7 +161,7 @@ fn sources() -> BTreeMap<String, String> {
 }
 
 /// Whether a file is compiled into a program or a library. The names of test files show that they are not.
-fn is_product(path: &str) -> bool {
+pub(super) fn is_product(path: &str) -> bool {
     let parts: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
     parts.contains(&"src") && !parts.into_iter().any(is_for_tests)
 }

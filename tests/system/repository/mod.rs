@@ -5,4 +5,5 @@ mod boundaries;
 mod cheap_keys;
 mod check;
 mod formats;
+mod plurals;
 mod source_archive;

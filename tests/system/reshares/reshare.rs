@@ -106,7 +106,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
     plan.old = vec![1];
     let said = plan.run().failed(2);
     assert!(
-        said.contains("you passed 1 shares of the current set, but 2 are needed"),
+        said.contains("you passed 1 share of the current set, but 2 are needed"),
         "{said}"
     );
     plan.old = vec![1, 2];

@@ -318,10 +318,7 @@ fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughou
     east.answer();
     west.answer();
     let routine = as_typed_here("dta login change east.answer west.answer");
-    says(
-        login.sh(&routine).failed(WAITING),
-        "1 devices have not moved",
-    );
+    says(login.sh(&routine).failed(WAITING), "1 device has not moved");
     login
         .sh(&format!("dta user revoke lee --all {VERIFIER}"))
         .ok();

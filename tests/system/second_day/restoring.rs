@@ -317,7 +317,7 @@ fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
     let newest = |ending: &str| format!("$(ls copy/*.{ending} | tail -n 1)");
     for (name, damage, flags, code, said) in [
         ("east", "true".to_owned(), "", 0, "This folder would do"),
-        ("login", "true".to_owned(), key, 0, "with 1 users"),
+        ("login", "true".to_owned(), key, 0, "with 1 user."),
         ("login", "true".to_owned(), "", 2, "pass --recovery-key"),
         (
             "login",
@@ -631,7 +631,7 @@ fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgres
 
     says(
         login.sh("dta restore ../alone --root . --check").ok(),
-        "It has 1 users",
+        "It has 1 user.",
     );
     login.servers.clear();
     for (command, is_verified) in [

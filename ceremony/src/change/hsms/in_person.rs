@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use base::words::agreeing;
 use base::{Error, Exit, Result};
 use control::change::{ChangePlan, ChangeRequest, examine};
 use control::operator::HsmProgress;
@@ -52,7 +53,10 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
         .then(|| Arrivals::of(&args.given()))
         .transpose()?;
     if is_new && arrivals.is_some() && named < need.into() {
-        let message = format!("{named} holders are present, but {need} are needed");
+        let message = format!(
+            "{} present, but {need} are needed",
+            agreeing(named, "holder is", "holders are")
+        );
         let remedy =
             "pass --holder-key for each of M current holders; for remote holders, use --open first";
         return Err(Error::new(Exit::Usage, message).remedy_is(remedy));

@@ -346,7 +346,7 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
     .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the request has 1 shares for 0 new holders"
+        "the request has 1 share for 0 new holders"
     );
 
     let reviewed = examine(room.candidate()).unwrap();

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use base::words::counted;
 use base::{Error, Exit, Result};
 use control::operator::ReshareProgress;
 use control::plan::{Plan, PlannedHolder};
@@ -81,8 +82,8 @@ impl Gathered {
         let need = usize::from(chain.current().unlock.threshold().m());
         if self.shares.len() < need {
             let message = format!(
-                "you passed {} shares of the current set, but {need} are needed",
-                self.shares.len()
+                "you passed {} of the current set, but {need} are needed",
+                counted(self.shares.len(), "share")
             );
             return Err(Error::new(Exit::Usage, message).remedy_is(concat!(
                 "pass --share and --holder-key for each of M old holders; ",

@@ -178,7 +178,7 @@ fn what_is_no_request_and_no_answer_is_refused_and_named() {
     .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the request has 1 shares for 2 new holders"
+        "the request has 1 share for 2 new holders"
     );
     let whole = request.write(Armoured::ChangeRequest);
     let cut: String = whole

@@ -3,6 +3,7 @@
 
 use std::fmt::Display;
 
+use base::words::counted;
 use control::change::reshare::SetChange;
 use control::plan::Plan;
 use control::steps::Step;
@@ -57,7 +58,8 @@ pub(super) fn share(plan: &Plan, set: SetKind, index: ShareIndex, name: impl Dis
 
 pub(super) fn waiver(index: ShareIndex, name: &Name, signers: usize) -> Step {
     let line = format!(
-        "share {index} written for {name}, who has not confirmed it; {signers} old holders signed a waiver"
+        "share {index} written for {name}, who has not confirmed it; {} signed a waiver",
+        counted(signers, "old holder")
     );
     Step::new("waiver", line)
 }

@@ -139,7 +139,7 @@ fn the_chain_must_lead_to_the_manifest_of_the_transcript() {
     let said = error.to_string();
     assert!(
         said.starts_with("the transcript names ")
-            && said.ends_with(" as its result, but that is not among the 1 manifests passed"),
+            && said.ends_with(" as its result, but that is not among the 1 manifest passed"),
         "{error}"
     );
 }

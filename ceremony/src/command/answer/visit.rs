@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use base::error::{causes, refused, usage};
+use base::words::counted;
 use base::{Error, Result, files};
 use control::change::{ChangeRequest, examine};
 use control::session::SessionPurpose;
@@ -70,7 +71,8 @@ fn check_count(flag: &str, given: usize, what: &str, wanted: usize) -> Result {
         return Ok(());
     }
     Err(usage(format!(
-        "found {flag} {given} times, but the number of {what}s is {wanted}"
+        "found {flag} {}, but the number of {what}s is {wanted}",
+        counted(given, "time")
     ))
     .remedy_is(format!(
         "pass {flag} once for all, or once for each {what}, in their order"
@@ -341,7 +343,8 @@ impl<'a> Visit<'a> {
             self.directory.display()
         );
         let message = format!(
-            "answered {done} of {all} requests, but not {}",
+            "answered {done} of {}, but not {}",
+            counted(all, "request"),
             names.join(", ")
         );
         Err(Error::new(exit, message).with_remedy((done > 0).then_some(send)))

@@ -1,6 +1,7 @@
 //! Errors from creating or reading a page.
 
 use base::Exit;
+use base::words::counted;
 
 use crate::keys::pin::PinError;
 use crate::keys::sharefile::ShareFileError;
@@ -22,7 +23,7 @@ pub enum PaperError {
     WrongWord { line: usize, word: usize },
     #[error("line {line}: more than one word differs from what was printed")]
     WrongLine { line: usize },
-    #[error("line {line}: {have} words; every line has 8")]
+    #[error("line {line}: {}; every line has 8", counted(have, "word"))]
     Count { line: usize, have: usize },
     #[error("line {line}: these are the words of line {is}")]
     OtherLine { line: usize, is: usize },

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use audit::CheckpointFault;
 use base::files::raw;
+use base::words::counted;
 
 /// A D-TA's checkpoint was refused, or cannot be saved.
 #[derive(Debug, thiserror::Error)]
@@ -15,7 +16,8 @@ pub enum LogError {
     Checkpoint(#[from] CheckpointFault),
     /// Fewer entries than before.
     #[error(
-        "its audit log has {shown} entries, but had {seen} before: the log was truncated, or an old state was restored"
+        "its audit log has {}, but had {seen} before: the log was truncated, or an old state was restored",
+        counted(shown, "entry")
     )]
     Shorter {
         /// The number of entries now.
@@ -26,7 +28,10 @@ pub enum LogError {
         path: PathBuf,
     },
     /// The same number of entries, but different content.
-    #[error("its audit log still has {size} entries, but a different root: the log was altered")]
+    #[error(
+        "its audit log still has {}, but a different root: the log was altered",
+        counted(size, "entry")
+    )]
     Differs {
         /// How many entries both logs have.
         size: u64,

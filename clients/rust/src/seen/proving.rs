@@ -8,6 +8,7 @@ use std::sync::Arc;
 use audit::{Checkpoint, TreeHead};
 use base::error::causes;
 use base::time::unix_seconds;
+use base::words::counted;
 use serde::{Deserialize, Serialize};
 use wire::api::{LogProof, LogProofs, MAX_PROOF_SIZES, ProofQuery};
 
@@ -72,8 +73,8 @@ where
                 }
                 None => {
                     missing = Some(format!(
-                        "it gives no valid proof from {} entries",
-                        head.size
+                        "it gives no valid proof from {}",
+                        counted(head.size, "entry")
                     ))
                 }
             }

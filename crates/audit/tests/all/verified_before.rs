@@ -45,8 +45,9 @@ fn a_log_that_was_cut_since_is_shorter() {
         let place = Place::filled(size, 0);
         let said = check(&place, &kept).unwrap_err().to_string();
         let expected = format!(
-            "the log ends after {size} entries, but {} covers 400: entry {size} is the first one \
+            "the log ends after {}, but {} covers 400: entry {size} is the first one \
              missing",
+            base::words::counted(size, "entry"),
             kept.display()
         );
         assert_eq!(said, expected);

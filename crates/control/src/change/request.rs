@@ -6,6 +6,7 @@
 //! ```
 
 use base::json;
+use base::words::counted;
 use quorum::{ChainError, Holder, ManifestChain, SetKind, SignedManifest, Version1};
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +55,11 @@ pub enum RequestFault {
     NotJson(#[from] serde_json::Error),
     #[error("the request's manifest chain does not verify")]
     Chain(#[from] ChainError),
-    #[error("the request has {found} shares for {holders} new holders")]
+    #[error(
+        "the request has {} for {}",
+        counted(found, "share"),
+        counted(holders, "new holder")
+    )]
     Shares { found: usize, holders: usize },
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use base::words::counted;
 use quorum::HolderKey;
 
 use super::reader::{At, Reader, Section, read_parsed};
@@ -78,7 +79,11 @@ fn check_count(reader: &mut Reader<'_>, section: &Section<'_>, m: At<u64>, count
             m.value
         )
     } else if m.value > count as u64 {
-        format!("is {}, more than the {count} approvers listed", m.value)
+        format!(
+            "is {}, more than the {} listed",
+            m.value,
+            counted(count, "approver")
+        )
     } else {
         return;
     };

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use base::seal::{SealWay, plain_name};
+use base::words::counted;
 use mpin::Suite;
 use quorum::{ManifestHash, Name, SetId};
 use toml::de::DeTable;
@@ -14,22 +15,13 @@ use crate::holder::HolderName;
 
 /// All mistakes in a plan, in line order. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the plan has {}: {}", counted(.0.len()), .0.iter().map(Mistake::to_string).collect::<Vec<_>>().join("; "))]
+#[error("the plan has {}: {}", counted(.0.len(), "mistake"), .0.iter().map(Mistake::to_string).collect::<Vec<_>>().join("; "))]
 pub struct Mistakes(pub Vec<Mistake>);
 
 impl Mistakes {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some("correct those lines and run `dta ceremony check` again")
-    }
-}
-
-/// "1 mistake", "2 mistakes".
-fn counted(mistakes: usize) -> String {
-    if mistakes == 1 {
-        "1 mistake".to_owned()
-    } else {
-        format!("{mistakes} mistakes")
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use base::words::{agreeing, counted};
 use quorum::{HolderKey, SetDescription, SetKind, Threshold};
 
 use super::reader::{At, Reader, Section, read_parsed};
@@ -201,8 +202,9 @@ fn refuse_both(reader: &mut Reader<'_>, root: &Section<'_>, unlock: &SetPlan, ad
         let (m_unlock, m_admin) = (unlock.threshold.m(), admin.threshold.m());
         let line = reader.present(root, "admin").unwrap_or(1);
         let message = format!(
-            "has {overlap} holders of the unlock set: with unlock M = {m_unlock} and admin M = {m_admin} they could \
-             open both sets alone, which is never allowed"
+            "has {} of the unlock set: with unlock M = {m_unlock} and admin M = {m_admin} they could \
+             open both sets alone, which is never allowed",
+            counted(overlap, "holder")
         );
         reader.mistake(line, "admin.holders", message);
     }
@@ -271,7 +273,11 @@ fn read_set(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<SetPlan> {
         reader.mistake(
             n?.line,
             section.field("n"),
-            format!("is {}, but {count} holders are listed", n?.value),
+            format!(
+                "is {}, but {} listed",
+                n?.value,
+                agreeing(count, "holder is", "holders are")
+            ),
         );
     }
     check_one_alone(reader, section, m?, n?, one_alone);
@@ -317,8 +323,9 @@ fn read_threshold(
         reader.mistake(m.line, section.field("m"), "is 0; M must be at least 1");
     } else if m.value > n.value {
         let message = format!(
-            "is {}, more than the {} holders; M must not be more than N",
-            m.value, n.value
+            "is {}, more than the {}; M must not be more than N",
+            m.value,
+            counted(n.value, "holder")
         );
         reader.mistake(m.line, section.field("m"), message);
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use age::secrecy::{ExposeSecret, SecretString};
 #[cfg(unix)]
 use base::files::FileError;
+use base::words::counted;
 use base::{Exit, text};
 use subtle::ConstantTimeEq;
 use unicode_normalization::UnicodeNormalization;
@@ -23,7 +24,10 @@ pub struct Passphrase(SecretString);
 #[non_exhaustive]
 pub enum PassphraseError {
     /// Fewer than [`SHORTEST`] characters.
-    #[error("the passphrase has {0} characters; at least {SHORTEST} are needed")]
+    #[error(
+        "the passphrase has {}; at least {SHORTEST} are needed",
+        counted(.0, "character")
+    )]
     Short(usize),
     /// Fewer than [`FEWEST_DIFFERENT`] different characters.
     #[error(

@@ -25,6 +25,7 @@ use aes_gcm::{Aes256Gcm, KeyInit, Nonce};
 use age::secrecy::ExposeSecret;
 use argon2::{Algorithm, Argon2, Params, Version};
 use base::Exit;
+use base::words::{agreeing, counted};
 use quorum::{ShareError, ShareHeader};
 use zeroize::Zeroizing;
 
@@ -52,14 +53,20 @@ pub struct SharePin(Passphrase);
 #[non_exhaustive]
 pub enum PinError {
     /// Not 4 to 48 digits.
-    #[error("the PIN has {0} digits; it must have {FEWEST_DIGITS} to {MOST_DIGITS}")]
+    #[error(
+        "the PIN has {}; it must have {FEWEST_DIGITS} to {MOST_DIGITS}",
+        counted(.0, "digit")
+    )]
     Digits(usize),
     #[error(transparent)]
     Passphrase(#[from] PassphraseError),
     /// This tool does not support the layer's parameters.
     #[error("the share's PIN protection has unsupported parameters: {0}")]
     Cost(String),
-    #[error("the PIN-protected share has the wrong length: {0} bytes")]
+    #[error(
+        "the PIN-protected share has the wrong length: {}",
+        counted(.0, "byte")
+    )]
     Length(usize),
     #[error("the PIN-protected share has an invalid header")]
     Header(#[from] ShareError),
@@ -182,8 +189,10 @@ impl PinCost {
         let most = Self::MOST;
         let refused = || {
             PinError::Cost(format!(
-                "{} KiB, {} passes and {} lanes of Argon2id",
-                self.kib, self.passes, self.lanes
+                "{} KiB, {} and {} of Argon2id",
+                self.kib,
+                agreeing(self.passes, "pass", "passes"),
+                counted(self.lanes, "lane")
             ))
         };
         if self.kib > most.kib || self.passes > most.passes || self.lanes > most.lanes {
@@ -388,7 +397,7 @@ mod tests {
         layer[1..5].copy_from_slice(&u32::MAX.to_be_bytes());
         assert_eq!(
             PinnedShare::parse(&layer).unwrap_err().to_string(),
-            "the share's PIN protection has unsupported parameters: 4294967295 KiB, 1 passes and 1 lanes of Argon2id"
+            "the share's PIN protection has unsupported parameters: 4294967295 KiB, 1 pass and 1 lane of Argon2id"
         );
         layer[0] = 2;
         assert_eq!(

@@ -1,5 +1,6 @@
 //! What a holder is shown of a session: who asks, for what, and what has changed.
 
+use base::words::counted;
 use control::holder::HolderPublic;
 use control::session::SessionPurpose;
 
@@ -48,10 +49,7 @@ impl Recognised<'_> {
             Line::detail("  node      ", &session.node),
         ]);
         if let Some(log) = &session.checkpoint {
-            lines.push(Line::detail(
-                "  audit log ",
-                format!("{} entries", log.size),
-            ));
+            lines.push(Line::detail("  audit log ", counted(log.size, "entry")));
             lines.push(Line::detail("  root      ", log.root));
         }
         lines.extend([

@@ -4,6 +4,7 @@
 //! check that a longer log extends the earlier one, use `dta audit verify --seen`, which reads the entries.
 
 use base::Hex;
+use base::words::counted;
 use control::session::Checkpoint;
 use quorum::{ManifestChain, ManifestHash};
 
@@ -12,8 +13,9 @@ use quorum::{ManifestChain, ManifestHash};
 #[non_exhaustive]
 pub enum LogCut {
     #[error(
-        "the authority shows an audit log of {shown} entries, but this holder has seen {seen}: the log was truncated \
-         or rolled back"
+        "the authority shows an audit log of {}, but this holder has seen {seen}: the log was truncated \
+         or rolled back",
+        counted(shown, "entry")
     )]
     Shorter {
         /// How many entries there are now.
@@ -21,8 +23,9 @@ pub enum LogCut {
         seen: u64,
     },
     #[error(
-        "the authority shows an audit log of {size} entries with root {shown}, but this holder has seen root {seen}: \
-         the log was changed"
+        "the authority shows an audit log of {} with root {shown}, but this holder has seen root {seen}: \
+         the log was changed",
+        counted(size, "entry")
     )]
     Differs {
         /// How many entries both have.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::words::counted;
 use rustls_pki_types::CertificateDer;
 
 use super::chain::{Chain, now};
@@ -157,7 +158,7 @@ impl Certificate {
     pub fn time_left(&self) -> String {
         match self.days_left() {
             2.. => format!("{} days", self.days_left()),
-            _ => format!("{} hours", self.seconds_left().max(0) / HOUR),
+            _ => counted(self.seconds_left().max(0) / HOUR, "hour"),
         }
     }
 
@@ -200,7 +201,7 @@ impl Certificate {
         self.fault().or_else(|| match self.days_left() {
             _ if self.seconds_left() >= self.warning_seconds() => None,
             0 => Some(self.ending("expires within a day")),
-            days => Some(self.ending(&format!("expires within {} days", days + 1))),
+            days => Some(self.ending(&format!("expires within {}", counted(days + 1, "day")))),
         })
     }
 

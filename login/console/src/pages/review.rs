@@ -3,6 +3,7 @@
 //! Whoever types a PIN sees an ordinary sign-in page, and somebody else may have sent the form before. So a PIN never
 //! stands for consent to an order.
 
+use base::words::counted;
 use login::Secret;
 use login::administration::{Terms, UserOrder};
 use login::dta_logs::Findings;
@@ -139,7 +140,10 @@ pub(crate) fn of_reminding() -> Review {
 pub(crate) fn of_acknowledging(mut findings: Findings, last: u64) -> Review {
     findings.unknown.retain(|one| one.number <= last);
     let count = last.saturating_sub(findings.acknowledged);
-    let sentence = format!("End the alarm about {count} requests that the login has not made.");
+    let sentence = format!(
+        "End the alarm about {} that the login has not made.",
+        counted(count, "request")
+    );
     Review::new(sentence, super::unknown_requests(&findings))
 }
 

@@ -1,5 +1,7 @@
 //! Events that say why an integration fails, with what was received.
 
+use base::words::counted;
+
 use super::Form;
 use super::callers::presented;
 use crate::events::What;
@@ -51,7 +53,10 @@ impl Login<'_> {
                 format!("the right secret {place}, with a blank or a line feed around it")
             }
             (Some(secret), _) => {
-                format!("a secret of {} characters {place}", secret.chars().count())
+                format!(
+                    "a secret of {} {place}",
+                    counted(secret.chars().count(), "character")
+                )
             }
         };
         self.complain(What::WrongSecret, app, &detail)

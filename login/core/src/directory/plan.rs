@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
+use base::words::counted;
 use serde::{Deserialize, Serialize};
 
 use super::spellings;
@@ -77,9 +78,9 @@ impl Login<'_> {
             .partition(|user| listed.contains(&user.id));
         if !list.force && gone.len() > stay.len() {
             return Err(Error::Mistake(format!(
-                "this list would disable {} of {} users; if you intend that, pass --force",
+                "this list would disable {} of {}; if you intend that, pass --force",
                 gone.len(),
-                gone.len() + stay.len()
+                counted(gone.len() + stay.len(), "user")
             )));
         }
 

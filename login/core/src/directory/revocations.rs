@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use base::words::counted;
 use sql::{Access, End};
 
 use super::devices::ancestors;
@@ -48,8 +49,8 @@ impl Login<'_> {
                 match Vec::from_iter(all.iter().filter(is_meant))[..] {
                     [one] => Ok(one),
                     ref found => Err(Error::Mistake(format!(
-                        "{} devices of {} match {text:?}; `dta user show` lists their ids",
-                        found.len(),
+                        "{} of {} match {text:?}; `dta user show` lists their ids",
+                        counted(found.len(), "device"),
                         user.name
                     ))),
                 }
