@@ -9,9 +9,10 @@ use super::site::{form, new_browser};
 use super::world::{BACK, Phone, RIGHT, World, new_key, refused};
 use crate::api::{Finish, Purpose, signed_text};
 use crate::crew::Details;
+use crate::ids::SessionId;
 use crate::secrets::Label;
 use crate::settings::App;
-use crate::{DAY, HOUR, MINUTE, Refusal};
+use crate::{DAY, HOUR, MINUTE, Refusal, Secret};
 
 /// Changes a packed value, and gives it a valid MAC and a later expiry.
 fn repacked(
@@ -161,6 +162,40 @@ fn a_forged_approval_gets_no_code() {
     let late = approve();
     world.wait(12 * MINUTE);
     refused(onward(&late, &at_shop, json!({})), Refusal::SignedOut);
+}
+
+#[test]
+fn a_forged_token_gets_no_quick_code() {
+    let mut world = World::new();
+    world.settings.stock = Some(world.settings.master.clone());
+    let [ann, eve] = ["ann", "eve"].map(|name| world.enrol(&world.invite(name)));
+
+    // MIRACL's client gets such an approval for Eve's right PIN.
+    let approve = || {
+        let login = world.login();
+        let approval = login.as_user(eve.name.user(), |locked| {
+            let who = locked.recognise(&world.settings.master, eve.name.id())?;
+            who.approval()
+        });
+        approval.unwrap()
+    };
+    let quick_code = |sid: SessionId, phone: &Phone| {
+        let login = world.login();
+        let named = (sid, phone.name.id(), phone.name.user());
+        let expires = world.now.get() + DAY;
+        let token = login.fleeting().pack(Label::QuickCode, &named, expires);
+        login.stock_quick_code(&Secret(token)).map(drop)
+    };
+
+    let genuine = approve();
+    refused(quick_code(genuine, &ann), Refusal::Expired);
+    refused(quick_code(SessionId::of_its_own(), &eve), Refusal::Expired);
+    quick_code(genuine, &eve).unwrap();
+    refused(quick_code(genuine, &eve), Refusal::Expired);
+
+    let late = approve();
+    world.wait(12 * MINUTE);
+    refused(quick_code(late, &eve), Refusal::Expired);
 }
 
 #[test]
