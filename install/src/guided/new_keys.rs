@@ -63,7 +63,9 @@ pub(super) fn meant_by(site: &Site, args: &ChangeArgs) -> Result<Option<KeyChang
                     ),
                 );
             }
-            is_repeated || !agreed.is_finished
+            // The answers may be long gone when the time of a theft comes out.
+            let names_the_theft = is_bare && args.since.is_some();
+            is_repeated || names_the_theft || !agreed.is_finished
         }
         _ => answers_it,
     };
@@ -119,8 +121,11 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
     }
 
     heading(3, STEPS, "the database");
-    let request = key_change.request.to_armour();
-    files::replace(&site.etc(REQUEST_FILE), request.as_bytes(), Privacy::Public)?;
+    // After the change, the login may have asked for more days of permits.
+    if !agreed.is_finished {
+        let request = key_change.request.to_armour();
+        files::replace(&site.etc(REQUEST_FILE), request.as_bytes(), Privacy::Public)?;
+    }
     raw::remove_if_there(&site.etc(WAITING_KEY)).map_err(at(&site.etc(WAITING_KEY)))?;
     await_the_site(site, &config)?;
     if was_stolen {

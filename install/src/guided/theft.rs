@@ -123,7 +123,7 @@ impl Suspects<'_> {
             None => (
                 "are NOT revoked",
                 "ask each owner, and end an unknown device with `dta user revoke`. To end all since some day, run \
-                 this command again with --stolen --since DAY.",
+                 `dta login change --stolen --since DAY`.",
             ),
         };
 

@@ -383,7 +383,13 @@ fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used(
     login.moves_with_a_new_pin("lee");
 
     // The time of the theft may come out only after a device has moved.
-    let late = json(login.sh(&format!("{change} --stolen --since 2020-01-01 --json")));
+    login
+        .sh("dta login request --root . --permit-days 9 >../longer.request")
+        .ok();
+    let late = json(login.sh("dta login change --root . --yes --stolen --since 2020-01-01 --json"));
+    login
+        .sh("dta login request --root . | cmp - ../longer.request")
+        .ok();
     assert_eq!(late["added_since"][1]["name"], "lee");
     assert_eq!(login.user("lee")["devices"][1]["state"], "revoked");
 
