@@ -27,8 +27,8 @@ use super::state::Context;
 
 /// The lease is prolonged after so many permits, which take a few seconds.
 const BETWEEN_PROLONGINGS: usize = 10_000;
-/// How long a person waits for a permit that is not in stock. The page shows nothing until then.
-const PERMIT_WITHIN: Duration = Duration::from_secs(5);
+/// How long the status waits for a permit. A monitor usually gives up after ten seconds.
+const PROBE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) enum TodaysPermit {
     NotNeeded,
@@ -107,7 +107,8 @@ impl Context {
         // because a D-TA can answer and yet refuse permits.
         let is_outage = match lacking.first() {
             Some(&(master, device)) if !are_too_few && self.hearing.knows_revocations() => {
-                !self.try_for_permit(master, device, today).await?
+                let probe = timeout(PROBE_WITHIN, self.try_for_permit(master, device, today));
+                !probe.await.unwrap_or(Ok(false))?
             }
             _ => are_too_few,
         };
@@ -116,12 +117,11 @@ impl Context {
         }))
     }
 
-    /// Fetches one permit while somebody waits. Returns whether the D-TAs gave it, or said that the device is revoked.
+    /// Fetches one permit. Returns whether the D-TAs gave it, or said that the device is revoked.
     async fn try_for_permit(&self, master: MasterId, device: DeviceId, day: u32) -> Result<bool> {
-        match timeout(PERMIT_WITHIN, self.fetch_permits(master, &[device], day)).await {
-            Ok(Ok(())) => Ok(true),
-            Ok(Err(error)) if error.is_failure() => Err(error),
-            _ => Ok(false),
+        match self.fetch_permits(master, &[device], day).await {
+            Err(error) if error.is_failure() => Err(error),
+            fetched => Ok(fetched.is_ok()),
         }
     }
 
