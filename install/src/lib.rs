@@ -26,7 +26,8 @@ mod which_login;
 pub use certificate::{CertificateCommand, run_certificate};
 pub use doctor::{DoctorArgs, doctor};
 pub use guided::{
-    AcceptArgs, FoundArgs, LoginCommand, WaitingJoinArgs, accept, found, join, run_login,
+    AcceptArgs, FoundArgs, LoginCommand, WaitingJoinArgs, accept, forgotten_customers, found, join,
+    run_login,
 };
 pub use new_log::{CustomerLogArgs, accept_log};
 pub use ping::{PingArgs, ping};

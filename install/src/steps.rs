@@ -122,11 +122,11 @@ pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
     findings.retain(|finding| finding.topic != "kept");
 
     // An outdated backup keeps no site from starting, and a later step may be the one that renews it. An alarm is
-    // answered by new keys, which come after the restore.
+    // answered by new keys, which come after the restore. So does the rest of an unfinished change of keys.
     // Permits come by themselves once the D-TAs serve the login again.
     for finding in &mut findings {
         if finding.level == Level::Fail
-            && ["backup", "copy", "permits", "logs"].contains(&finding.topic)
+            && ["backup", "copy", "permits", "logs", "keys"].contains(&finding.topic)
         {
             finding.level = Level::Warn;
         }

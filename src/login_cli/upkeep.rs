@@ -231,7 +231,9 @@ fn time(text: &str) -> Result<Seconds, &'static str> {
 /// Only what it has shown is acknowledged, whatever the verifier finds meanwhile.
 fn acknowledge(common: &Common, yes: bool) -> Result {
     let status: login_server::verifier::Status = ask(&common.config()?, &Order::Status)?;
-    let findings = status.logs.unwrap_or_default().findings;
+    let mut findings = status.logs.unwrap_or_default().findings;
+    let forgotten = install::forgotten_customers(&common.path()?, &findings)?;
+    findings.unsuspended.extend(forgotten.iter().cloned());
     output::print(&findings, |findings| {
         print!("{}", report::unknown_requests(findings))
     })?;
@@ -269,6 +271,9 @@ fn acknowledge(common: &Common, yes: bool) -> Result {
     }
 
     let config = common.config()?;
+    if !forgotten.is_empty() {
+        ask::<()>(&config, &Order::AwaitSuspension(forgotten))?;
+    }
     let after: verifier::Status = ask(&config, &Order::Acknowledge(findings.found))?;
     // A verifier of 0.6.0 has ended both warnings by now, and does not know the second order.
     if after

@@ -233,7 +233,7 @@ impl Visit<'_> {
         if self.directory.join(key_set::OLD_KEYS).exists() {
             let what = "a change of keys is not finished, and the old private keys are still here";
             self.say(
-                Level::Warn,
+                Level::Fail,
                 "keys",
                 what,
                 "run the same `dta login change` again",
@@ -387,20 +387,33 @@ impl Visit<'_> {
     }
 
     fn logs(&mut self, logs: &verifier::Logs) {
+        let mut findings = logs.findings.clone();
+        let forgotten =
+            crate::forgotten_customers(&self.directory.join("verifier.toml"), &findings);
+        findings
+            .unsuspended
+            .extend(self.attempt("keys", forgotten).unwrap_or_default());
+
         if let Some(alarm) = summary::theft(&logs.findings) {
             let remedy = format!("{}. {}", summary::GET_NEW_KEYS, summary::UNLESS_MOVED);
             self.say(Level::Fail, "logs", alarm, remedy);
         } else if let Some(untold) = summary::untold(&logs.findings) {
             let remedy = "compare the shares and revocations that `dta request log` counts with your enrolments, and run `dta login acknowledge`";
             self.say(Level::Warn, "logs", untold, remedy);
-        } else if logs.unchecked.is_empty() && logs.findings.unsuspended.is_empty() {
+        } else if logs.unchecked.is_empty() && findings.unsuspended.is_empty() {
             self.ok(
                 "logs",
                 "the D-TAs have logged no use of the signing key by others",
             );
         }
-        if let Some(what) = summary::unsuspended(&logs.findings) {
-            self.say(Level::Fail, "logs", what, summary::HAVE_IT_SUSPENDED);
+        if let Some(what) = summary::unsuspended(&findings) {
+            // The operator may have confirmed a forgotten customer long ago, and an upgrade must not fail that site.
+            let level = if logs.findings.unsuspended.is_empty() {
+                Level::Warn
+            } else {
+                Level::Fail
+            };
+            self.say(level, "logs", what, summary::HAVE_IT_SUSPENDED);
         }
         for spot in summary::blind_spots(logs) {
             self.say(

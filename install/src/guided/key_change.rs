@@ -1,10 +1,14 @@
 //! The record of a login's last request for new keys, and of the change that has followed it.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use base::error::failed;
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
 use base::{Hash, Result};
 use login::Seconds;
+use login::dta_logs::Findings;
 use login::mail::moment;
 use login_server::verifier::{self, Config, Status};
 use quorum::Version1;
@@ -57,6 +61,21 @@ pub(super) struct Unsuspended {
     pub(super) was_served: bool,
 }
 
+/// The old customers of the last change of keys that the database knows nothing of. It may have been restored from before
+/// the change, and 0.6.0 recorded only some. `config` is the path of `verifier.toml`.
+pub fn forgotten_customers(config: &Path, findings: &Findings) -> Result<BTreeSet<String>> {
+    let in_force = KeyChange::number_of(&Config::read(config)?);
+    let last = KeyChange::read_in(files::raw::directory(config))?;
+    let agreed = last
+        .filter(|last| last.number == in_force)
+        .and_then(|last| last.agreed);
+
+    let old = agreed.iter().flat_map(|agreed| &agreed.to_suspend);
+    let mut names = BTreeSet::from_iter(old.map(Unsuspended::name));
+    names.retain(|name| !findings.unsuspended.contains(name) && !findings.suspended.contains(name));
+    Ok(names)
+}
+
 impl Unsuspended {
     /// The name under which the verifier warns of this customer.
     pub(super) fn name(&self) -> String {
@@ -77,7 +96,11 @@ impl Agreed {
 
 impl KeyChange {
     pub(super) fn read(site: &Site) -> Result<Option<Self>> {
-        let file = site.etc(FILE);
+        Self::read_in(&site.directory())
+    }
+
+    fn read_in(directory: &Path) -> Result<Option<Self>> {
+        let file = directory.join(FILE);
         if !file.exists() {
             return Ok(None);
         }

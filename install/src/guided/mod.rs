@@ -27,6 +27,7 @@ use control::armour::{Armoured, LONGEST_ARMOUR};
 pub use accept::{AcceptArgs, accept};
 pub use found::{FoundArgs, found};
 pub use join::{WaitingJoinArgs, join};
+pub use key_change::forgotten_customers;
 
 use crate::new_log::{LoginLogArgs, accept_for_login};
 

@@ -66,6 +66,9 @@ pub struct Findings {
     /// cannot read their logs any more, so they stay here until the operator confirms their suspension.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unsuspended: BTreeSet<String>,
+    /// The old customers whose suspension the operator has confirmed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub suspended: BTreeSet<String>,
 }
 
 impl Findings {
@@ -188,6 +191,7 @@ impl Login<'_> {
         self.compare(|Comparison { findings, .. }| {
             for customer in customers {
                 if findings.unsuspended.remove(customer) {
+                    findings.suspended.insert(customer.clone());
                     self.record(&Note {
                         detail: Some(&format!("the suspension of {customer}")),
                         ..Note::of(What::Acknowledged)

@@ -492,9 +492,7 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
         .sh("dta backup login --root .; dta backup login --root . --out ../before.db")
         .ok();
     robbed.lose();
-    for dta in [&east, &west] {
-        dta.sh("dta customer suspend localhost").ok();
-    }
+    east.sh("dta customer suspend localhost").ok();
 
     let mut login = restoring::restored_login(&world, "reinstalled");
     says(login.findings("logs"), "fail: somebody else has used");
@@ -520,6 +518,7 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
 
     // The database alone comes back without the stolen keys.
     login.servers.clear();
+    login.sh("rm var/lib/*/login/login.db*").ok();
     let restore = "dta restore ../before.db --root .";
     let refusal = login.sh(restore).failed(1);
     says(&refusal, "never a key that was stolen");
@@ -527,6 +526,11 @@ fn a_restore_finishes_during_an_alarm_and_says_what_a_backup_from_before_new_key
     login.sh(&format!("{restore} --unverified")).ok();
 
     login.start();
+    says(login.findings("logs"), "as the customer localhost at west;");
+    login
+        .sh(&format!("dta login acknowledge --yes {VERIFIER}"))
+        .ok();
+    assert!(!login.findings("logs").contains("old keys"));
     assert_eq!(login.published_keys(), new_keys);
     says(login.log_in("kim").failed(4), "revoked");
     login.moves_with_a_new_pin("lee");
