@@ -1,8 +1,9 @@
 // Hana at the help desk. Ivan is not of it, and Eve's name is markup.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { appendFileSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
+import { dirname, resolve } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import {
@@ -26,9 +27,12 @@ const VERIFIER = 'etc/dta/login/verifier.toml';
 const socket = readFileSync(VERIFIER, 'utf8').match(/^operator_socket = (.*)/m)[1];
 // With EARLIER, the files are as a release left them whose console decided itself.
 const { EARLIER } = process.env;
+// The console finds the verifier through a link, which the test can take away. A socket would be created again.
+const link = resolve('sockets');
+symlinkSync(dirname(socket.slice(1, -1)), link);
 const keys = EARLIER
-  ? `group = "desk"\noperator_socket = ${socket}`
-  : `verifier_socket = ${socket.replace('operator', 'console')}`;
+  ? `group = "desk"\noperator_socket = "${link}/operator.sock"`
+  : `verifier_socket = "${link}/console.sock"`;
 writeFileSync(
   'etc/dta/login/console.toml',
   `listen = "127.0.0.1:${PORT}"\nurl = "${DESK}"\nissuer = "${ISSUER}"\nca_file = "ca.pem"\n${keys}\n`,
@@ -53,12 +57,11 @@ assert.equal(await current.innerText(), 'Overview');
 assert.deepEqual(await red.allInnerTexts(), []);
 
 // The verifier is out of reach for a moment.
-const consoleSocket = socket.slice(1, -1).replace('operator', 'console');
-renameSync(consoleSocket, `${consoleSocket}.aside`);
+renameSync(link, `${link}.aside`);
 await hana.reload();
 await sees(hana, 'no usable answer from the login');
 assert.doesNotMatch(await hana.innerText('main'), /os error|\.sock/);
-renameSync(`${consoleSocket}.aside`, consoleSocket);
+renameSync(`${link}.aside`, link);
 await hana.reload();
 
 // A night whose export has left no list.
