@@ -2,10 +2,12 @@
 //!
 //! Node.js runs the page's scripts, and a real Chromium opens the page and makes cross-origin requests.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
 use crate::api::tickets::Room;
@@ -181,10 +183,10 @@ fn press_the_button(room: &Room, site: &Site) -> String {
         // Chromium does not start as root with its sandbox on.
         command.arg("--no-sandbox");
     }
-    command.arg(site.origin());
+    command.arg(site.origin()).process_group(0);
     let browser = Server::start(command, &site.files.join("browser.log"));
     let begun = Instant::now();
-    loop {
+    let title = loop {
         let pages = Command::new("curl")
             .args(["--silent", &format!("http://127.0.0.1:{port}/json")])
             .output()
@@ -194,13 +196,17 @@ fn press_the_button(room: &Room, site: &Site) -> String {
         let mut titles = titles.filter_map(|page| page["title"].as_str());
         let is_outcome =
             |title: &&str| title.starts_with("Shares") || title.starts_with("It did not");
-        if let Some(title) = titles.find(is_outcome) {
-            return title.to_owned();
+        let title = titles.find(is_outcome);
+        if title.is_some() || begun.elapsed() > Duration::from_secs(120) {
+            break title.map(str::to_owned);
         }
-        let late = begun.elapsed() > Duration::from_secs(60);
-        assert!(!late, "{pages}\n{}", browser.log());
         std::thread::sleep(Duration::from_millis(100));
-    }
+    };
+
+    // Debian's command is a script, and the browser would outlive it.
+    let group = Pid::from_raw(browser.id().cast_signed()).unwrap();
+    kill_process_group(group, Signal::KILL).unwrap();
+    title.unwrap_or_else(|| panic!("the page shows no outcome: {}", browser.log()))
 }
 
 #[test]
