@@ -136,7 +136,7 @@ pub(crate) fn like_the_service(
     }
     command.args(["hsm", "--config"]).arg(file);
 
-    // A supervisor of the caller is not this process's.
+    // The caller's supervisor does not supervise the child.
     command.env_remove("NOTIFY_SOCKET");
     let variables = fs::read_to_string(config.with_file_name("hsm.env")).unwrap_or_default();
     let lines = variables

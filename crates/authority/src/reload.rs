@@ -46,7 +46,7 @@ impl Reloader {
         }
     }
 
-    /// Returns the keys that wait. Nothing takes effect before its log entry is durable.
+    /// Returns the keys that wait for a restart. Nothing takes effect before its log entry is durable.
     fn reload(&mut self, controller: &Controller) -> Result<Vec<String>> {
         let Reread {
             config,

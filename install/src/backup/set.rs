@@ -15,7 +15,7 @@ use site::files::entries;
 const PREFIX: &str = "nightly-";
 /// Only days with a backup count. So a clock that is years ahead counts for one day, and not for years.
 const KEPT_FOR_DAYS: usize = 30;
-/// So many backups stay, even if a clock that was behind has dated them.
+/// At least this many backups stay, even if a clock that was behind has dated them.
 const ALWAYS_KEPT: usize = 7;
 /// Before so many backups, only the first of each day stays. A script that adds customers makes thousands.
 const UNTHINNED: usize = 100;

@@ -1,7 +1,7 @@
 //! `dta restore`: from any backup to a running D-TA or login.
 //!
 //! It examines the backup before it writes anything. From the operator's consent to the end, the file `restoring` in the
-//! site's directory names the backup, so that the same command goes on where it was. `stage` finds where that is.
+//! site's directory names the backup, so that the same command can resume. `stage` finds how far the restore has come.
 //!
 //! This file has the steps that both kinds of site share. `dta` and `login` put them in order.
 

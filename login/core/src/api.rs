@@ -72,10 +72,10 @@ pub struct DeviceView {
     /// It is under an earlier master key.
     #[serde(default)]
     pub old_key: bool,
-    /// Its master key is no longer accepted, so its owner needs an invitation.
+    /// The device's master key is no longer accepted, so its owner needs an invitation.
     #[serde(default)]
     pub cannot_move: bool,
-    /// It is the device in `added_by`, under a later master key.
+    /// Whether this device is the one in `added_by`, moved to a later master key.
     #[serde(default)]
     pub moved: bool,
 }

@@ -25,7 +25,7 @@ pub struct Details {
     pub reason: Option<String>,
     /// Whether it notes its requests to the D-TAs.
     pub keeps_notes: bool,
-    /// Whether it checks a packed value against the device's identity or an approval, and not only by its MAC.
+    /// Whether the verifier checks a packed value against the device's identity or an approval, and not only by its MAC.
     pub checks_packed: bool,
 }
 

@@ -148,7 +148,7 @@ impl Portal {
         self.file.report(&outcome);
     }
 
-    /// Returns the keys that wait.
+    /// Returns the keys that wait for a restart.
     fn try_reload(&self) -> Result<Vec<String>> {
         let reread = self.file.read_again()?;
         self.suits_the_listeners(&reread.config)?;
