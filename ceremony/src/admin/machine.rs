@@ -125,13 +125,19 @@ pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> Result<Vec<
         }
         let officer = spawn_officer(path, &token, Vec::new())?;
         hsms.push(match (config.replaces_serial, config.token_serial) {
-(None, _) => AdminHsm::new(officer),
-(Some(_), Some(device)) => AdminHsm::replacing(officer, device),
-(Some(_), None) => {
-let message = format!("{} has replaces_serial, but no token_serial", path.display());
-return Err(usage(message).remedy_is("set token_serial to the new device's serial number, on which its SO PIN depends"));
-}
-});
+            (None, _) => AdminHsm::new(officer),
+            (Some(_), Some(device)) => AdminHsm::replacing(officer, device),
+            (Some(_), None) => {
+                let message = format!(
+                    "{} has replaces_serial, but no token_serial",
+                    path.display()
+                );
+                return Err(usage(message).remedy_is(
+                    "set token_serial to the new device's serial number, on which its SO PIN \
+                     depends",
+                ));
+            }
+        });
     }
     Ok(hsms)
 }

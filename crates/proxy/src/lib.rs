@@ -172,7 +172,7 @@ impl Reloader {
         }
     }
 
-    /// Returns the keys that wait.
+    /// Returns the keys that wait for a restart.
     fn reload(&self) -> Result<Vec<String>> {
         let reread = self.file.read_again()?;
         let new = Settings::new(self.file.path(), reread.config)?;
