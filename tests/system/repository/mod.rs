@@ -8,5 +8,6 @@ mod formats;
 mod modules;
 mod plurals;
 mod randomness;
+mod release;
 mod source_archive;
 mod threat_map;
