@@ -58,6 +58,11 @@ impl Life {
         self.run("dta restore ../away/east --check; cp -a ../safe/. .");
         let restore = "dta restore ../away/east --tls-key ../tls.key --tls-cert ../tls.pem --ca-file ../ca.pem";
 
+        // With a domain set, nobody was asked to keep the token.
+        if self.sets == Sets::UnlockAndDomain {
+            return self.recover(restore);
+        }
+
         // An operator who forgets to put a kept file back is told of it.
         if fs::remove_file(self.east.root.join("etc/dta/east/hsm.env")).is_ok() {
             let forgetful = format!("SOFTHSM2_CONF=/nowhere {restore} --root . --yes");
@@ -66,11 +71,7 @@ impl Life {
             says(&said, "east/hsm.env");
             self.run("cp -a ../safe/. .");
         }
-
-        match self.sets {
-            Sets::Unlock => self.restore(restore),
-            Sets::UnlockAndDomain => self.recover(restore),
-        }
+        self.restore(restore);
     }
 
     fn replace_hsm(&mut self) {

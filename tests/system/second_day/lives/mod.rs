@@ -9,6 +9,8 @@ mod keeping;
 mod losses;
 mod slips;
 
+use std::panic::catch_unwind;
+
 use serde_json::json;
 
 use self::losses::Loss;
@@ -55,21 +57,24 @@ fn the_disks_and_the_token_go_back_after_the_holders_have_ended_a_restore() {
 #[test]
 fn any_loss_may_follow_any_slip_with_or_without_a_domain_set() {
     // The other lives have no domain set.
-    Life::begin(Sets::UnlockAndDomain).live(&[Slip::OwnHsmAdded], Loss::Machine);
+    let slips = [Slip::OwnHsmAdded, Slip::ClosedHsmEnv];
+    Life::begin(Sets::UnlockAndDomain).live(&slips, Loss::Machine);
     if !long() {
         return;
     }
 
     let mut dice = Dice::new();
-    for _ in 0..60 {
-        let sets = draw(&mut dice, &[Sets::Unlock, Sets::UnlockAndDomain]);
-        let slip = Slip::draw(&mut dice);
-        Life::begin(sets).live(&[slip], draw(&mut dice, &Loss::ALL));
+    let mut failed = Vec::new();
+    for sets in [Sets::Unlock, Sets::UnlockAndDomain] {
+        for loss in Loss::ALL {
+            for slip in Slip::all(&mut dice) {
+                if catch_unwind(|| Life::begin(sets).live(&[slip], loss)).is_err() {
+                    failed.push((sets, slip, loss));
+                }
+            }
+        }
     }
-}
-
-fn draw<T: Copy>(dice: &mut Dice, all: &[T]) -> T {
-    all[usize::try_from(dice.below(all.len() as u64)).unwrap()]
+    assert!(failed.is_empty(), "these lives failed: {failed:?}");
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -26,9 +26,10 @@ pub(super) enum Slip {
 }
 
 impl Slip {
-    pub(super) fn draw(dice: &mut Dice) -> Self {
-        let prompt = draw(dice, &Vec::from_iter(0..PROMPTS));
-        let all = [
+    /// Every kind of slip. The prompt at which a reshare breaks off is drawn.
+    pub(super) fn all(dice: &mut Dice) -> [Self; 10] {
+        let prompt = usize::try_from(dice.below(PROMPTS as u64)).unwrap();
+        [
             Self::UnreadScreen,
             Self::HangUpAt(prompt),
             Self::KillAt(prompt),
@@ -39,8 +40,7 @@ impl Slip {
             Self::OwnHsmAdded,
             Self::UnlockedPractice,
             Self::RestoreEndedByUnlock,
-        ];
-        draw(dice, &all)
+        ]
     }
 }
 
