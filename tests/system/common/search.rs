@@ -43,14 +43,7 @@ impl Search {
     #[track_caller]
     pub fn assert_in_none(&self, files: &[PathBuf]) {
         for file in files {
-            let content = match std::fs::read(file) {
-                // A temporary file that has been renamed into place since it was listed.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                    std::fs::read(file.with_extension("")).unwrap_or_default()
-                }
-                content => content.unwrap(),
-            };
-            if let Some((bytes, form)) = self.find(&content) {
+            if let Some((bytes, form)) = self.find(&content_of(file)) {
                 panic!("{} holds {bytes} as {form}", file.display());
             }
         }
@@ -90,6 +83,16 @@ pub fn files_of(dta: &Dta) -> Vec<PathBuf> {
     all_files(&dta.path("."), &mut files);
     all_files(dta.hsm.directory(), &mut files);
     files
+}
+
+/// Reads a listed file. A running server may since have renamed it into place, removed it or closed it.
+pub fn content_of(file: &Path) -> Vec<u8> {
+    match std::fs::read(file) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            std::fs::read(file.with_extension("")).unwrap_or_default()
+        }
+        content => content.unwrap(),
+    }
 }
 
 /// The files that a process has open for writing, anywhere, including deleted ones.

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256, Sha512};
 use crate::common::customer::{Customer, new_identity, send_with};
 use crate::common::http::Answer;
 use crate::common::process::Server;
-use crate::common::search::{Search, files_of, forms, written_by};
+use crate::common::search::{Search, content_of, files_of, forms, written_by};
 use crate::common::{Dta, write_private};
 
 #[test]
@@ -124,7 +124,7 @@ fn the_search_would_find_them(search: &Search, files: &[PathBuf], needles: &[Vec
         let needle = &needles[number % needles.len()];
         let all = forms(needle);
         let (form, text) = &all[number % all.len()];
-        let mut content = std::fs::read(file).unwrap();
+        let mut content = content_of(file);
         let middle = content.len() / 2;
         content.splice(middle..middle, text.iter().copied());
         // The search also covers a share's coordinates, and may find one first.
@@ -138,7 +138,7 @@ fn the_search_would_find_them(search: &Search, files: &[PathBuf], needles: &[Vec
 #[track_caller]
 fn assert_written(files: &[PathBuf], name: &str, what: &[u8]) {
     let search = |file: &PathBuf| {
-        let content = std::fs::read(file).unwrap();
+        let content = content_of(file);
         let all = forms(what);
         all.iter()
             .any(|(_, form)| content.windows(form.len()).any(|window| window == form))
