@@ -22,12 +22,19 @@ fn commands() -> String {
 
 #[test]
 fn a_copy_that_is_taken_under_load_in_the_guides_order_verifies() {
+    // Each copy of one log takes longer than the last, so the long run uses many logs.
+    for _ in 0..count(1, 20) {
+        copy_a_growing_log(50);
+    }
+}
+
+fn copy_a_growing_log(copies: usize) {
     let place = Place::new();
     let log = place.create();
     append_up_to(&log, 5);
     place.checkpoint(&log);
     let script = commands().replace("AUDIT", &place.dir().display().to_string());
-    let (mut size, copies) = (5, count(50, 1_000));
+    let mut size = 5;
     let finished = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
