@@ -32,7 +32,7 @@ for target in "${targets[@]}"; do
   grep -qx -- "$target" <<<"$all" || missing "there is no target $target" "one of: $(tr '\n' ' ' <<<"$all")"
 done
 
-echo "building ${#targets[@]} targets with $compiler (the first time takes a quarter of an hour)"
+echo "building ${#targets[@]} targets with $compiler (the first time, this compiles every crate)"
 one=()
 [ ${#targets[@]} -ne 1 ] || one=("${targets[0]}")
 cargo ${toolchain[@]+"${toolchain[@]}"} fuzz build --fuzz-dir tests/fuzz ${one[@]+"${one[@]}"}

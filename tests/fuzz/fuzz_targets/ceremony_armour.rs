@@ -18,53 +18,55 @@ fuzz_target!(|bytes: &[u8]| {
             }
             Err(error) => dta_fuzz::say(&error),
         }
-        // Wrap the bytes in valid armour, so that they get past the checksum and reach the document parsers.
         let armoured = kind.write(bytes);
         assert_eq!(kind.read(armoured.as_bytes()).as_deref(), Ok(bytes));
-        if let Err(error) = SessionRequest::from_armour(armoured.as_bytes()) {
-            dta_fuzz::say(&error);
-        }
-        if let Err(error) = Envelope::from_armour(armoured.as_bytes()) {
-            dta_fuzz::say(&error);
-        }
-        for kind in [Armoured::ChangeRequest, Armoured::HsmRequest] {
-            match ChangeRequest::read(kind, armoured.as_bytes()) {
-                Ok(request) => {
-                    let again = ChangeRequest::read(kind, request.write(kind).as_bytes());
-                    let again = again.expect("what was written can be read");
-                    assert_eq!(again.write(kind), request.write(kind));
-                }
-                Err(error) => dta_fuzz::say(&error),
-            }
-        }
-        match HsmAnswer::from_armour(armoured.as_bytes()) {
-            Ok(answer) => {
-                let again = HsmAnswer::from_armour(answer.to_armour().as_bytes());
-                assert_eq!(again.expect("what was written can be read"), answer);
-            }
-            Err(error) => dta_fuzz::say(&error),
-        }
-        match ConsentRequest::from_armour(armoured.as_bytes()) {
+    }
+
+    // In valid armour of its own kind, the bytes get past the checksum and reach each document's parser.
+    let armoured = |kind: Armoured| kind.write(bytes).into_bytes();
+    if let Err(error) = SessionRequest::from_armour(&armoured(Armoured::Request)) {
+        dta_fuzz::say(&error);
+    }
+    if let Err(error) = Envelope::from_armour(&armoured(Armoured::Answer)) {
+        dta_fuzz::say(&error);
+    }
+    for kind in [Armoured::ChangeRequest, Armoured::HsmRequest] {
+        match ChangeRequest::read(kind, &armoured(kind)) {
             Ok(request) => {
-                let again = ConsentRequest::from_armour(request.to_armour().as_bytes());
+                let again = ChangeRequest::read(kind, request.write(kind).as_bytes());
                 let again = again.expect("what was written can be read");
-                assert_eq!(again.hash(), request.hash());
+                assert_eq!(again.write(kind), request.write(kind));
             }
             Err(error) => dta_fuzz::say(&error),
         }
-        match Consent::from_armour(armoured.as_bytes()) {
-            Ok(answer) => {
-                let again = Consent::from_armour(answer.to_armour().as_bytes());
-                assert_eq!(again.expect("what was written can be read"), answer);
-            }
-            Err(error) => dta_fuzz::say(&error),
+    }
+    match HsmAnswer::from_armour(&armoured(Armoured::HsmAnswer)) {
+        Ok(answer) => {
+            let again = HsmAnswer::from_armour(answer.to_armour().as_bytes());
+            assert_eq!(again.expect("what was written can be read"), answer);
         }
-        match ReshareAnswer::from_armour(armoured.as_bytes()) {
-            Ok(answer) => {
-                let again = ReshareAnswer::from_armour(answer.to_armour().as_bytes());
-                assert_eq!(again.expect("what was written can be read"), answer);
-            }
-            Err(error) => dta_fuzz::say(&error),
+        Err(error) => dta_fuzz::say(&error),
+    }
+    match ConsentRequest::from_armour(&armoured(Armoured::SplitRequest)) {
+        Ok(request) => {
+            let again = ConsentRequest::from_armour(request.to_armour().as_bytes());
+            let again = again.expect("what was written can be read");
+            assert_eq!(again.hash(), request.hash());
         }
+        Err(error) => dta_fuzz::say(&error),
+    }
+    match Consent::from_armour(&armoured(Armoured::SplitAnswer)) {
+        Ok(answer) => {
+            let again = Consent::from_armour(answer.to_armour().as_bytes());
+            assert_eq!(again.expect("what was written can be read"), answer);
+        }
+        Err(error) => dta_fuzz::say(&error),
+    }
+    match ReshareAnswer::from_armour(&armoured(Armoured::ReshareAnswer)) {
+        Ok(answer) => {
+            let again = ReshareAnswer::from_armour(answer.to_armour().as_bytes());
+            assert_eq!(again.expect("what was written can be read"), answer);
+        }
+        Err(error) => dta_fuzz::say(&error),
     }
 });
