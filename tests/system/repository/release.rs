@@ -23,6 +23,7 @@ fn shell(top: impl AsRef<Path>, script: &str) -> Ran {
 #[test]
 fn programs_for_two_processors_make_no_package() {
     let top = tempfile::tempdir().unwrap();
+    // Byte 18 of an ELF file names the processor: 62 is x86-64, and 183 is arm64.
     for (program, machine) in [("dta", 62), ("dta-authority", 183)] {
         let mut elf = std::fs::read("/bin/true").unwrap();
         elf[18] = machine;
