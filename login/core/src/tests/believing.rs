@@ -75,7 +75,7 @@ fn in_postgres_whatever_can_run_code_is_refused_within_a_minute_and_at_a_start()
          CREATE TABLE apart (x text CHECK (planted(x) = x))"
     ));
     assert_eq!(world.restart().unwrap(), Found::AsItWasLeft);
-    let (name, _) = world.postgres.as_ref().unwrap();
+    let name = &world.postgres.as_ref().unwrap().name;
     world.change(&format!(
         "ALTER DATABASE {name} SET search_path = public, pg_catalog"
     ));

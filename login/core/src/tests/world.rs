@@ -37,8 +37,7 @@ pub(super) const PASSWORD: Purpose = Purpose::GetPassword {
 pub(super) struct World {
     /// `None` while the verifier is stopped.
     pub(super) store: Option<Database>,
-    /// Its database in the shared cluster.
-    pub(super) postgres: Option<(String, sql::Server)>,
+    pub(super) postgres: Option<OwnDatabase>,
     pub(super) settings: Settings,
     pub(super) now: Clock,
     pub(super) secret: Arc<MasterSecret>,
@@ -128,7 +127,7 @@ impl World {
     pub(super) fn place(&self) -> Place<'_> {
         Place {
             directory: self.directory.path(),
-            server: self.postgres.as_ref().map(|(_, server)| server),
+            server: self.postgres.as_ref().map(|own| &own.server),
         }
     }
 
@@ -180,7 +179,7 @@ impl World {
     /// One statement of an outsider with write access. Returns its first column.
     pub(super) fn sql(&self, text: &str, values: &[sql::Value]) -> sql::Result<Vec<sql::Value>> {
         let database = match &self.postgres {
-            Some((_, server)) => sql::Database::Postgres(sql::Postgres::new(server.clone())),
+            Some(own) => sql::Database::Postgres(sql::Postgres::new(own.server.clone())),
             None => sql::Database::Sqlite(sql::Sqlite::open(&self.path("login.db"))?),
         };
         let mut column = Vec::new();
@@ -200,7 +199,7 @@ impl World {
 
     /// A copy made with the database's own means.
     pub(super) fn dump(&self) -> Vec<u8> {
-        let Some((name, _)) = &self.postgres else {
+        let Some(OwnDatabase { name, .. }) = &self.postgres else {
             self.database().empty_log().unwrap();
             return fs::read(self.path("login.db")).unwrap();
         };
@@ -209,7 +208,7 @@ impl World {
     }
 
     pub(super) fn put_back(&self, dump: &[u8]) {
-        let Some((name, _)) = &self.postgres else {
+        let Some(OwnDatabase { name, .. }) = &self.postgres else {
             return fs::write(self.path("login.db"), dump).unwrap();
         };
         let tables = "meta row_key news permit invitation outbox device \"user\" spent session code event answered pending import verifier lease visit errand site";
@@ -485,10 +484,24 @@ pub(super) fn master_of(secret: &MasterSecret) -> Master {
     .unwrap()
 }
 
-pub(super) fn empty_database() -> (String, sql::Server) {
+/// A database in the shared cluster. It ends with its owner, because the long run makes a thousand of them in memory.
+pub(super) struct OwnDatabase {
+    pub(super) name: String,
+    server: sql::Server,
+}
+
+impl Drop for OwnDatabase {
+    fn drop(&mut self) {
+        let statement = format!("DROP DATABASE {} WITH (FORCE)", self.name);
+        let dropped = Cluster::shared().try_sql("postgres", &statement);
+        assert!(dropped.is_ok() || std::thread::panicking(), "{dropped:?}");
+    }
+}
+
+pub(super) fn empty_database() -> OwnDatabase {
     let name = Cluster::shared().database();
     let server = Cluster::shared().server(&name);
-    (name, server)
+    OwnDatabase { name, server }
 }
 
 pub(super) fn id_token_keys() -> IdTokenKeys {
