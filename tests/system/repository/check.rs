@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use super::shell::shell;
 use crate::common::process::Ran;
 
 const EVERYTHING: &str = "lint links test-all\n";
@@ -31,13 +32,7 @@ impl Repository {
             commit() { git -c user.name=Kim -c user.email=kim@example.com commit --quiet --all --message Change; }
             change() { mkdir -p "$(dirname "$1")" && echo >>"$1"; }
             check() { packaging/scripts/check.py --dry-run "$@"; }"#;
-        let ran = Command::new("bash")
-            .args(["-ec", &format!("{functions}\n{script}")])
-            .current_dir(&self.0)
-            .env_clear()
-            .env("PATH", std::env::var_os("PATH").unwrap())
-            .output();
-        ran.unwrap().into()
+        shell(&self.0, &format!("{functions}\n{script}"))
     }
 
     /// What `make check` says after these changes, which are then taken back.

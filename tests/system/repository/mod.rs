@@ -9,5 +9,6 @@ mod modules;
 mod plurals;
 mod randomness;
 mod release;
+mod shell;
 mod source_archive;
 mod threat_map;

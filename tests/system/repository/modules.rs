@@ -1,20 +1,17 @@
 //! What `wasm.sh` notices about the committed WebAssembly modules. The gate runs it with the real compilers.
 
-use std::process::Command;
-
-use crate::common::process::Ran;
+use super::shell::shell;
 
 /// Copies the sources, and builds their modules with stand-ins for the compilers. The stand-in for Cargo lists the
 /// file `dependencies`, and compiles everything to the file `compiled`.
 const SET_UP: &str = r#"
     top=$PWD
     (cd "$SOURCES"; cp -r --parents Cargo.toml crates/{base,mpin}/src login/page/src clients/wasm packaging/scripts/wasm.sh "$top")
-    mkdir -p bin lib/rustlib/wasm32-unknown-unknown
-    tool() { printf '#!/bin/sh\n%s\n' "$2" >"bin/$1"; chmod +x "bin/$1"; }
-    tool rustup 'exit 1'
-    tool rustc 'case $* in --version) cat version ;; *host-tuple) echo here ;; *sysroot) pwd ;; esac'
-    tool clang-1 'echo clang version 1.0; echo Target: here'
-    tool cargo 'case $1 in
+    mkdir -p lib/rustlib/wasm32-unknown-unknown
+    stand_in bin/rustup 'exit 1'
+    stand_in bin/rustc 'case $* in --version) cat version ;; *host-tuple) echo here ;; *sysroot) pwd ;; esac'
+    stand_in bin/clang-1 'echo clang version 1.0; echo Target: here'
+    stand_in bin/cargo 'case $1 in
         tree) cat dependencies ;;
         build) install -D compiled target/wasm32-unknown-unknown/wasm/mpin_wasm.wasm ;;
     esac'
@@ -28,16 +25,7 @@ const SET_UP: &str = r#"
 #[test]
 fn other_bytes_or_dependencies_are_refused_and_a_missing_compiler_is_reported() {
     let top = tempfile::tempdir().unwrap();
-    let shell = |script: &str| {
-        let script = format!("PATH=$PWD/bin:$PWD/packaging/scripts:$PATH\n{script}");
-        let ran = Command::new("bash")
-            .args(["-ec", &script])
-            .current_dir(top.path())
-            .env("SOURCES", env!("CARGO_MANIFEST_DIR"))
-            .env("DTA_SKIPPED", "skipped")
-            .output();
-        Ran::from(ran.unwrap())
-    };
+    let shell = |script: &str| shell(&top, &format!("export DTA_SKIPPED=skipped\n{script}"));
     let refuses = |script: &str, reason: &str| {
         let refusal = shell(script).failed(1);
         assert!(refusal.contains(reason), "{refusal}");

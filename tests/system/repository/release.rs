@@ -1,24 +1,6 @@
 //! What the scripts of a release refuse. `make test-long` and `make dist` give them good input.
 
-use std::path::Path;
-use std::process::Command;
-
-use crate::common::process::Ran;
-
-/// `take FILE` copies a file of the sources, and `stand_in FILE COMMAND` writes a script in the place of a slow tool.
-const PRELUDE: &str = r#"
-    PATH=$PWD/bin:$PATH
-    take() { install -D "$SOURCES/$1" "$1"; }
-    stand_in() { mkdir -p "${1%/*}"; printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }"#;
-
-fn shell(top: impl AsRef<Path>, script: &str) -> Ran {
-    let ran = Command::new("bash")
-        .args(["-ec", &format!("{PRELUDE}\n{script}")])
-        .current_dir(top)
-        .env("SOURCES", env!("CARGO_MANIFEST_DIR"))
-        .output();
-    Ran::from(ran.unwrap())
-}
+use super::shell::shell;
 
 #[test]
 fn programs_for_two_processors_make_no_package() {

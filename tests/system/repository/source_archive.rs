@@ -1,13 +1,10 @@
 //! What the scripts and the build learn about their sources, in a checkout and in its source archive.
 
-use std::process::Command;
-
-use crate::common::process::Ran;
+use super::shell::shell;
 
 /// Makes a small checkout, and unpacks its archive inside another repository. Both then get files that a build leaves.
 const SET_UP: &str = r#"
     commit() { git init -q; git add .; git -c user.name=Kim -c user.email=kim@example.com commit -qm All; }
-    top=$PWD
     mkdir checkout other
     cd "$SOURCES"
     rustc --edition 2024 src/build.rs -o "$top/build"
@@ -26,23 +23,16 @@ const SET_UP: &str = r#"
 
 const DESCRIBE: &str = r#"
     for question in commit time changes files 'files docs'; do packaging/scripts/source.sh $question; done
-    "$TOP/build" | grep rustc-env"#;
+    "$top/build" | grep rustc-env"#;
 
 #[test]
 fn an_archive_has_the_commit_and_the_files_of_its_checkout_and_says_what_needs_the_history() {
     let top = tempfile::tempdir().unwrap();
     let shell = |folder: &str, script: &str| {
-        let needed = ["PATH", "HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
-        let ran = Command::new("bash")
-            .args(["-ec", script])
-            .current_dir(top.path().join(folder))
-            .env_clear()
-            .envs(std::env::vars().filter(|(name, _)| needed.contains(&name.as_str())))
-            .env("GIT_CONFIG_GLOBAL", "/dev/null")
-            .env("SOURCES", env!("CARGO_MANIFEST_DIR"))
-            .env("TOP", top.path())
-            .output();
-        Ran::from(ran.unwrap())
+        shell(
+            top.path().join(folder),
+            &format!("top='{}'\n{script}", top.path().display()),
+        )
     };
     shell(".", SET_UP).ok();
     let archive = "other/the archive";
