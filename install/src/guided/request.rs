@@ -61,7 +61,7 @@ pub(super) fn request(args: &RequestArgs) -> Result {
     let out = Destination::new(args.out.as_deref(), Armoured::LoginRequest)?;
     if args.new_keys {
         let site = args.which.for_change()?;
-        return show(&for_new_keys(&site, args)?, &out, "change");
+        return show(&for_new_keys(&site, args)?, &out, "`dta login change`");
     }
 
     let site = args.which.for_request(args.issuer.as_ref())?;
@@ -119,7 +119,12 @@ pub(super) fn request(args: &RequestArgs) -> Result {
         }));
     }
     files::replace(&file, request.to_armour().as_bytes(), Privacy::Public)?;
-    show(&request, &out, if is_set_up { "change" } else { "start" })
+
+    let next = match is_set_up {
+        true => "`dta login change`, unless you only ask for more days",
+        false => "`dta login start`",
+    };
+    show(&request, &out, next)
 }
 
 /// The request of a login that is to become a new customer. An earlier run may have made it.
@@ -193,7 +198,7 @@ fn expect_name_for_people(customer: &CustomerId) -> Result {
     Ok(())
 }
 
-/// `next` is the verb of `dta login` that takes the answers.
+/// `next` names the command that takes the answers.
 fn show(request: &Request, out: &Destination<'_>, next: &str) -> Result {
     if is_json() {
         let (text, hash) = (request.to_armour(), request.hash());
@@ -207,9 +212,7 @@ fn show(request: &Request, out: &Destination<'_>, next: &str) -> Result {
     print_hash("sha256", &request.hash().0);
     print_wrapped(
         "Next: ",
-        &format!(
-            "each operator runs `dta customer accept FILE`. Pass their answers to `dta login {next}`."
-        ),
+        &format!("each operator runs `dta customer accept FILE`. Pass their answers to {next}."),
     );
     Ok(())
 }

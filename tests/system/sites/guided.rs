@@ -241,7 +241,13 @@ fn eight_commands_lead_to_a_person_at_an_application_and_each_can_be_repeated() 
     );
 
     // A running login gets more days of permits, and keeps that request.
-    let longer = dta("login request --permit-days 9 --root .").ok();
+    let longer = dta("login request --permit-days 9 --root .");
+    let advice = Vec::from_iter(longer.stderr.split_whitespace()).join(" ");
+    assert!(
+        advice.contains("unless you only ask for more days"),
+        "{advice}"
+    );
+    let longer = longer.ok();
     assert_eq!(dta(&ask).ok(), longer);
     fs::write(root.join("request"), longer).unwrap();
     for name in ["east", "west"] {
