@@ -484,7 +484,7 @@ pub(super) fn master_of(secret: &MasterSecret) -> Master {
     .unwrap()
 }
 
-/// A database in the shared cluster. It ends with its owner, because the long run makes a thousand of them in memory.
+/// A database in the shared cluster. It is dropped after use, or the long run would keep a thousand of them in memory.
 pub(super) struct OwnDatabase {
     pub(super) name: String,
     server: sql::Server,
