@@ -28,12 +28,8 @@ const DESCRIBE: &str = r#"
 #[test]
 fn an_archive_has_the_commit_and_the_files_of_its_checkout_and_says_what_needs_the_history() {
     let top = tempfile::tempdir().unwrap();
-    let shell = |folder: &str, script: &str| {
-        shell(
-            top.path().join(folder),
-            &format!("top='{}'\n{script}", top.path().display()),
-        )
-    };
+    let shell =
+        |folder: &str, script: &str| shell(&top, &format!("top=$PWD; cd '{folder}'\n{script}"));
     shell(".", SET_UP).ok();
     let archive = "other/the archive";
 
