@@ -258,6 +258,21 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
     });
 }
 
+/// A busy verifier is almost as slow as a frozen one, and only the portal can tell them apart.
+#[test]
+fn haproxy_waits_for_the_portals_verdict_on_a_slow_verifier() {
+    let site = LoginSite::prepare("https").with_postgres(true).running();
+    let mut frozen = Machine::join(&site, "two");
+    frozen.servers[0].as_mut().unwrap().signal(Signal::STOP);
+
+    let _haproxy = haproxy(&site, free_port(), [site.port, frozen.port], "1s");
+    let log = || site.read("haproxy.log");
+    wait_for("HAProxy to leave it out", || {
+        log().contains("once/two is DOWN")
+    });
+    assert!(!log().contains("Layer7 timeout"), "{}", log());
+}
+
 pub(super) struct OnDrop<F: Fn()>(pub(super) F);
 
 impl<F: Fn()> Drop for OnDrop<F> {
