@@ -21,19 +21,26 @@ use rustix::process::{Pid, test_kill_process};
 use state::StateDir;
 
 use crate::admin_room::{Room, share_files};
-use crate::kills::{Kills, kill_after};
+use crate::kills::{KILLS_OF_ONE, Kills, kill_after};
 
 const DIRECTORY: &str = "DTA_ADMIN_TEST_DIRECTORY";
 const PASSPHRASE: &str = "a passphrase for tests";
 
 #[test]
 fn a_renewal_killed_at_any_moment_is_not_done_or_can_be_finished() {
-    let mut room = Room::new();
-    write_keys(&room);
-    let mut newest = "dta".to_owned();
+    let found = || {
+        let room = Room::new();
+        write_keys(&room);
+        (room, "dta".to_owned())
+    };
+    let (mut room, mut newest) = found();
     let mut kills = Kills::within(Duration::from_millis(300));
     for round in 0.. {
         let Some(delay) = kills.next() else { break };
+        if round > 0 && round % KILLS_OF_ONE == 0 {
+            (room, newest) = found();
+        }
+
         let before = room.in_force();
         let out = format!("round-{round}");
         std::fs::create_dir_all(room.path(&out)).unwrap();

@@ -12,6 +12,9 @@ use std::time::{Duration, Instant};
 /// No process that these tests kill runs longer than this.
 const LONGEST: Duration = Duration::from_secs(60);
 
+/// After so many kills a new D-TA takes over. One with hundreds of ceremonies is like no real one, and slow.
+pub(crate) const KILLS_OF_ONE: usize = 100;
+
 /// Kills some runs before their work is done and some after, on a machine of any speed. There are 10 kills, or 1,000
 /// with `DTA_TEST_LONG`, and more until both cases have occurred.
 pub(crate) struct Kills {

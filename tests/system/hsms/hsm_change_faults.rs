@@ -9,10 +9,10 @@ use hsm::harness::SoftHsm;
 
 use crate::common::faulty_hsm::{kill_at_work, watch_calls};
 use crate::common::full_disk::FullDisk;
-use crate::common::kills::Kills;
+use crate::common::kills::{KILLS_OF_ONE, Kills};
 use crate::common::process::{self, Ran};
 use crate::common::seal_keys;
-use crate::reshares::reshare_faults::{KILLS_OF_ONE, Solo, long};
+use crate::reshares::reshare_faults::{Solo, long};
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// A D-TA with one holder, and an HSM that is repeatedly added and removed.

@@ -14,7 +14,7 @@ use quorum::ManifestChain;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::faulty_hsm::{kill_at_work, watch_calls};
 use crate::common::full_disk::FullDisk;
-use crate::common::kills::Kills;
+use crate::common::kills::{KILLS_OF_ONE, Kills};
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys, write_holder};
 use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
@@ -344,9 +344,6 @@ fn killed_at_random_moments_a_reshare_is_not_done_or_done_and_its_set_opens() {
 fn killed_at_random_moments_a_reshare_with_two_hsms_is_not_done_or_done_on_both() {
     kill_at_random_moments(|| Solo::with_two_hsms("random2", &[]));
 }
-
-/// After so many kills a new D-TA takes over. One with hundreds of manifests is like no real one, and slow.
-pub(crate) const KILLS_OF_ONE: usize = 100;
 
 fn kill_at_random_moments(found: impl Fn() -> Solo) {
     let (mut solo, mut kills) = (found(), Kills::within(Duration::from_millis(500)));
