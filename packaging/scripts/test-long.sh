@@ -33,8 +33,12 @@ programs() { tools; make --no-print-directory test-tools program holder-page; }
 
 part() {
   case $1 in
-    timing) tools; cargo test --release --locked -p mpin --test all -- timing:: memcheck_ --include-ignored --test-threads=1 --nocapture |
-      tee /dev/stderr | grep -c " 2 passed; 0 failed" >/dev/null ;;
+    timing)
+      tools
+      mkdir -p target
+      cargo test --release --locked -p mpin --test all -- timing:: memcheck_ --include-ignored --test-threads=1 --nocapture |
+        tee target/timing.log
+      grep -q " 2 passed; 0 failed" target/timing.log ;;
     earlier-releases) tools; for release in 0.4.0 0.5.0 0.6.0; do $scripts/last-release.sh $release; done ;;
     other-hsms) programs; $scripts/hsms.sh ;;
     relying-parties) programs; $scripts/relying-parties.sh ;;
