@@ -16,8 +16,10 @@ export const browser = await chromium.launch({ executablePath: output('which', C
 
 /** Starts a server that ends with this process. */
 export async function serve(port, ...words) {
-  const server = spawn(DTA, words, { stdio: 'ignore' });
+  const server = spawn(DTA, words, { stdio: ['ignore', 'ignore', 'pipe'] });
   server.unref();
+  // A page never names the cause of a failure, so a failed story shows the server's log.
+  server.stderr.unref().pipe(process.stderr);
   process.on('exit', () => server.kill('SIGKILL'));
   const listens = () =>
     new Promise((is) =>
