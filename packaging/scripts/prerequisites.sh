@@ -189,10 +189,9 @@ provide() {
     "check that no other program of the same name comes first in PATH, or reinstall them"
 
   if [ "$(id -u)" != 0 ]; then
-    case $task in
-      tests | repetitions | long-tests) advice="sudo packaging/scripts/debian-packages.sh" ;;
-      *) advice="sudo apt-get update && sudo apt-get install -y --no-install-recommends" ;;
-    esac
+    # Plain apt-get would enable a package's service, and only the demo's few packages are known to have none.
+    advice="sudo packaging/scripts/debian-packages.sh"
+    [ "$task" != build ] || advice="sudo apt-get update && sudo apt-get install -y --no-install-recommends"
     refuse "these Debian packages are missing: ${absent[*]}" "$advice ${absent[*]}"
   fi
   packaging/scripts/debian-packages.sh "${absent[@]}"
