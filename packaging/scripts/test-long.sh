@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What is too slow for the gate, in parts that are each meant to take under an hour on two cores. Needs root.
+# What is too slow for the gate, in parts. Most take under an hour on two cores. Needs root.
 #   test-long.sh           every part, also after one has failed
 #   test-long.sh PART...   these parts. Each builds what it needs, unless an earlier part has done so
 #   test-long.sh list      their names
