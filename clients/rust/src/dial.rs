@@ -8,6 +8,7 @@ use std::time::Duration;
 use base::error::causes;
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::header::{HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http_body_util::Empty;
@@ -43,47 +44,49 @@ pub async fn dial_http1(
     Ok(dial(&Endpoint::parse(url)?, &tls).await?)
 }
 
-pub(crate) async fn dial(
-    endpoint: &Endpoint,
-    tls: &Arc<ClientConfig>,
-) -> Result<TlsStream<TcpStream>, DtaError> {
-    let name = &ServerName::try_from(endpoint.host.clone()).map_err(|_| DtaError::Request)?;
-    let proxy = &proxy_for(endpoint)?;
-    let first_hop = match proxy.as_ref().map(Intercept::uri) {
-        Some(uri) => (
-            uri.host().unwrap_or_default().trim_matches(['[', ']']),
-            uri.port_u16().unwrap_or(80),
-        ),
-        None => (endpoint.host.as_str(), endpoint.port),
-    };
-    let unreachable = |error: io::Error| {
-        DtaError::Connect(match proxy {
-            Some(_) => io::Error::new(
-                error.kind(),
-                format!(
-                    "HTTPS_PROXY {}:{}: {error}; set NO_PROXY={} to bypass it",
-                    first_hop.0, first_hop.1, endpoint.host
-                ),
+pub(crate) fn dial<'a>(
+    endpoint: &'a Endpoint,
+    tls: &'a Arc<ClientConfig>,
+) -> BoxFuture<'a, Result<TlsStream<TcpStream>, DtaError>> {
+    Box::pin(async move {
+        let name = &ServerName::try_from(endpoint.host.clone()).map_err(|_| DtaError::Request)?;
+        let proxy = &proxy_for(endpoint)?;
+        let first_hop = match proxy.as_ref().map(Intercept::uri) {
+            Some(uri) => (
+                uri.host().unwrap_or_default().trim_matches(['[', ']']),
+                uri.port_u16().unwrap_or(80),
             ),
-            None => error,
-        })
-    };
-    let connect = |address: SocketAddr| async move {
-        let mut tcp = TcpStream::connect(address).await.map_err(unreachable)?;
-        tcp.set_nodelay(true).map_err(unreachable)?;
-        if let Some(proxy) = proxy {
-            tcp = tunnel(tcp, proxy, endpoint).await.map_err(unreachable)?;
-        }
-        TlsConnector::from(Arc::clone(tls))
-            .connect(name.clone(), tcp)
+            None => (endpoint.host.as_str(), endpoint.port),
+        };
+        let unreachable = |error: io::Error| {
+            DtaError::Connect(match proxy {
+                Some(_) => io::Error::new(
+                    error.kind(),
+                    format!(
+                        "HTTPS_PROXY {}:{}: {error}; set NO_PROXY={} to bypass it",
+                        first_hop.0, first_hop.1, endpoint.host
+                    ),
+                ),
+                None => error,
+            })
+        };
+        let connect = |address: SocketAddr| async move {
+            let mut tcp = TcpStream::connect(address).await.map_err(unreachable)?;
+            tcp.set_nodelay(true).map_err(unreachable)?;
+            if let Some(proxy) = proxy {
+                tcp = tunnel(tcp, proxy, endpoint).await.map_err(unreachable)?;
+            }
+            TlsConnector::from(Arc::clone(tls))
+                .connect(name.clone(), tcp)
+                .await
+                .map_err(DtaError::Tls)
+        };
+        let attempts = lookup_host(first_hop)
             .await
-            .map_err(DtaError::Tls)
-    };
-    let attempts = lookup_host(first_hop)
-        .await
-        .map_err(unreachable)?
-        .map(connect);
-    first_to_answer(attempts.collect(), HEAD_START).await
+            .map_err(unreachable)?
+            .map(connect);
+        first_to_answer(attempts.collect(), HEAD_START).await
+    })
 }
 
 /// Starts the attempts one after another. A slow attempt keeps running, because it may be the only one that works.

@@ -11,20 +11,19 @@ pub mod party;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::path::Path;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::{join, select};
-use futures_util::poll;
+use futures_util::future::{BoxFuture, LocalBoxFuture, join, select};
+use futures_util::{FutureExt, poll};
 use http::Response;
 use hyper::Request;
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use tokio::io::{AsyncRead, AsyncWrite};
+use hyper_util::server::graceful::GracefulConnection;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::LazyConfigAcceptor;
@@ -33,6 +32,7 @@ use tokio_rustls::server::TlsStream;
 use crate::activity::{Activity, GRACE, Work};
 use crate::eager::eagerly;
 use crate::party::Party;
+use service::boxed::{self, BoxError, BoxedResponse, ResponseBody, Transport};
 use service::certificates::{Callers, Renewed};
 use service::config::OTHER_FILES;
 use service::fair::{Fair, Limits, Place};
@@ -66,9 +66,7 @@ pub const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
 /// The handler for a connection's requests.
 pub trait Host: Send + Sync + 'static {
-    type Body: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>>
-        + Send
-        + 'static;
+    type Body: ResponseBody;
 
     fn handle(
         &self,
@@ -91,6 +89,31 @@ impl<H: Host> Host for Arc<H> {
 
     fn expects(&self, peer: IpAddr) -> bool {
         H::expects(self, peer)
+    }
+}
+
+/// A [`Host`] of any type, so that the listener is compiled once. See [`service::boxed`].
+trait AnyHost: Send + Sync {
+    fn respond<'a>(
+        &'a self,
+        request: Request<Incoming>,
+        visitor: &'a Visitor,
+    ) -> BoxFuture<'a, BoxedResponse>;
+
+    fn is_expected(&self, peer: IpAddr) -> bool;
+}
+
+impl<H: Host> AnyHost for H {
+    fn respond<'a>(
+        &'a self,
+        request: Request<Incoming>,
+        visitor: &'a Visitor,
+    ) -> BoxFuture<'a, BoxedResponse> {
+        self.handle(request, visitor).map(boxed::response).boxed()
+    }
+
+    fn is_expected(&self, peer: IpAddr) -> bool {
+        self.expects(peer)
     }
 }
 
@@ -147,10 +170,29 @@ pub fn certificate(
 
 /// Serves until shutdown is requested, then lets what is in flight finish.
 pub async fn serve<H: Host>(
-    mut listeners: Listeners,
+    listeners: Listeners,
     shutdown: Shutdown,
     current: impl Fn() -> (Terms, H),
 ) {
+    let current = || {
+        let (terms, host) = current();
+        (terms, Arc::new(host) as Arc<dyn AnyHost>)
+    };
+    accept(listeners, shutdown, &current).await;
+}
+
+/// Returns the limits and the handler for a connection that opens now.
+type CurrentSettings<'a> = &'a dyn Fn() -> (Terms, Arc<dyn AnyHost>);
+
+fn accept(
+    listeners: Listeners,
+    shutdown: Shutdown,
+    current: CurrentSettings<'_>,
+) -> LocalBoxFuture<'_, ()> {
+    Box::pin(accept_loop(listeners, shutdown, current))
+}
+
+async fn accept_loop(mut listeners: Listeners, shutdown: Shutdown, current: CurrentSettings<'_>) {
     let (mut open, refused) = (JoinSet::new(), Seldom::default());
     let unexpected = Fair::new(UNEXPECTED);
     loop {
@@ -161,7 +203,7 @@ pub async fn serve<H: Host>(
             accepted = listeners.accept() => accepted,
         };
         let (terms, host) = current();
-        let places = match host.expects(peer.ip()) {
+        let places = match host.is_expected(peer.ip()) {
             true => &terms.connections,
             false => &unexpected,
         };
@@ -173,7 +215,7 @@ pub async fn serve<H: Host>(
         };
         let connection = Connection {
             terms,
-            host: Arc::new(host),
+            host,
             shutdown: shutdown.clone(),
             from: peer.ip(),
             place,
@@ -215,21 +257,21 @@ fn speaking(protocol: Option<&[u8]>, terms: &Terms) -> auto::Builder<TokioExecut
     http2
 }
 
-struct Connection<H> {
+struct Connection {
     terms: Terms,
-    host: Arc<H>,
+    host: Arc<dyn AnyHost>,
     shutdown: Shutdown,
     from: IpAddr,
     place: Place<Party>,
 }
 
-impl<H: Host> Connection<H> {
+impl Connection {
     async fn run(self, stream: TcpStream) {
         // Replies are small; waiting to fill a packet would only delay them.
         let _ = stream.set_nodelay(true);
         let Some(tls) = self.terms.tls.clone() else {
             let protocol = speaking(None, &self.terms);
-            return self.converse(stream, protocol).await;
+            return self.converse(Box::new(stream), protocol).await;
         };
         let shaken = tokio::time::timeout(self.terms.opening, handshake(stream, tls, &self.place));
         let given_up = join(self.shutdown.requested(), tokio::time::sleep(GRACE));
@@ -243,35 +285,18 @@ impl<H: Host> Connection<H> {
             return;
         };
         let protocol = speaking(stream.get_ref().1.alpn_protocol(), &self.terms);
-        self.converse(stream, protocol).await;
+        self.converse(Box::new(stream), protocol).await;
     }
 
-    async fn converse(
-        self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        protocol: auto::Builder<TokioExecutor>,
-    ) {
+    async fn converse(self, stream: Box<dyn Transport>, protocol: auto::Builder<TokioExecutor>) {
         let activity = Arc::new(Activity::default());
         let visitor = Arc::new(Visitor {
             from: self.from,
             place: self.place,
             activity: Arc::clone(&activity),
         });
-        let host = self.host;
-        let service = service_fn(move |request: Request<Incoming>| {
-            let work = Work::begin(&visitor.activity);
-            let (host, visitor) = (Arc::clone(&host), Arc::clone(&visitor));
-            async move {
-                let reply = host.handle(request, &visitor).await;
-                drop(work);
-                Ok::<_, Infallible>(reply)
-            }
-        });
-        let mut connection = pin!(
-            protocol
-                .serve_connection(TokioIo::new(stream), service)
-                .into_owned()
-        );
+        let mut connection = serve_http(stream, &protocol, self.host, visitor);
+
         // Serve a connection accepted just before shutdown: the next process will never see it.
         let stopping = async {
             self.shutdown.requested().await;
@@ -293,6 +318,31 @@ impl<H: Host> Connection<H> {
             }
         }
     }
+}
+
+/// Serves a connection's requests when it is polled.
+type HttpConnection =
+    Pin<Box<dyn GracefulConnection<Error = BoxError, Output = Result<(), BoxError>> + Send>>;
+
+fn serve_http(
+    stream: Box<dyn Transport>,
+    protocol: &auto::Builder<TokioExecutor>,
+    host: Arc<dyn AnyHost>,
+    visitor: Arc<Visitor>,
+) -> HttpConnection {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let work = Work::begin(&visitor.activity);
+        let host = Arc::clone(&host);
+        let visitor = Arc::clone(&visitor);
+        async move {
+            let reply = host.respond(request, &visitor).await;
+            drop(work);
+            Ok::<_, Infallible>(reply)
+        }
+    });
+
+    let connection = protocol.serve_connection(TokioIo::new(stream), service);
+    Box::pin(connection.into_owned())
 }
 
 /// Addresses take turns for the key exchange and the signature, which are computed once the client's first message

@@ -2,22 +2,26 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::future::{BoxFuture, OptionFuture};
+use futures_util::{FutureExt, Stream, StreamExt};
 use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
 use hyper::body::{Body, Frame, Incoming};
+use hyper::client::conn::http1::SendRequest;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT,
 };
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::AsyncReadExt;
 use wire::problem::MEDIA_TYPE;
 use wire::signature::RequestParts;
 use wire::{Problem, ProblemType};
+
+use crate::boxed::{self, BoxedResponse, ResponseBody, Transport};
 
 /// A reply whose body is in memory.
 pub type Reply = Response<Full<Bytes>>;
@@ -205,7 +209,7 @@ pub fn cookies(headers: &http::HeaderMap) -> impl Iterator<Item = (&str, &str)> 
 
 /// Sends one HTTP/1.1 request, and reads a reply of at most `limit` bytes.
 pub async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl Transport,
     request: http::Request<Bytes>,
     limit: usize,
 ) -> io::Result<Response<Bytes>> {
@@ -222,7 +226,7 @@ pub async fn exchange(
 
 /// Sends one HTTP/1.1 request, and lets `read` take the reply as it arrives.
 pub async fn exchange_with<T, F: Future<Output = io::Result<T>>>(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl Transport,
     mut request: http::Request<Bytes>,
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> io::Result<T> {
@@ -232,9 +236,7 @@ pub async fn exchange_with<T, F: Future<Output = io::Result<T>>>(
         .entry(USER_AGENT)
         .or_insert(HeaderValue::from_static("dta"));
 
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(io::Error::other)?;
+    let (mut sender, connection) = handshake(Box::new(stream)).await?;
     let asking = async move {
         let reply = sender.send_request(request.map(Full::new)).await;
         read(reply.map_err(io::Error::other)?).await
@@ -243,34 +245,55 @@ pub async fn exchange_with<T, F: Future<Output = io::Result<T>>>(
     tokio::join!(asking, connection).0
 }
 
-/// Answers one HTTP/1.1 request from a peer on this machine.
-pub async fn serve_one<B, F: Future<Output = Response<B>>>(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    limit: usize,
-    answer: impl Fn(Parts, Bytes) -> F,
-) where
-    B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + 'static,
-{
-    serve_until(stream, limit, None::<std::future::Pending<()>>, answer).await;
+/// A client's sender, and the future that drives its connection.
+type ClientConnection<'s> = (SendRequest<Full<Bytes>>, BoxFuture<'s, hyper::Result<()>>);
+
+fn handshake<'s>(
+    stream: Box<dyn Transport + 's>,
+) -> BoxFuture<'s, io::Result<ClientConnection<'s>>> {
+    Box::pin(async move {
+        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+        let (sender, connection) = shaken.map_err(io::Error::other)?;
+        Ok((sender, connection.boxed()))
+    })
 }
 
-/// Answers a peer on this machine until `end`, and finishes the request that is then in flight. Without an `end`, it
-/// answers one.
-pub async fn serve_until<B, F: Future<Output = Response<B>>>(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+/// Answers one HTTP/1.1 request from a peer on this machine.
+pub async fn serve_one<F: Future<Output = Response<impl ResponseBody>> + Send>(
+    stream: impl Transport + 'static,
     limit: usize,
-    end: Option<impl Future<Output = ()>>,
-    answer: impl Fn(Parts, Bytes) -> F,
-) where
-    B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + 'static,
-{
-    let service = hyper::service::service_fn(|request: http::Request<Incoming>| async {
+    answer: impl Fn(Parts, Bytes) -> F + Sync,
+) {
+    let answer = |head, body| answer(head, body).map(boxed::response).boxed();
+    serve(Box::new(stream), limit, None, &answer).await;
+}
+
+/// Answers a peer on this machine until `end`, and finishes the request that is then in flight.
+pub async fn serve_until<F: Future<Output = Response<impl ResponseBody>> + Send>(
+    stream: impl Transport + 'static,
+    limit: usize,
+    end: impl Future<Output = ()> + Send,
+    answer: impl Fn(Parts, Bytes) -> F + Sync,
+) {
+    let answer = |head, body| answer(head, body).map(boxed::response).boxed();
+    serve(Box::new(stream), limit, Some(end.boxed()), &answer).await;
+}
+
+/// Without an `end`, the connection serves one request.
+fn serve<'a, 'f: 'a>(
+    stream: Box<dyn Transport>,
+    limit: usize,
+    end: Option<BoxFuture<'a, ()>>,
+    answer: &'a (dyn Fn(Parts, Bytes) -> BoxFuture<'f, BoxedResponse> + Sync),
+) -> BoxFuture<'a, ()> {
+    let service = hyper::service::service_fn(move |request: http::Request<Incoming>| async move {
         let (head, body) = request.into_parts();
         Ok::<_, Infallible>(match read_body(body, limit).await {
-            Ok(body) => answer(head, body).await.map(Either::Left),
-            Err(problem) => problem_reply(&problem).map(Either::Right),
+            Ok(body) => answer(head, body).await,
+            Err(problem) => boxed::response(problem_reply(&problem)),
         })
     });
+
     let mut server = hyper::server::conn::http1::Builder::new();
     // With `half_close`, the work finishes even if the caller disconnects.
     server.keep_alive(end.is_some()).half_close(true);
@@ -278,17 +301,20 @@ pub async fn serve_until<B, F: Future<Output = Response<B>>>(
     if end.is_none() {
         server.timer(TokioTimer::new());
     }
-    let mut connection = pin!(server.serve_connection(TokioIo::new(stream), service));
-    let served = tokio::select! {
-        served = &mut connection => served,
-        Some(()) = futures_util::future::OptionFuture::from(end) => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+    let mut connection = Box::pin(server.serve_connection(TokioIo::new(stream), service));
+
+    Box::pin(async move {
+        let served = tokio::select! {
+            served = &mut connection => served,
+            Some(()) = OptionFuture::from(end) => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        };
+        if let Err(error) = served {
+            tracing::debug!(%error, "a connection ended with an error");
         }
-    };
-    if let Err(error) = served {
-        tracing::debug!(%error, "a connection ended with an error");
-    }
+    })
 }
 
 #[cfg(test)]

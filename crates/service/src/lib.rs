@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backups;
+pub mod boxed;
 pub mod certificates;
 pub mod config;
 pub mod fair;

@@ -7,6 +7,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::sync::lock;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use hyper::body::Incoming;
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -85,6 +88,30 @@ pub async fn serve_to(
     address: Option<SocketAddr>,
     process: Arc<impl Monitored>,
 ) {
+    let started = Instant::now();
+    let handler = move |request| answer(request, Arc::clone(&process), started).boxed();
+    accept(callers, inherited, address, Arc::new(handler)).await;
+}
+
+/// Answers a request about one kind of process. [`crate::boxed`] says why its type is erased.
+type Handler =
+    Arc<dyn Fn(Request<()>) -> BoxFuture<'static, Result<Reply, Infallible>> + Send + Sync>;
+
+fn accept(
+    callers: Option<Vec<IpRange>>,
+    inherited: Inherited,
+    address: Option<SocketAddr>,
+    handler: Handler,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_loop(callers, inherited, address, handler))
+}
+
+async fn accept_loop(
+    callers: Option<Vec<IpRange>>,
+    inherited: Inherited,
+    address: Option<SocketAddr>,
+    handler: Handler,
+) {
     let mut listeners = match inherited.or_bind(address).await {
         Ok(listeners) => listeners,
         Err(error) => {
@@ -94,7 +121,7 @@ pub async fn serve_to(
     for at in listeners.addresses() {
         tracing::info!(%at, "serving /health and /metrics");
     }
-    let started = Instant::now();
+
     let mut open = VecDeque::<JoinHandle<_>>::new();
     let refused = Seldom::default();
     loop {
@@ -113,9 +140,9 @@ pub async fn serve_to(
         {
             oldest.abort();
         }
-        let process = Arc::clone(&process);
-        let service =
-            service_fn(move |request| answer(request.map(drop), Arc::clone(&process), started));
+
+        let handler = Arc::clone(&handler);
+        let service = service_fn(move |request: Request<Incoming>| handler(request.map(drop)));
         let connection = http1::Builder::new()
             .keep_alive(false)
             .max_buf_size(16 * 1024)

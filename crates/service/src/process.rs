@@ -4,6 +4,7 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use base::{Error, Exit, Result};
@@ -102,11 +103,19 @@ pub fn cores() -> usize {
 
 /// Waits for an asynchronous call on this thread, for a command that is no server.
 pub fn wait<T>(call: impl Future<Output = T>) -> Result<T> {
+    // Erasing the call's type compiles Tokio's scheduler once, and not once for each command.
+    let mut output = None;
+    block_on(pin!(async { output = Some(call.await) }))?;
+    Ok(output.expect("the call has finished"))
+}
+
+fn block_on(call: Pin<&mut dyn Future<Output = ()>>) -> Result {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Error::new(Exit::Failed, error))?;
-    Ok(runtime.block_on(call))
+    runtime.block_on(call);
+    Ok(())
 }
 
 /// A server's runtime, with two workers per core. While [`cores`] of them compute, the others keep reading.

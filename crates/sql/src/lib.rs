@@ -20,6 +20,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod blocking;
 #[cfg(any(test, feature = "harness"))]
 pub mod harness;
 mod postgres;
@@ -31,8 +32,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::task::block_in_place;
-
+pub use self::blocking::block_in_place;
 pub use self::postgres::{Address, Postgres, Server};
 pub use self::sqlite::{CommitObserver, Sqlite};
 
@@ -61,6 +61,28 @@ impl From<rusqlite::Error> for Error {
         Self::Sqlite(Arc::new(error))
     }
 }
+
+/// Why a transaction or a query has ended early.
+///
+/// The caller's own error stays in the generic function that the caller has called. The code for both databases sees
+/// only this type, so it is compiled once, and not once for each closure.
+enum Abort {
+    /// The caller's closure has returned an error.
+    Caller,
+    Database(Error),
+}
+
+impl From<Error> for Abort {
+    fn from(error: Error) -> Self {
+        Self::Database(error)
+    }
+}
+
+/// The work of a transaction. It is called at most once.
+type Work<'w> = &'w mut dyn FnMut() -> Result<(), Abort>;
+
+/// Takes the rows of a query, one at a time.
+type RowSink<'s> = &'s mut dyn FnMut(Vec<Value>) -> Result<(), Abort>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
@@ -145,10 +167,29 @@ impl Session<'_> {
         end: End,
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
+        let mut work = Some(work);
+        let mut result = None;
+        let ended = self.run_transaction(access, end, &mut || {
+            result = work.take().map(|work| work());
+            match result {
+                Some(Ok(_)) => Ok(()),
+                _ => Err(Abort::Caller),
+            }
+        });
+
+        match (ended, result) {
+            (Err(Abort::Database(error)), _) => Err(error.into()),
+            (_, Some(result)) => result,
+            (_, None) => unreachable!("only the database's error keeps the work from running"),
+        }
+    }
+
+    fn run_transaction(&self, access: Access, end: End, work: Work<'_>) -> Result<(), Abort> {
         if let Some(outer) = self.access.get() {
             assert!(end == End::Commit && [access, Access::Exclusive].contains(&outer));
             return work();
         }
+
         self.access.set(Some(access));
         let done = match &self.link {
             Link::Sqlite(session) => session.transaction(access, end, work),
@@ -219,9 +260,9 @@ impl Session<'_> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(&values)?;
         match &self.link {
-            Link::Sqlite(session) => {
+            Link::Sqlite(_) => {
                 let mut is_met = false;
-                session.each(sql, &values, |_| {
+                self.each(sql, &values, |_| {
                     is_met = true;
                     Ok::<_, Error>(())
                 })?;
@@ -289,8 +330,24 @@ impl Session<'_> {
         &self,
         sql: &str,
         values: &[Value],
-        take: impl FnMut(Vec<Value>) -> Result<(), E>,
+        mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
     ) -> Result<(), E> {
+        let mut taken = Ok(());
+        let ended = self.run_query(sql, values, &mut |row| {
+            taken = take(row);
+            match taken {
+                Ok(()) => Ok(()),
+                Err(_) => Err(Abort::Caller),
+            }
+        });
+
+        match ended {
+            Err(Abort::Database(error)) => Err(error.into()),
+            _ => taken,
+        }
+    }
+
+    fn run_query(&self, sql: &str, values: &[Value], take: RowSink<'_>) -> Result<(), Abort> {
         refuse_nul(values)?;
         match &self.link {
             Link::Sqlite(session) => session.each(sql, values, take),

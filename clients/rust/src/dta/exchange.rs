@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use base::time::unix_seconds;
+use futures_util::future::BoxFuture;
 use http::Method;
 use mpin::ProofVersion;
 use wire::api::{
@@ -139,9 +140,18 @@ impl Dta {
     }
 
     /// Makes a call, with time limits and retries. Returns the successful, verified reply.
-    pub(super) async fn call(&self, by: &By, ask: Ask) -> Result<Answer, DtaError> {
-        let attempt = || self.exchange(by, ask.clone());
-        self.retry.run(ask.repeat, self.timeout, attempt).await
+    ///
+    /// An `async fn` is compiled, with all that it awaits, in each crate that awaits it. A boxed future is compiled only
+    /// here. So the few functions through which all calls pass return one.
+    pub(super) fn call<'a>(
+        &'a self,
+        by: &'a By,
+        ask: Ask,
+    ) -> BoxFuture<'a, Result<Answer, DtaError>> {
+        Box::pin(async move {
+            let attempt = || self.exchange(by, ask.clone());
+            self.retry.run(ask.repeat, self.timeout, attempt).await
+        })
     }
 
     async fn exchange(&self, by: &By, ask: Ask) -> Result<Answer, DtaError> {

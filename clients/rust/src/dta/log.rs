@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 use wire::api::{
     FieldError, LOG_ENTRIES_PATH, LOG_PATH, LogPage, LogProofs, PageQuery, ProofQuery,
@@ -27,9 +28,14 @@ impl Dta {
     }
 
     /// One round of proofs. Rounds take turns, so that the second finds nothing left to do.
-    pub(crate) async fn prove(&self, most_calls: usize) -> Result<Option<Unproved>, LogError> {
-        let _turn = self.proving.lock().await;
-        seen::prove(&self.log, most_calls, |query| self.proofs(query)).await
+    pub(crate) fn prove<'a>(
+        &'a self,
+        most_calls: usize,
+    ) -> BoxFuture<'a, Result<Option<Unproved>, LogError>> {
+        Box::pin(async move {
+            let _turn = self.proving.lock().await;
+            seen::prove(&self.log, most_calls, |query| self.proofs(query)).await
+        })
     }
 
     /// Starts a round that no request waits for. A fork that it finds refuses the next request.

@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use futures_util::future::BoxFuture;
 use http::Method;
 use mpin::{Day, Identity, PermitPoint, ProofVersion, Statement, UncheckedPermit};
 use wire::api::{
@@ -86,14 +87,16 @@ pub(crate) struct PermitStream {
 
 impl Dta {
     /// Requests sealed permits with proofs, starting at the request's first chunk.
-    pub(crate) async fn permit_stream(
-        self: &Arc<Self>,
-        by: &By,
-        request: &TimePermitRequest,
-        points: &SharedPoints,
-    ) -> Result<PermitStream, DtaError> {
-        let attempt = || self.open_stream(by, request, points);
-        self.retry.run(Repeat::Freely, self.timeout, attempt).await
+    pub(crate) fn permit_stream<'a>(
+        self: &'a Arc<Self>,
+        by: &'a By,
+        request: &'a TimePermitRequest,
+        points: &'a SharedPoints,
+    ) -> BoxFuture<'a, Result<PermitStream, DtaError>> {
+        Box::pin(async move {
+            let attempt = || self.open_stream(by, request, points);
+            self.retry.run(Repeat::Freely, self.timeout, attempt).await
+        })
     }
 
     async fn open_stream(

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base::sync::lock;
 use tokio::runtime::{Builder, Runtime};
-use tokio::task::{JoinHandle, block_in_place, yield_now};
+use tokio::task::{JoinHandle, yield_now};
 use tokio::time::timeout;
 use tokio_postgres::error::Severity;
 use tokio_postgres::types::Type;
@@ -20,7 +20,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, Error};
 use super::address::OUR_NAME;
 use super::statement::Prepared;
 use super::{RUNTIME, Server};
-use crate::Value;
+use crate::{Value, block_in_place};
 
 /// How long connecting to one host may take. The driver's own limit covers only TCP, and a frozen server still accepts
 /// TCP connections.

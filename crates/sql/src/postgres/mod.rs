@@ -25,7 +25,6 @@ use base::sync::lock;
 use deadpool::managed::Object;
 use futures_util::{FutureExt, TryStreamExt};
 use tokio::runtime::Runtime;
-use tokio::task::block_in_place;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
@@ -37,7 +36,7 @@ use self::pool::{Connector, Pool, explain};
 #[cfg(test)]
 pub(crate) use self::statement::translated;
 use self::statement::{Statement, owned};
-use crate::{Access, End, Error, Result, Value};
+use crate::{Abort, Access, End, Error, Result, RowSink, Value, Work, block_in_place};
 
 /// How long a session waits for a connection, and for each answer. It is longer than `lock_timeout`, so that the
 /// server's own message comes first.
@@ -151,12 +150,12 @@ enum Queued {
 type Fault = (tokio_postgres::Error, Option<&'static str>);
 
 impl Session<'_> {
-    pub(crate) fn transaction<T, E: From<Error>>(
+    pub(crate) fn transaction(
         &self,
         access: Access,
         end: End,
-        work: impl FnOnce() -> Result<T, E>,
-    ) -> Result<T, E> {
+        work: Work<'_>,
+    ) -> Result<(), Abort> {
         #[cfg(any(test, feature = "harness"))]
         crate::harness::Traffic::count_transaction();
 
@@ -184,9 +183,8 @@ impl Session<'_> {
             false => Ok(()),
         };
         self.is_clean.set(ended.is_ok());
-        let done = done?;
-        failure.map_or(ended, Err)?;
-        Ok(done)
+        done?;
+        Ok(failure.map_or(ended, Err)?)
     }
 
     /// Commits, and treats a warning as a failure. If somebody cancels the server's wait for the standby, the server
@@ -279,12 +277,7 @@ impl Session<'_> {
         row.as_deref().cloned()
     }
 
-    pub(crate) fn each<E: From<Error>>(
-        &self,
-        sql: &str,
-        values: &[Value],
-        mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
-    ) -> Result<(), E> {
+    pub(crate) fn each(&self, sql: &str, values: &[Value], take: RowSink<'_>) -> Result<(), Abort> {
         block_in_place(|| {
             let statement = self.statement(sql, values)?;
             let query = statement.send(self.client(), values);

@@ -15,12 +15,11 @@ use base::sync::lock;
 use rusqlite::config::DbConfig;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, OpenFlags, ToSql, params_from_iter};
-use tokio::task::block_in_place;
 
 use self::checkpoint::Checkpointer;
 pub(crate) use self::writer::Outcome;
 use self::writer::{Waiter, WriteConnection, Writer};
-use crate::{Access, End, Error, Result, Value};
+use crate::{Abort, Access, End, Error, Result, RowSink, Value, Work, block_in_place};
 
 /// How long a connection waits for SQLite's write lock. A replicator holds that lock for moments.
 const WAIT_FOR_LOCK: Duration = Duration::from_secs(5);
@@ -105,19 +104,19 @@ pub(crate) struct Session<'d> {
 }
 
 impl Session<'_> {
-    pub(crate) fn transaction<T, E: From<Error>>(
+    pub(crate) fn transaction(
         &self,
         access: Access,
         end: End,
-        work: impl FnOnce() -> Result<T, E>,
-    ) -> Result<T, E> {
+        work: Work<'_>,
+    ) -> Result<(), Abort> {
         self.wait_for_pending_commit()?;
         let (writer, waiter) = (&self.sqlite.writer, self.waiter.get());
         if access == Access::Snapshot {
             let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
             return block_in_place(work);
         }
-        let take_turn = || {
+        let mut take_turn = || {
             let (done, outcome) = writer.take_turn(&self.connection, (end, waiter), work)?;
             match waiter {
                 Waiter::Thread => outcome.block()?,
@@ -150,12 +149,7 @@ impl Session<'_> {
         self.on_connection(|db| Ok(db.execute_batch(sql)?))
     }
 
-    pub(crate) fn each<E: From<Error>>(
-        &self,
-        sql: &str,
-        values: &[Value],
-        mut take: impl FnMut(Vec<Value>) -> Result<(), E>,
-    ) -> Result<(), E> {
+    pub(crate) fn each(&self, sql: &str, values: &[Value], take: RowSink<'_>) -> Result<(), Abort> {
         self.on_connection(|db| {
             let mut statement = db.prepare_cached(sql).map_err(Error::from)?;
             let columns = statement.column_count();

@@ -20,10 +20,10 @@ use std::time::Duration;
 use base::sync::lock;
 use rusqlite::Connection;
 use tokio::sync::Notify;
-use tokio::task::{block_in_place, spawn_blocking};
+use tokio::task::spawn_blocking;
 
 use super::{CommitObserver, failed};
-use crate::{End, Result};
+use crate::{Abort, End, Result, Work, block_in_place};
 
 /// While other sessions are open, a batch stays open this long for each member of the last batch. A lone session never
 /// waits.
@@ -125,12 +125,12 @@ impl Writer {
 
     /// Runs `work` as a member of the open batch, or of a new batch. `work` finds the connection in `slot`. The result
     /// of `work` counts only once the returned outcome is `Ok`.
-    pub(super) fn take_turn<'w, T, E>(
+    pub(super) fn take_turn<'w>(
         self: &'w Arc<Self>,
         slot: &RefCell<Option<MutexGuard<'w, WriteConnection>>>,
         (end, waiter): (End, Waiter),
-        work: impl FnOnce() -> Result<T, E>,
-    ) -> Result<(Result<T, E>, Arc<Outcome>)> {
+        work: Work<'_>,
+    ) -> Result<(Result<(), Abort>, Arc<Outcome>)> {
         let mut connection = match (self.connection.try_lock().ok(), waiter) {
             (Some(connection), _) => connection,
             (None, Waiter::Thread) => lock(&self.connection),
@@ -143,7 +143,7 @@ impl Writer {
         // The other members wait for this batch, so the batch must end even after a panic.
         let done = catch_unwind(AssertUnwindSafe(work));
         let mut connection = slot.take().expect("nobody else takes it");
-        let is_kept = end == End::Commit && matches!(done, Ok(Ok(_)));
+        let is_kept = end == End::Commit && matches!(done, Ok(Ok(())));
         let is_delayed = is_first && is_kept && !self.is_quiet() && connection.has_changes();
         match (is_first, is_kept) {
             (true, true) if is_delayed => {}

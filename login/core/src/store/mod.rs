@@ -110,6 +110,24 @@ impl Store<'_> {
         end: End,
         work: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
+        // This shell is compiled for each closure, so it only erases their types.
+        let mut work = Some(work);
+        let mut value = None;
+        self.run_transaction(access, end, &mut || {
+            if let Some(work) = work.take() {
+                value = Some(work()?);
+            }
+            Ok(())
+        })?;
+        Ok(value.expect("a transaction succeeds only after its work has run"))
+    }
+
+    fn run_transaction(
+        &self,
+        access: Access,
+        end: End,
+        work: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<()> {
         if self.sql.access().is_some() {
             return self.sql.transaction(access, end, work);
         }

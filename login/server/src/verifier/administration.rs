@@ -9,7 +9,7 @@ use login::registry::KnownApps;
 use login::settings::{App, Origin};
 use login::{Error, Event, Result, Secret, User};
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
+use sql::block_in_place;
 
 use super::help_desk::MOST_ROWS;
 use super::standing::Occasion;

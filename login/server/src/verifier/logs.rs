@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use login::dta_logs::{Cursor, Findings, Logged, Stretch};
 use login::{MINUTE, Seconds};
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
+use sql::block_in_place;
 
 use super::chores::rest;
 use super::state::{Context, Verifier, now};

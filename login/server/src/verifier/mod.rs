@@ -188,7 +188,7 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shu
     // A verifier that was frozen finds requests that the portal has given up. Their codes and refresh tokens may have
     // been used elsewhere since, and would now look stolen. Even an empty write fails once the portal has hung up.
     let is_given_up = || copy.as_ref().is_ok_and(|mut copy| copy.write(&[]).is_err());
-    serve_until(stream, LONGEST_BODY, Some(end), |head, body| async {
+    serve_until(stream, LONGEST_BODY, end, |head, body| async {
         match is_given_up() {
             true => refusal_reply(Refusal::Unavailable),
             false => answer(&verifier, head, body).await,

@@ -22,7 +22,7 @@ use login::{
     UserFilter,
 };
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
+use sql::block_in_place;
 
 use super::help_desk::Membership;
 use super::standing::{OTHER_KEY, OTHER_KEY_REMEDY, Occasion};

@@ -16,8 +16,8 @@ use futures_util::stream::FuturesUnordered;
 use login::ids::{DeviceId, Era, MasterId};
 use login::settings::Master;
 use login::{Error, Listing, Refusal, Result, Seconds};
+use sql::block_in_place;
 use tokio::sync::watch;
-use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::chores::rest;

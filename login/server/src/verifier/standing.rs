@@ -21,7 +21,7 @@ use login::crew::{Details, Member};
 use login::registry::{AppChange, Difference, KnownApps};
 use login::settings::Settings;
 use login::{Error, Login, Result};
-use tokio::task::block_in_place;
+use sql::block_in_place;
 use tokio::time::sleep;
 
 use super::config::{Loaded, SIGNING_KEY};

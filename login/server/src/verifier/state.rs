@@ -23,8 +23,9 @@ use service::fair::{Fair, Limits};
 use service::link::Health;
 use service::monitor::{Monitored, Scrape, counter};
 use service::reload::ConfigFile;
+use sql::block_in_place;
 use tokio::sync::watch;
-use tokio::task::{block_in_place, spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::config::{Config, Loaded};
@@ -432,8 +433,24 @@ impl Context {
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
     ) -> login::Result<T> {
+        // This shell is compiled for each closure, so it only erases their types.
+        let mut work = Some(work);
+        let mut value = None;
+        self.run_with_login(&mut |login| {
+            if let Some(work) = work.take() {
+                value = Some(work(login)?);
+            }
+            Ok(())
+        })?;
+        Ok(value.expect("the work has run, or there would be an error"))
+    }
+
+    fn run_with_login(
+        &self,
+        work: &mut dyn FnMut(&Login<'_>) -> login::Result<()>,
+    ) -> login::Result<()> {
         let verifier = &self.verifier;
-        let decide = || {
+        let mut decide = || {
             let login = Login::new(&verifier.database, &self.settings, &self.address)?;
             if login.era() != self.hearing.era {
                 verifier.enter(login.era());
