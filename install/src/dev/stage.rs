@@ -10,6 +10,7 @@ use std::{env, io};
 use base::error::failed;
 use base::files::{self, Privacy};
 use base::{Error, Result};
+use ceremony::keys::throwaway;
 use rustix::process::Pid;
 use site::files::{at, entries};
 use site::{Kind, Site};
@@ -21,7 +22,6 @@ pub(super) const HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 pub(super) const CUSTOMER: &str = "acme";
 
 /// The passphrase lies beside the key, so only the directory's mode protects either.
-const PASSPHRASE: &[u8] = b"no place for real keys\n";
 const HOLDER: &str = "--holder-key dev.holder --passphrase-file dev.passphrase";
 
 /// Variables that begin like this may name a real site's files, sockets or supervisor.
@@ -94,8 +94,9 @@ impl Stage {
             self.site.change(role, &[("monitor_listen", None)])?;
         }
 
-        self.write("dev.passphrase", PASSPHRASE)?;
-        self.run(processes, "holder new dev --passphrase-file dev.passphrase")?;
+        let passphrase = format!("{}\n", throwaway::PASSPHRASE);
+        self.write("dev.passphrase", passphrase.as_bytes())?;
+        throwaway::create(&self.directory)?;
 
         let plan = format!(
             "ceremony plan {root} --site dev --authority dev --m 1 --holder-pub dev.holder.pub"

@@ -48,7 +48,7 @@ impl HolderSecrets {
         self.write_with(dir, passphrase, key::CHEAP_WORK_FACTOR)
     }
 
-    fn write_with(
+    pub(super) fn write_with(
         &self,
         dir: &Path,
         passphrase: &Passphrase,

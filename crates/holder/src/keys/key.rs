@@ -37,7 +37,7 @@ const VERSION_1: &str = "dta holder v1";
 const VERSION_2: &str = "dta holder v2";
 /// scrypt N = 2^18, r = 8: 256 MiB and about a second. This is what age itself chooses on current machines.
 const WORK_FACTOR: u8 = 18;
-/// A work factor for tests only.
+/// A work factor that protects nothing, for tests and for the key of `dta dev`.
 pub(super) const CHEAP_WORK_FACTOR: u8 = 2;
 /// Files that demand more than N = 2^20 are refused, as an attempt to tie up the machine.
 const MOST_WORK: u8 = 20;

@@ -15,6 +15,8 @@ pub mod pin;
 mod plugin;
 pub mod sharefile;
 mod stack;
+#[cfg(unix)]
+pub mod throwaway;
 
 #[cfg(unix)]
 pub use disk::{key_path, public_path};
