@@ -36,7 +36,7 @@ case ${1:-} in
       tsc --project tsconfig.json
       eslint --config "$tools/eslint.config.js" --max-warnings 0 .
     )
-    "$home/bin/ruff" check --no-cache tests/outside tests/system/logins tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
+    "$home/bin/ruff" check --no-cache tests/compat tests/outside tests/system/logins tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
     cd clients/python
     sources=(src tests "$root/tests/system/packages" "$root"/packaging/scripts/*.py "$root/docs/examples/login")
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"
@@ -46,7 +46,7 @@ case ${1:-} in
     npx eslint --max-warnings 0 .
     npx tsc --project "$root/tests/benches/peers"
     npx tsc --project "$root/docs/examples/login"
-    (cd "$root"; clients/javascript/node_modules/.bin/eslint --config clients/javascript/eslint.config.js --max-warnings 0 tests/benches/peers tests/system/packages docs/examples/login)
+    (cd "$root"; clients/javascript/node_modules/.bin/eslint --config clients/javascript/eslint.config.js --max-warnings 0 tests/compat/stores.cjs tests/benches/peers tests/system/packages docs/examples/login)
     for file in "${declared[@]}"; do
       diff "types/$file" "$root/target/types/$file" || { echo "try: make clients" >&2; exit 1; }
     done

@@ -11,7 +11,7 @@ use crate::common::typed::shell;
 use crate::reshares::reshare_faults::long;
 
 /// Each fixture's commit, its kind, and how many checks its script has for it.
-const FIXTURES: [(&str, &str, usize); 15] = [
+const FIXTURES: [(&str, &str, usize); 17] = [
     ("89ee70b", "", 11),
     ("d93f273", "", 11),
     ("d93f273", "-login", 13),
@@ -27,6 +27,8 @@ const FIXTURES: [(&str, &str, usize); 15] = [
     ("d784589", "-folders", 11),
     ("1b7b87a", "", 13),
     ("1b7b87a", "-folders", 16),
+    ("cd651b3", "", 20),
+    ("cd651b3", "-folders", 20),
 ];
 
 /// Another fixture has the same formats as each of these, so only the long run opens them.
@@ -58,6 +60,7 @@ fn run(script: &str, files: &[&str], moves: Option<&str>) -> String {
         .arg(moves.map_or_else(|| dta().to_owned(), |_| folder.join("moving.sh")))
         .args(files.iter().map(|file| folder.join(file)))
         .env("NODE_PATH", root.join("login/page/node_modules"))
+        .env("PYTHON", root.join("target/clients/bin/python"))
         .env("CHECKOUT", root)
         .env("PROGRAM", dta())
         .env("MOVES", moves.unwrap_or_default())
@@ -122,4 +125,13 @@ fn every_command_flag_key_and_route_of_a_release_is_still_accepted() {
         )
         .contains("accepted")
     );
+}
+
+#[test]
+fn every_exit_code_json_member_and_metric_of_a_release_is_still_printed() {
+    let listed = include_str!("../../compat/outputs.txt").lines();
+    let count = listed.filter(|line| !line.starts_with('#')).count();
+
+    let said = run("outputs.sh", &["outputs.txt"], None);
+    assert_eq!(said, format!("{count} of {count} are still there\n"));
 }
