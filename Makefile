@@ -5,7 +5,7 @@ SHELL := /bin/bash
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
 # Where packaging/scripts/ci-tools.sh puts its tools.
 export PATH := $(PATH):$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
-.PHONY: help release program package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools test-programs test-docs check test test-all test-rest test-login test-login-core test-long coverage models fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
+.PHONY: help release program test-build package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools test-programs test-docs check test test-all test-rest test-login test-login-core test-long coverage models fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --features=system-tests --locked
@@ -18,10 +18,15 @@ release: ## build dta and dta-authority in target/release, as the package has th
 	cargo build --release --locked
 	cargo build --release --locked --package authority
 
-# The program for the demo and for a few tests. That file says how it differs from a release.
-program:
+# That file says how this program differs from a release.
+program: ## build a dta to try out in target/quick/release, sooner than `make release` does
 	@packaging/scripts/prerequisites.sh
 	cargo build --release --locked --config .cargo/quick.toml
+
+# The one build that the demo and the tests share. It has the tests' cheap key derivation, so it is never installed.
+test-build:
+	@packaging/scripts/prerequisites.sh
+	cargo build $(CHECKED) --bin dta
 
 package: ## the Debian package in target/deb, and the RPM in target/rpm
 	@packaging/scripts/prerequisites.sh package
@@ -44,21 +49,21 @@ holder-page: ## the one file that a holder needs: target/dta-holder.html
 clients: ## mpin.wasm, page.wasm, and the type declarations of the Python and JavaScript packages
 	@packaging/scripts/clients.sh build
 
-demo: program ## three D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end; VERBOSE=1: every command)
-	@target/quick/release/dta demo --dir target/demo $(if $(ONCE),--once) $(if $(VERBOSE),--verbose)
+demo: test-build ## three D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end; VERBOSE=1: every command)
+	@target/checked/release/dta demo --dir target/demo $(if $(ONCE),--once) $(if $(VERBOSE),--verbose)
 
 demo-clean: ## stop the demo and remove its files
 	@packaging/scripts/demo.sh clean
 
-example-node: program ## a site with a PIN login of its own, in Node.js, on a throw-away D-TA
+example-node: test-build ## a site with a PIN login of its own, in Node.js, on a throw-away D-TA
 	@packaging/scripts/prerequisites.sh book
 	@packaging/scripts/ci-tools.sh node
-	@PATH="$$PWD/target/tools:$$PATH" target/quick/release/dta dev -- node docs/examples/login/server.mjs
+	@PATH="$$PWD/target/tools:$$PATH" target/checked/release/dta dev -- node docs/examples/login/server.mjs
 
-example-python: program ## that site in Python
+example-python: test-build ## that site in Python
 	@packaging/scripts/prerequisites.sh book
 	@packaging/scripts/clients.sh python
-	@PYTHONPATH=clients/python/src target/quick/release/dta dev -- target/clients/bin/python docs/examples/login/server.py
+	@PYTHONPATH=clients/python/src target/checked/release/dta dev -- target/clients/bin/python docs/examples/login/server.py
 
 basic-test-tools:
 	@packaging/scripts/prerequisites.sh basic-tests
@@ -80,14 +85,14 @@ test-docs:
 check: ## formatting, clippy and the tests that your change can reach (SINCE=COMMIT: the change since that commit)
 	@packaging/scripts/check.py $(SINCE)
 
-test: basic-test-tools program ## the tests that need no browser, Node.js, database server or outside program
+test: basic-test-tools ## each crate's quick tests, and one system test for each main task
 	@packaging/scripts/test.sh basic
 
-test-all: test-tools program holder-page ## those and all the others, and the login's once more on PostgreSQL
+test-all: test-tools program holder-page ## every test, and the login service's once more on PostgreSQL
 	@packaging/scripts/test.sh
 
 # What `make test-all` adds to `make test`.
-test-rest: test-tools holder-page
+test-rest: test-tools program holder-page
 	@packaging/scripts/test.sh rest
 
 test-login: test-tools ## only the login's tests, on SQLite and on PostgreSQL
@@ -112,7 +117,7 @@ fuzz: ## fuzz every parser of untrusted input for 10 seconds (SECONDS=60: longer
 bench: ## what the issuing path costs, as ratios within one run
 	@packaging/scripts/prerequisites.sh
 	cargo build --release --locked --package authority --target-dir target/authority
-	DTA_TEST_AUTHORITY="$$PWD/target/authority/release/dta-authority" cargo bench --workspace --locked
+	DTA_TEST_AUTHORITY="$$PWD/target/authority/release/dta-authority" cargo bench --workspace --features mpin/bench --locked
 
 lint: formatting lint-clients clippy ## formatting, clippy, and the linters and type checkers of the packages
 
@@ -123,7 +128,7 @@ lint-clients:
 	@packaging/scripts/clients.sh lint
 
 clippy:
-	cargo clippy $(CHECKED) --all-targets -- -D warnings
+	cargo clippy $(CHECKED) --features=mpin/bench --all-targets -- -D warnings
 	@# With the fewer features that a release gives it.
 	cargo clippy $(filter-out --workspace --features=%,$(CHECKED)) --package authority -- -D warnings
 	@packaging/scripts/wasm.sh clippy

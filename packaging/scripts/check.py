@@ -52,7 +52,7 @@ ALWAYS = "guides formats boundaries audit_scope threat_map"
 ELSEWHERE = """bounds bulk cheap_keys clocks documents evil_proxy hsm_faults http2 independent key_orders lane
     limits milagro monitoring negative openapi pages remote_proxy requests rotate rotate_faults sdk sharing state_faults
     start_reads stays_up tickets two_servers whole_path reshare_room ceremony/admin_room ceremony/lost
-    ceremony/machine source_archive modules"""
+    ceremony/machine source_archive modules shared_build"""
 
 
 @dataclass(frozen=True)

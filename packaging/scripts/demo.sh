@@ -13,7 +13,7 @@ unset DTA_LOG # the steps read the servers' logs
 SCRIPT=$(realpath --no-symlinks "$0")
 [ -n "${DTA_DEMO_DIR:-}" ] || cd "$(dirname "$0")/../.."
 DEMO=${DTA_DEMO_DIR:-target/demo}
-PROGRAM=${DTA_DEMO_PROGRAM:-$PWD/target/quick/release/dta}
+PROGRAM=${DTA_DEMO_PROGRAM:-$PWD/target/checked/release/dta}
 MODULE=${DTA_DEMO_MODULE:-} # `dta demo` finds SoftHSM2
 TRANSCRIPT=$DEMO/transcript.txt
 

@@ -19,7 +19,7 @@ sources=$(mktemp -d); trap 'rm -rf "$sources"' EXIT
 git clone --quiet . "$sources"
 git -C "$sources" checkout --quiet "$release"
 
-# Cargo runs here, with today's settings, so that it shares the compiled dependencies with `make demo`. Our own crates
+# Cargo runs here, with today's settings, so that it shares the compiled dependencies with `make program`. Our own crates
 # must stay apart, even if their versions are today's. Cargo keeps them apart by the path of a wrapper, which does nothing.
 mkdir -p "$target"
 ln -sf /usr/bin/env "$target/env"

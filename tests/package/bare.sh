@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the README's commands on a bare Debian that has only Rust and `make`. The source is the commit's archive, in a deep
-# folder with spaces. It prints the time of each command, and leaves their output in target/bare. Needs root.
+# folder with spaces. It prints the time and CPU time of each command, and leaves their output in target/bare. Needs root.
 #   bare.sh SUITE WHO:TARGET...      such as: bare.sh bookworm root:demo container:test
 # WHO is `root`, `container` (root with only the rights that Docker gives by default), or `user`, who follows the printed
 # advice. RUSTUP_TOOLCHAIN chooses another Rust. DTA_BARE names a folder that keeps the Debian for a further run.
@@ -71,6 +71,8 @@ follow() {
 }
 
 packages() { grep -c '^Status: install ok installed' "$root/var/lib/dpkg/status"; }
+# The CPU seconds of all commands that have ended.
+cpu() { awk -v ticks="$(getconf CLK_TCK)" '{ print int(($16 + $17) / ticks) }' /proc/$$/stat; }
 enabled() { find "$root/etc" -path '*/multi-user.target.wants/*.service' -o -path '*/rc2.d/S*' | sort; }
 
 for step in "${@:2}"; do
@@ -79,13 +81,13 @@ for step in "${@:2}"; do
   grep -qE "make $target( |\`)" README.md || { echo "FAIL the README has no \`make $target\`"; exit 1; }
   [ "$who" != user ] || chown -R 1000:1000 "$root$source"
 
-  began=$SECONDS had=$(packages) services=$(enabled)
+  began=$SECONDS used=$(cpu) had=$(packages) services=$(enabled)
   follow "$who" "make $target ONCE=1"
   diff <(echo "$services") <(echo "$(enabled)") || fail "make $target has enabled a service"
   [ ! -e "$root$source/target/release/dta" ] || fail "make $target has written target/release/dta"
 
-  took=$((SECONDS - began))
-  printf 'ok   make %s on %s as %s, with %s: %d:%02d, %d new packages\n' "$target" "$suite" "$who" \
-    "$(rustc --version | cut -d' ' -f1,2)" $((took / 60)) $((took % 60)) $(($(packages) - had))
+  took=$((SECONDS - began)) used=$(($(cpu) - used))
+  printf 'ok   make %s on %s as %s, with %s: %d:%02d, CPU %d:%02d, %d new packages\n' "$target" "$suite" "$who" \
+    "$(rustc --version | cut -d' ' -f1,2)" $((took / 60)) $((took % 60)) $((used / 60)) $((used % 60)) $(($(packages) - had))
   grep -E 'Every step passed|^[0-9]+ passed, ' "$log"
 done

@@ -9,7 +9,7 @@ use crate::common::process::{Ran, authority_for, dta};
 use crate::common::{Dta, PASSPHRASE, write_private};
 
 const SETTING: &str = "DTA_TEST_CHEAP_KEYS";
-/// What `make demo` runs. The package and the image differ from it only in how far they are optimised.
+/// What `make program` builds. The package and the image differ from it only in how far they are optimised.
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/quick/release/dta");
 
 /// The work factor in the header of a key file that this command makes.
@@ -20,9 +20,12 @@ fn work_factor(program: &mut Command) -> u8 {
         .args(["holder", "new", "ann", "--passphrase-file", "passphrase"])
         .current_dir(&directory)
         .output()
-        .expect("`make test` builds the program");
+        .expect("`make test-all` builds the program");
     Ran::from(ran).ok();
-    let armoured = std::fs::read_to_string(directory.path().join("ann.holder")).unwrap();
+    work_factor_of(&std::fs::read_to_string(directory.path().join("ann.holder")).unwrap())
+}
+
+fn work_factor_of(armoured: &str) -> u8 {
     let body = String::from_iter(armoured.lines().filter(|line| !line.starts_with("-----")));
     let file = BASE64_STANDARD.decode(body).unwrap();
     let file = String::from_utf8_lossy(&file);
@@ -48,6 +51,22 @@ fn the_program_that_users_get_has_no_setting_for_cheap_keys_or_known_hashes() {
             "{setting}"
         );
     }
+}
+
+#[test]
+fn only_the_throwaway_key_of_dev_is_cheap_in_the_program_that_users_get() {
+    let key_after = |script: &str| {
+        let script = format!(r#"cd "$DTA_DEV_DIR" && {{ {script}; }} >&2 && cat *.holder"#);
+        let dev = Command::new(PROGRAM)
+            .args(["dev", "--", "sh", "-c", &script])
+            .output();
+        Ran::from(dev.unwrap()).ok()
+    };
+    assert_eq!(work_factor_of(&key_after("true")), 2);
+
+    // Neither the name nor the passphrase of that key makes another key cheap.
+    let again = "rm dev.holder* && dta holder new dev --passphrase-file dev.passphrase";
+    assert_eq!(work_factor_of(&key_after(again)), 18);
 }
 
 #[test]

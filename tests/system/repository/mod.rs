@@ -9,6 +9,7 @@ mod modules;
 mod plurals;
 mod randomness;
 mod release;
+mod shared_build;
 mod shell;
 mod source_archive;
 mod threat_map;

@@ -1,6 +1,7 @@
 //! What the scripts of a release refuse. `make test-long` and `make dist` give them good input.
 
 use super::shell::shell;
+use crate::common::process::dta;
 
 #[test]
 fn programs_for_two_processors_make_no_package() {
@@ -19,6 +20,21 @@ fn programs_for_two_processors_make_no_package() {
 
     let refusal = shell(&top, build).failed(1);
     assert!(refusal.contains("or both for arm64"), "{refusal}");
+    assert!(!top.path().join("target").exists());
+}
+
+#[test]
+fn the_build_for_the_demo_and_the_tests_makes_no_package() {
+    let top = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(dta(), top.path().join("dta")).unwrap();
+    let build = "
+        take packaging/build.sh
+        stand_in packaging/scripts/source.sh 'echo 1'
+        stand_in packaging/scripts/ci-tools.sh true
+        packaging/build.sh dta";
+
+    let refusal = shell(&top, build).failed(1);
+    assert!(refusal.contains("which can weaken keys"), "{refusal}");
     assert!(!top.path().join("target").exists());
 }
 
