@@ -64,19 +64,19 @@ for_program() {
 
 for_basic-tests() {
   for_book
-  need python3-cryptography /usr/bin/python3 -c 'import cryptography'
   need libp11-kit-dev compiles p11-kit-1/p11-kit/pkcs11.h
   need openssh-client has ssh-keygen
-  need faketime
-  need jq
   need rsync
-  need strace
 }
 
 has_postgres() { has initdb || any_file /usr/lib/postgresql/*/bin/initdb; }
 
 for_tests() {
   for_basic-tests
+  need python3-cryptography /usr/bin/python3 -c 'import cryptography'
+  need faketime
+  need jq
+  need strace
   need chromium-headless-shell
   need postgresql has_postgres
   need ldap-utils has ldapsearch

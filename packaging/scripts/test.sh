@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests, and says which took longest and which it left out. tests/needs.sh says what each test needs.
 #   test.sh              every test, and the login's once more on PostgreSQL
-#   test.sh basic        those that need no browser, Node.js, database server or outside program
+#   test.sh basic        the quick ones, if they need no browser, Node.js, database server or outside program
 #   test.sh rest         all that `basic` does not run
 #   test.sh login        only the login's, on both databases
 #   test.sh login-core   only those of its decisions, on both databases
@@ -63,12 +63,17 @@ needs() {
   reasons+=("$what") lacking+=("$tests") possible+=" - ($tests)"
 }
 . tests/needs.sh
+with_outside_programs=$the_rest
+
+# A crate's test is quick unless it is in a module `slow`. A system test is quick only if it is in a module `smoke`.
+needs "more time: they are in a module \`slow\`, or are system tests outside a module \`smoke\`" everything \
+  'test(/(^|::)slow::/)' '(binary(system) - test(::smoke::))'
 
 # A test that is missing from that list must fail on a machine that has these programs too.
 if [ "$selection" = basic ]; then
   export DTA_TEST_DATABASE=none
   mkdir "$TMPDIR/hidden"
-  for program in node npm chromium chromium-headless-shell haproxy ldapsearch; do
+  for program in node npm chromium chromium-headless-shell haproxy ldapsearch faketime jq strace; do
     printf '#!/bin/sh\necho "this test needs %s, so list it in tests/needs.sh" >&2; exit 127\n' $program >"$TMPDIR/hidden/$program"
   done
   chmod +x "$TMPDIR"/hidden/*
@@ -110,7 +115,7 @@ chosen() {
   if [ -n "$second" ]; then
     printf '\n== the login on PostgreSQL\n'
     # The gate does not repeat a system test that brings its own server, or is about another program. The long run does.
-    [ -n "${DTA_TEST_LONG:-}" ] || second="($second) - (binary(system) & ($the_rest))"
+    [ -n "${DTA_TEST_LONG:-}" ] || second="($second) - (binary(system) & ($with_outside_programs))"
     DTA_TEST_DATABASE=postgres run --profile "postgres${DTA_TEST_LONG:+-long}" -E "($second) & ($possible)" --no-tests pass || status=1
   fi
   return "$status"

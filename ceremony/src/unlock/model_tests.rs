@@ -307,20 +307,6 @@ impl Model for Unlock {
 }
 
 #[test]
-fn no_reachable_state_opens_with_fewer_than_m_or_heeds_a_stranger() {
-    let mut sizes = vec![(1, 1), (1, 2), (2, 2), (2, 3)];
-    if std::env::var_os("DTA_TEST_LONG").is_some() {
-        sizes.extend([(1, 3), (3, 3), (1, 4), (2, 4), (3, 4), (4, 4)]);
-    }
-
-    for (m, n) in sizes {
-        let checked = Unlock::new(m, n).checker().threads(2).spawn_bfs().join();
-        checked.assert_properties();
-        assert!(checked.unique_state_count() >= 1 << n, "{m} of {n}");
-    }
-}
-
-#[test]
 fn a_holder_may_err_often_but_not_without_end() {
     let model = Unlock::new(2, 3);
     let mut session = model.room.open();
@@ -357,4 +343,22 @@ fn a_holder_may_err_often_but_not_without_end() {
         assert_eq!(session.accepted().count(), have);
     }
     assert!(session.combine().is_ok());
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_reachable_state_opens_with_fewer_than_m_or_heeds_a_stranger() {
+        let mut sizes = vec![(1, 1), (1, 2), (2, 2), (2, 3)];
+        if std::env::var_os("DTA_TEST_LONG").is_some() {
+            sizes.extend([(1, 3), (3, 3), (1, 4), (2, 4), (3, 4), (4, 4)]);
+        }
+
+        for (m, n) in sizes {
+            let checked = Unlock::new(m, n).checker().threads(2).spawn_bfs().join();
+            checked.assert_properties();
+            assert!(checked.unique_state_count() >= 1 << n, "{m} of {n}");
+        }
+    }
 }

@@ -143,22 +143,6 @@ fn long<T>(everyday: T, long: T) -> T {
 }
 
 #[test]
-fn every_verdict_is_given_at_entry_for_every_m_and_n() {
-    for n in 1..=long(5, 16) {
-        for m in 1..=n {
-            let mut entry = Entry::new(m, n);
-            for holder in 1..=usize::from(n) {
-                for (at, sent) in ALL.into_iter().enumerate() {
-                    let way = [Way::Socket, Way::Armour][(at + holder) % 2];
-                    entry.step(holder, sent, way);
-                }
-            }
-            assert_eq!(entry.there.len(), usize::from(n), "{m} of {n}");
-        }
-    }
-}
-
-#[test]
 fn the_holders_own_tool_gives_the_same_verdicts_before_anything_leaves_the_machine() {
     let entry = Entry::new(2, 3);
     let dir = tempfile::tempdir().unwrap();
@@ -201,6 +185,26 @@ proptest! {
         for (holder, sent, in_armour) in steps {
             let way = if in_armour { Way::Armour } else { Way::Socket };
             entry.step(1 + holder.index(n.into()), sent, way);
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn every_verdict_is_given_at_entry_for_every_m_and_n() {
+        for n in 1..=long(5, 16) {
+            for m in 1..=n {
+                let mut entry = Entry::new(m, n);
+                for holder in 1..=usize::from(n) {
+                    for (at, sent) in ALL.into_iter().enumerate() {
+                        let way = [Way::Socket, Way::Armour][(at + holder) % 2];
+                        entry.step(holder, sent, way);
+                    }
+                }
+                assert_eq!(entry.there.len(), usize::from(n), "{m} of {n}");
+            }
         }
     }
 }

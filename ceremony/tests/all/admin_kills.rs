@@ -26,48 +26,6 @@ use crate::kills::{KILLS_OF_ONE, Kills, kill_after};
 const DIRECTORY: &str = "DTA_ADMIN_TEST_DIRECTORY";
 const PASSPHRASE: &str = "a passphrase for tests";
 
-#[test]
-fn a_renewal_killed_at_any_moment_is_not_done_or_can_be_finished() {
-    let found = || {
-        let room = Room::new();
-        write_keys(&room);
-        (room, "dta".to_owned())
-    };
-    let (mut room, mut newest) = found();
-    let mut kills = Kills::within(Duration::from_millis(300));
-    for round in 0.. {
-        let Some(delay) = kills.next() else { break };
-        if round > 0 && round % KILLS_OF_ONE == 0 {
-            (room, newest) = found();
-        }
-
-        let before = room.in_force();
-        let out = format!("round-{round}");
-        std::fs::create_dir_all(room.path(&out)).unwrap();
-        Renewal::start(&room, &newest, &out).kill_after(delay);
-
-        let seen = format!("round {round}, killed after {delay:?}");
-        let (chain, standings) = standing(&room.state(), &mut [room.admin_hsm()]).unwrap();
-        if standings[0].is_settled() {
-            assert!(chain.number() - before <= 1, "{seen}: several new sets");
-        } else {
-            assert_eq!(chain.number(), before + 1, "{seen}");
-            let shares = [out.as_str(), &newest];
-            let settled = room.finish(&["ann", "bea"], &shares);
-            settled.unwrap_or_else(|e| panic!("{seen}: {e} ({:?})", standings[0]));
-        }
-
-        let is_renewed = room.in_force() == before + 1;
-        kills.fell(is_renewed);
-        if is_renewed {
-            newest = out;
-            room.newest_is(&newest);
-        }
-        let mut officer = room.machine.hsm.officer();
-        drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
-    }
-}
-
 /// Not a real test: the child process that the parent kills.
 #[test]
 fn renewal() {
@@ -179,4 +137,50 @@ fn say(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{line}").unwrap();
     out.flush().unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_renewal_killed_at_any_moment_is_not_done_or_can_be_finished() {
+        let found = || {
+            let room = Room::new();
+            write_keys(&room);
+            (room, "dta".to_owned())
+        };
+        let (mut room, mut newest) = found();
+        let mut kills = Kills::within(Duration::from_millis(300));
+        for round in 0.. {
+            let Some(delay) = kills.next() else { break };
+            if round > 0 && round % KILLS_OF_ONE == 0 {
+                (room, newest) = found();
+            }
+
+            let before = room.in_force();
+            let out = format!("round-{round}");
+            std::fs::create_dir_all(room.path(&out)).unwrap();
+            Renewal::start(&room, &newest, &out).kill_after(delay);
+
+            let seen = format!("round {round}, killed after {delay:?}");
+            let (chain, standings) = standing(&room.state(), &mut [room.admin_hsm()]).unwrap();
+            if standings[0].is_settled() {
+                assert!(chain.number() - before <= 1, "{seen}: several new sets");
+            } else {
+                assert_eq!(chain.number(), before + 1, "{seen}");
+                let shares = [out.as_str(), &newest];
+                let settled = room.finish(&["ann", "bea"], &shares);
+                settled.unwrap_or_else(|e| panic!("{seen}: {e} ({:?})", standings[0]));
+            }
+
+            let is_renewed = room.in_force() == before + 1;
+            kills.fell(is_renewed);
+            if is_renewed {
+                newest = out;
+                room.newest_is(&newest);
+            }
+            let mut officer = room.machine.hsm.officer();
+            drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+        }
+    }
 }

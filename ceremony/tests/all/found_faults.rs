@@ -187,64 +187,68 @@ fn a_ceremony_to_be_killed() {
     found::run(init, &mut prompter).unwrap();
 }
 
-#[test]
-fn killed_at_any_step_there_is_no_d_ta_or_a_whole_one_and_a_fresh_run_works() {
-    let machine = Machine::new(2, 2);
-    const LAST: u32 = 17;
-    for at in 1..=LAST {
-        let dir = tempfile::tempdir().unwrap();
-        let status = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "found_faults::a_ceremony_to_be_killed",
-                "--exact",
-                "--test-threads=1",
-            ])
-            .env(KILL_AT, at.to_string())
-            .env(KILL_IN, dir.path())
-            .env(KILL_SOCKET, machine.hsm.socket())
-            .output()
-            .unwrap()
-            .status;
-        assert!(!status.success(), "step {at} was not reached");
-        let state = dir.path().join("a-state");
-        match StateDir::open(&state) {
-            Ok(_) => assert_eq!(at, LAST, "a D-TA exists before the last step"),
-            Err(error) => {
-                assert!(
-                    error.to_string().starts_with("there is no state.db in"),
-                    "{error}"
-                );
-                assert_ne!(at, LAST);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn killed_at_any_step_there_is_no_d_ta_or_a_whole_one_and_a_fresh_run_works() {
+        let machine = Machine::new(2, 2);
+        const LAST: u32 = 17;
+        for at in 1..=LAST {
+            let dir = tempfile::tempdir().unwrap();
+            let status = Command::new(std::env::current_exe().unwrap())
+                .args([
+                    "found_faults::a_ceremony_to_be_killed",
+                    "--exact",
+                    "--test-threads=1",
+                ])
+                .env(KILL_AT, at.to_string())
+                .env(KILL_IN, dir.path())
+                .env(KILL_SOCKET, machine.hsm.socket())
+                .output()
+                .unwrap()
+                .status;
+            assert!(!status.success(), "step {at} was not reached");
+            let state = dir.path().join("a-state");
+            match StateDir::open(&state) {
+                Ok(_) => assert_eq!(at, LAST, "a D-TA exists before the last step"),
+                Err(error) => {
+                    assert!(
+                        error.to_string().starts_with("there is no state.db in"),
+                        "{error}"
+                    );
+                    assert_ne!(at, LAST);
+                }
+            }
+            // Reusing the directories is refused if they contain anything. Otherwise they are untouched.
+            let (hsm, out) = (machine.hsm.client(), dir.path().join("a-out"));
+            let init = Init {
+                plan: &machine.plan,
+                approved: &Approved::by_nobody(),
+                purpose: Purpose::Found,
+                hsm: &hsm,
+                state_dir: &state,
+                out_dir: &out,
+                tool: "dta test",
+                officer: None,
+            };
+            let again = found::run(
+                init,
+                &mut KeysAtHand::new(machine.keys(), wall_clock, |_, _| {}),
+            );
+            let first_share_written = 12;
+            if at < first_share_written {
+                again.unwrap();
+            } else {
+                // Leftovers may be removed, but an existing D-TA must be inspected first.
+                let expected = match at {
+                    LAST => "dta ceremony admin status",
+                    _ => "killed halfway",
+                };
+                let error = again.unwrap_err().error;
+                assert!(error.remedy().unwrap().contains(expected), "{error}");
             }
         }
-        // Reusing the directories is refused if they contain anything. Otherwise they are untouched.
-        let (hsm, out) = (machine.hsm.client(), dir.path().join("a-out"));
-        let init = Init {
-            plan: &machine.plan,
-            approved: &Approved::by_nobody(),
-            purpose: Purpose::Found,
-            hsm: &hsm,
-            state_dir: &state,
-            out_dir: &out,
-            tool: "dta test",
-            officer: None,
-        };
-        let again = found::run(
-            init,
-            &mut KeysAtHand::new(machine.keys(), wall_clock, |_, _| {}),
-        );
-        let first_share_written = 12;
-        if at < first_share_written {
-            again.unwrap();
-        } else {
-            // Leftovers may be removed, but an existing D-TA must be inspected first.
-            let expected = match at {
-                LAST => "dta ceremony admin status",
-                _ => "killed halfway",
-            };
-            let error = again.unwrap_err().error;
-            assert!(error.remedy().unwrap().contains(expected), "{error}");
-        }
+        machine.run("fresh").unwrap();
     }
-    machine.run("fresh").unwrap();
 }

@@ -152,69 +152,6 @@ impl Place {
     }
 }
 
-#[test]
-fn killed_at_any_moment_there_is_no_d_ta_or_one_that_its_holders_open() {
-    let mut place = Place::new();
-    let whole = Instant::now();
-    let first = place.attempt();
-    let ran = place.command(first.path()).output().unwrap();
-    assert!(ran.status.success());
-    assert!(place.is_founded(first.path()));
-    let mut kills = Kills::within(whole.elapsed());
-    for number in 1.. {
-        let Some(delay) = kills.next() else { break };
-        // Each attempt leaves keys on the token, and SoftHSM2 reads them all at every search.
-        if number % 50 == 0 {
-            place = Place::new();
-        }
-        let directory = place.attempt();
-        let mut child = place.command(directory.path()).spawn().unwrap();
-        kill_after(&mut child, delay);
-        kills.fell(place.is_founded(directory.path()));
-    }
-}
-
-#[test]
-fn a_disk_that_is_full_at_any_write_leaves_no_d_ta_and_says_so() {
-    let place = Place::new();
-    let disk = FullDisk::new();
-    let full = |at: usize| {
-        let directory = place.attempt();
-        disk.fill_at(at);
-        let ran = place
-            .command(directory.path())
-            .envs(disk.environment(directory.path().to_str().unwrap()))
-            .output()
-            .unwrap();
-        (directory, ran, disk.writes())
-    };
-    let (directory, ran, writes) = full(NEVER);
-    assert!(ran.status.success());
-    assert!(place.is_founded(directory.path()));
-    assert!(writes > 20, "{writes} writes were seen");
-    let step = if is_long() { 1 } else { writes.div_ceil(25) };
-    println!("{writes} writes, every {step}. fails");
-    for at in (1..=writes).rev().step_by(step) {
-        let (directory, ran, _) = full(at);
-        let said = String::from_utf8_lossy(&ran.stdout).into_owned();
-        if ran.status.success() {
-            // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
-            assert!(place.is_founded(directory.path()), "write {at}: {said}");
-            continue;
-        }
-        assert!(
-            said.contains("> "),
-            "write {at}: it ended without a word: {said}"
-        );
-        assert!(!place.is_founded(directory.path()), "write {at}: {said}");
-        for left in ["state", "out"] {
-            let path = directory.path().join(left);
-            let files: Vec<_> = fs::read_dir(&path).into_iter().flatten().collect();
-            assert!(!path.exists(), "write {at}: {files:#?} is left; {said}");
-        }
-    }
-}
-
 /// A prompter that disconnects the HSM after a given step.
 struct Unplugging<F> {
     keys: KeysAtHand<fn() -> Timestamp>,
@@ -244,64 +181,131 @@ impl<F: FnMut()> Prompter for Unplugging<F> {
     fn thank(&mut self, _: Seat<'_>, _: &[std::path::PathBuf]) {}
 }
 
-#[test]
-fn the_hsm_lost_after_any_step_leaves_no_d_ta_and_the_next_run_works() {
-    let mut place = Place::new();
-    let plan = place.machine.plan.clone();
-    let steps = u32::try_from(found::steps::sequence(&plan).len()).unwrap();
-    for at in 1..=steps {
-        let directory = place.attempt();
-        let (hsm, keys) = (place.machine.hsm.client(), place.machine.keys());
-        let softhsm = &mut place.machine.hsm;
-        let mut prompter = Unplugging {
-            keys: KeysAtHand::new(keys, wall_clock as fn() -> Timestamp, |_, _| {}),
-            at,
-            unplug: || softhsm.kill(),
-        };
-        let init = Init {
-            plan: &plan,
-            approved: &Approved::by_nobody(),
-            purpose: Purpose::Found,
-            hsm: &hsm,
-            state_dir: &directory.path().join("state"),
-            out_dir: &directory.path().join("out"),
-            tool: "dta test",
-            officer: None,
-        };
-        let outcome = found::run(init, &mut prompter);
-        place.machine.hsm.restart();
-        match outcome {
-            Ok(_) => {
-                assert_eq!(at, steps, "after step {at} the HSM is still needed");
-                assert!(place.is_founded(directory.path()));
+mod slow {
+    use super::*;
+
+    #[test]
+    fn killed_at_any_moment_there_is_no_d_ta_or_one_that_its_holders_open() {
+        let mut place = Place::new();
+        let whole = Instant::now();
+        let first = place.attempt();
+        let ran = place.command(first.path()).output().unwrap();
+        assert!(ran.status.success());
+        assert!(place.is_founded(first.path()));
+        let mut kills = Kills::within(whole.elapsed());
+        for number in 1.. {
+            let Some(delay) = kills.next() else { break };
+            // Each attempt leaves keys on the token, and SoftHSM2 reads them all at every search.
+            if number % 50 == 0 {
+                place = Place::new();
             }
-            Err(failure) => {
-                let mut error = &failure.error;
-                if error.to_string().starts_with("the dry pass failed") {
-                    let cause = std::error::Error::source(error).unwrap();
-                    error = cause.downcast_ref::<Error>().unwrap();
-                }
-                let named = match failure.error.exit() {
-                    Exit::Hsm => error.downcast_ref::<HsmError>().is_some(),
-                    Exit::Failed => [
-                        "cannot reopen the HSM's half of the lock",
-                        "cannot create the audit log",
-                        "cannot create the audit log's first checkpoint",
-                    ]
-                    .contains(&error.to_string().as_str()),
-                    _ => false,
-                };
-                assert!(named, "step {at}: {failure}");
-                assert!(!place.is_founded(directory.path()), "step {at}");
-                assert!(!directory.path().join("state").exists(), "step {at}");
-                // The failure lists what could not be removed from the token.
-                let left = failure
-                    .aftermath
-                    .iter()
-                    .filter(|line| line.starts_with("left: key "));
-                assert!(left.count() <= 2, "step {at}: {:#?}", failure.aftermath);
+            let directory = place.attempt();
+            let mut child = place.command(directory.path()).spawn().unwrap();
+            kill_after(&mut child, delay);
+            kills.fell(place.is_founded(directory.path()));
+        }
+    }
+
+    #[test]
+    fn a_disk_that_is_full_at_any_write_leaves_no_d_ta_and_says_so() {
+        let place = Place::new();
+        let disk = FullDisk::new();
+        let full = |at: usize| {
+            let directory = place.attempt();
+            disk.fill_at(at);
+            let ran = place
+                .command(directory.path())
+                .envs(disk.environment(directory.path().to_str().unwrap()))
+                .output()
+                .unwrap();
+            (directory, ran, disk.writes())
+        };
+        let (directory, ran, writes) = full(NEVER);
+        assert!(ran.status.success());
+        assert!(place.is_founded(directory.path()));
+        assert!(writes > 20, "{writes} writes were seen");
+        let step = if is_long() { 1 } else { writes.div_ceil(25) };
+        println!("{writes} writes, every {step}. fails");
+        for at in (1..=writes).rev().step_by(step) {
+            let (directory, ran, _) = full(at);
+            let said = String::from_utf8_lossy(&ran.stdout).into_owned();
+            if ran.status.success() {
+                // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
+                assert!(place.is_founded(directory.path()), "write {at}: {said}");
+                continue;
+            }
+            assert!(
+                said.contains("> "),
+                "write {at}: it ended without a word: {said}"
+            );
+            assert!(!place.is_founded(directory.path()), "write {at}: {said}");
+            for left in ["state", "out"] {
+                let path = directory.path().join(left);
+                let files: Vec<_> = fs::read_dir(&path).into_iter().flatten().collect();
+                assert!(!path.exists(), "write {at}: {files:#?} is left; {said}");
             }
         }
     }
-    place.machine.run("fresh").unwrap();
+
+    #[test]
+    fn the_hsm_lost_after_any_step_leaves_no_d_ta_and_the_next_run_works() {
+        let mut place = Place::new();
+        let plan = place.machine.plan.clone();
+        let steps = u32::try_from(found::steps::sequence(&plan).len()).unwrap();
+        for at in 1..=steps {
+            let directory = place.attempt();
+            let (hsm, keys) = (place.machine.hsm.client(), place.machine.keys());
+            let softhsm = &mut place.machine.hsm;
+            let mut prompter = Unplugging {
+                keys: KeysAtHand::new(keys, wall_clock as fn() -> Timestamp, |_, _| {}),
+                at,
+                unplug: || softhsm.kill(),
+            };
+            let init = Init {
+                plan: &plan,
+                approved: &Approved::by_nobody(),
+                purpose: Purpose::Found,
+                hsm: &hsm,
+                state_dir: &directory.path().join("state"),
+                out_dir: &directory.path().join("out"),
+                tool: "dta test",
+                officer: None,
+            };
+            let outcome = found::run(init, &mut prompter);
+            place.machine.hsm.restart();
+            match outcome {
+                Ok(_) => {
+                    assert_eq!(at, steps, "after step {at} the HSM is still needed");
+                    assert!(place.is_founded(directory.path()));
+                }
+                Err(failure) => {
+                    let mut error = &failure.error;
+                    if error.to_string().starts_with("the dry pass failed") {
+                        let cause = std::error::Error::source(error).unwrap();
+                        error = cause.downcast_ref::<Error>().unwrap();
+                    }
+                    let named = match failure.error.exit() {
+                        Exit::Hsm => error.downcast_ref::<HsmError>().is_some(),
+                        Exit::Failed => [
+                            "cannot reopen the HSM's half of the lock",
+                            "cannot create the audit log",
+                            "cannot create the audit log's first checkpoint",
+                        ]
+                        .contains(&error.to_string().as_str()),
+                        _ => false,
+                    };
+                    assert!(named, "step {at}: {failure}");
+                    assert!(!place.is_founded(directory.path()), "step {at}");
+                    assert!(!directory.path().join("state").exists(), "step {at}");
+                    // The failure lists what could not be removed from the token.
+                    let left = failure
+                        .aftermath
+                        .iter()
+                        .filter(|line| line.starts_with("left: key "));
+                    assert!(left.count() <= 2, "step {at}: {:#?}", failure.aftermath);
+                }
+            }
+        }
+        place.machine.run("fresh").unwrap();
+    }
 }

@@ -486,40 +486,6 @@ fn unplug(step: &StepRecord, _: u32) {
     }
 }
 
-#[test]
-fn the_hsm_lost_after_any_step_leaves_no_d_ta_or_a_whole_one_and_the_next_run_works() {
-    let mut lost = Lost::new();
-    let (mut at, mut not_done) = (0, 0);
-    loop {
-        at += 1;
-        UNPLUG.set((at, lost.spare.server().id()));
-        let shares = lost.domain_shares();
-        let shares = [0, 2].map(|at| shares[at].clone());
-        let mut prompter = lost.prompter_that_reports(shares, unplug);
-        let name = format!("without-{at}");
-        let outcome = lost.recover_with(&name, &mut prompter, |_| {});
-        lost.spare.restart();
-        let state = lost.path(&format!("{name}-state"));
-        match outcome {
-            Ok(_) => {
-                assert_eq!(lost.opened(&name), lost.commitments, "step {at}");
-                break;
-            }
-            Err(failure) => {
-                assert!(failure.error.remedy().is_some(), "step {at}: {failure}");
-                assert!(!state.exists(), "step {at}: {:#?}", failure.aftermath);
-                not_done += 1;
-            }
-        }
-    }
-    assert!(
-        not_done > 8,
-        "the HSM is needed after {not_done} steps only"
-    );
-    lost.recover("b").unwrap();
-    assert_eq!(lost.opened("b"), lost.commitments);
-}
-
 pub(crate) fn assert_taken_back(lost: &Lost, failure: &Failure) {
     assert!(failure.error.remedy().is_some(), "{failure}");
     for name in ["b-state", "b-out"] {
@@ -551,4 +517,42 @@ fn a_pin_with_another_commitment_stops_a_recovery_beside_one_that_fits() {
         recovered.map_err(|it| it.error),
         "the backup has no master key k1 with the commitment 0707",
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_hsm_lost_after_any_step_leaves_no_d_ta_or_a_whole_one_and_the_next_run_works() {
+        let mut lost = Lost::new();
+        let (mut at, mut not_done) = (0, 0);
+        loop {
+            at += 1;
+            UNPLUG.set((at, lost.spare.server().id()));
+            let shares = lost.domain_shares();
+            let shares = [0, 2].map(|at| shares[at].clone());
+            let mut prompter = lost.prompter_that_reports(shares, unplug);
+            let name = format!("without-{at}");
+            let outcome = lost.recover_with(&name, &mut prompter, |_| {});
+            lost.spare.restart();
+            let state = lost.path(&format!("{name}-state"));
+            match outcome {
+                Ok(_) => {
+                    assert_eq!(lost.opened(&name), lost.commitments, "step {at}");
+                    break;
+                }
+                Err(failure) => {
+                    assert!(failure.error.remedy().is_some(), "step {at}: {failure}");
+                    assert!(!state.exists(), "step {at}: {:#?}", failure.aftermath);
+                    not_done += 1;
+                }
+            }
+        }
+        assert!(
+            not_done > 8,
+            "the HSM is needed after {not_done} steps only"
+        );
+        lost.recover("b").unwrap();
+        assert_eq!(lost.opened("b"), lost.commitments);
+    }
 }

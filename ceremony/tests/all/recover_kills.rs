@@ -28,81 +28,6 @@ const PASSPHRASE: &str = "a passphrase for tests";
 /// A token becomes slow once killed recoveries have left thousands of keys on it.
 const ROUNDS_PER_TOKEN: u32 = 60;
 
-#[test]
-fn a_recovery_killed_at_any_moment_is_not_done_or_done() {
-    let mut lost = Lost::new();
-    write_for_children(&lost);
-    let begun = Instant::now();
-    assert!(start(&lost, "whole").wait().unwrap().success());
-    let mut kills = Kills::within(begun.elapsed());
-    let mut round = 0;
-    while let Some(delay) = kills.next() {
-        round += 1;
-        if round % ROUNDS_PER_TOKEN == 0 {
-            lost.spare = SoftHsm::start();
-            write_for_children(&lost);
-        }
-        let name = format!("round-{round}");
-        kill_after(&mut start(&lost, &name), delay);
-        let done = match StateDir::open(&lost.path(&format!("{name}-state"))) {
-            Ok(state) => {
-                drop(state);
-                let opened = lost.opened(&name);
-                assert_eq!(opened, lost.commitments, "killed after {delay:?}");
-                true
-            }
-            Err(StateError::Missing { .. }) => false,
-            Err(error) => panic!("round {round}, killed after {delay:?}: {error}"),
-        };
-        kills.fell(done);
-    }
-    // The leftovers of the killed recoveries do not block a later one.
-    lost.plan = plan_for(&lost.backup, &lost.new_holders, &lost.spare, |text| text);
-    lost.recover("last").unwrap();
-    assert_eq!(lost.opened("last"), lost.commitments);
-}
-
-#[test]
-fn a_disk_full_at_any_write_of_a_recovery_leaves_no_d_ta_and_nothing_half_done() {
-    let lost = Lost::new();
-    write_for_children(&lost);
-    let disk = FullDisk::new();
-    let full = |at: usize| {
-        let name = format!("full-{at}");
-        let place = lost.path(&format!("{name}-"));
-        disk.fill_at(at);
-        let ran = child(&lost, &name)
-            .envs(disk.environment(place.to_str().unwrap()))
-            .output()
-            .unwrap();
-        (name, ran, disk.writes())
-    };
-    let (name, ran, writes) = full(NEVER);
-    assert!(ran.status.success());
-    assert_eq!(lost.opened(&name), lost.commitments);
-    assert!(writes > 20, "{writes} writes were seen");
-    let step = match std::env::var_os("DTA_TEST_LONG") {
-        Some(_) => 1,
-        None => writes.div_ceil(12),
-    };
-    say(&format!("{writes} writes, every {step}. fails"));
-    for at in (1..=writes).rev().step_by(step) {
-        let (name, ran, _) = full(at);
-        let said = String::from_utf8_lossy(&ran.stderr);
-        if ran.status.success() {
-            // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
-            assert_eq!(lost.opened(&name), lost.commitments, "write {at}");
-            continue;
-        }
-        for left in ["state", "out"] {
-            let path = lost.path(&format!("{name}-{left}"));
-            assert!(!path.exists(), "write {at}: {left} is left; {said}");
-        }
-    }
-    lost.recover("last").unwrap();
-    assert_eq!(lost.opened("last"), lost.commitments);
-}
-
 /// Not a real test: the child process that the parent kills.
 #[test]
 fn recovery() {
@@ -186,4 +111,83 @@ fn say(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{line}").unwrap();
     out.flush().unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_recovery_killed_at_any_moment_is_not_done_or_done() {
+        let mut lost = Lost::new();
+        write_for_children(&lost);
+        let begun = Instant::now();
+        assert!(start(&lost, "whole").wait().unwrap().success());
+        let mut kills = Kills::within(begun.elapsed());
+        let mut round = 0;
+        while let Some(delay) = kills.next() {
+            round += 1;
+            if round % ROUNDS_PER_TOKEN == 0 {
+                lost.spare = SoftHsm::start();
+                write_for_children(&lost);
+            }
+            let name = format!("round-{round}");
+            kill_after(&mut start(&lost, &name), delay);
+            let done = match StateDir::open(&lost.path(&format!("{name}-state"))) {
+                Ok(state) => {
+                    drop(state);
+                    let opened = lost.opened(&name);
+                    assert_eq!(opened, lost.commitments, "killed after {delay:?}");
+                    true
+                }
+                Err(StateError::Missing { .. }) => false,
+                Err(error) => panic!("round {round}, killed after {delay:?}: {error}"),
+            };
+            kills.fell(done);
+        }
+        // The leftovers of the killed recoveries do not block a later one.
+        lost.plan = plan_for(&lost.backup, &lost.new_holders, &lost.spare, |text| text);
+        lost.recover("last").unwrap();
+        assert_eq!(lost.opened("last"), lost.commitments);
+    }
+
+    #[test]
+    fn a_disk_full_at_any_write_of_a_recovery_leaves_no_d_ta_and_nothing_half_done() {
+        let lost = Lost::new();
+        write_for_children(&lost);
+        let disk = FullDisk::new();
+        let full = |at: usize| {
+            let name = format!("full-{at}");
+            let place = lost.path(&format!("{name}-"));
+            disk.fill_at(at);
+            let ran = child(&lost, &name)
+                .envs(disk.environment(place.to_str().unwrap()))
+                .output()
+                .unwrap();
+            (name, ran, disk.writes())
+        };
+        let (name, ran, writes) = full(NEVER);
+        assert!(ran.status.success());
+        assert_eq!(lost.opened(&name), lost.commitments);
+        assert!(writes > 20, "{writes} writes were seen");
+        let step = match std::env::var_os("DTA_TEST_LONG") {
+            Some(_) => 1,
+            None => writes.div_ceil(12),
+        };
+        say(&format!("{writes} writes, every {step}. fails"));
+        for at in (1..=writes).rev().step_by(step) {
+            let (name, ran, _) = full(at);
+            let said = String::from_utf8_lossy(&ran.stderr);
+            if ran.status.success() {
+                // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
+                assert_eq!(lost.opened(&name), lost.commitments, "write {at}");
+                continue;
+            }
+            for left in ["state", "out"] {
+                let path = lost.path(&format!("{name}-{left}"));
+                assert!(!path.exists(), "write {at}: {left} is left; {said}");
+            }
+        }
+        lost.recover("last").unwrap();
+        assert_eq!(lost.opened("last"), lost.commitments);
+    }
 }

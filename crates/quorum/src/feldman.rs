@@ -261,19 +261,6 @@ mod tests {
     }
 
     #[test]
-    fn every_value_of_every_threshold_verifies_and_none_verifies_elsewhere() {
-        let mut rng = rng(2);
-        for threshold in every_threshold() {
-            let (values, commitments) = split(&QuorumSecret::random(&mut rng), threshold, &mut rng);
-            let (_, other) = split(&QuorumSecret::random(&mut rng), threshold, &mut rng);
-            for value in &values {
-                assert!(commitments.accept(value), "{threshold}: {}", value.index());
-                assert!(!other.accept(value), "{threshold}: {}", value.index());
-            }
-        }
-    }
-
-    #[test]
     fn one_value_too_few_never_combines() {
         let mut rng = rng(3);
         for threshold in every_threshold() {
@@ -364,5 +351,23 @@ mod tests {
         let secret = QuorumSecret::random(&mut rng);
         let (values, _) = split(&secret, Threshold::new(1, 1).unwrap(), &mut rng);
         assert_eq!(format!("{:?}", values[0]), "ShareValue(1, ..)");
+    }
+
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn every_value_of_every_threshold_verifies_and_none_verifies_elsewhere() {
+            let mut rng = rng(2);
+            for threshold in every_threshold() {
+                let (values, commitments) =
+                    split(&QuorumSecret::random(&mut rng), threshold, &mut rng);
+                let (_, other) = split(&QuorumSecret::random(&mut rng), threshold, &mut rng);
+                for value in &values {
+                    assert!(commitments.accept(value), "{threshold}: {}", value.index());
+                    assert!(!other.accept(value), "{threshold}: {}", value.index());
+                }
+            }
+        }
     }
 }

@@ -215,31 +215,6 @@ fn a_collector_prints_counts_and_no_values() {
     );
 }
 
-#[test]
-fn for_every_threshold_one_share_less_stays_sealed_and_m_shares_open() {
-    for n in 1..=16 {
-        for m in 1..=n {
-            let (chain, set) = genesis(m, n, &mut rng(u64::from(m) * 100 + u64::from(n)));
-            let mut collector = Collector::new(&chain);
-            for at in (n - m + 1..=n).rev() {
-                let have = collector.have();
-                assert_eq!(
-                    collector.combine().unwrap_err(),
-                    CombineError::NotEnough { have, need: m }
-                );
-                assert!(collector.offer(index(at), set.share(at)).is_accepted());
-            }
-            let set_id = set.set.set_id();
-            let secret = collector.combine().unwrap();
-            assert_eq!(
-                secret.k_quorum(&set_id),
-                set.secret.k_quorum(&set_id),
-                "{m} of {n}"
-            );
-        }
-    }
-}
-
 /// The ways to offer a share to the collector.
 #[derive(Clone, Copy, Debug)]
 enum Offer {
@@ -345,5 +320,34 @@ fn a_share_that_differs_only_in_its_authority_is_of_another_set() {
         let foreign = set.of(AuthorityId::from_bytes([9; 32]));
         let verdict = Collector::new(&chain).offer(index(1), foreign.share(1));
         assert_eq!(verdict.as_str(), "other-set");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn for_every_threshold_one_share_less_stays_sealed_and_m_shares_open() {
+        for n in 1..=16 {
+            for m in 1..=n {
+                let (chain, set) = genesis(m, n, &mut rng(u64::from(m) * 100 + u64::from(n)));
+                let mut collector = Collector::new(&chain);
+                for at in (n - m + 1..=n).rev() {
+                    let have = collector.have();
+                    assert_eq!(
+                        collector.combine().unwrap_err(),
+                        CombineError::NotEnough { have, need: m }
+                    );
+                    assert!(collector.offer(index(at), set.share(at)).is_accepted());
+                }
+                let set_id = set.set.set_id();
+                let secret = collector.combine().unwrap();
+                assert_eq!(
+                    secret.k_quorum(&set_id),
+                    set.secret.k_quorum(&set_id),
+                    "{m} of {n}"
+                );
+            }
+        }
     }
 }

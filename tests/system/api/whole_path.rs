@@ -13,88 +13,92 @@ use crate::common::golden::masked;
 use crate::common::process::{dta, run};
 use crate::common::{Dta, write_private};
 
-#[test]
-fn a_device_logs_in_with_shares_of_two_d_tas_and_only_with_the_right_pin_and_a_permit() {
-    let one = Dta::unlocked("one");
-    let two = Dta::unlocked("two");
-    let customer = Customer::of(&[&one, &two], "acme");
+mod smoke {
+    use super::*;
 
-    customer
-        .request(&["server-share", "--out", &customer.arg("server.share")])
+    #[test]
+    fn a_device_logs_in_with_shares_of_two_d_tas_and_only_with_the_right_pin_and_a_permit() {
+        let one = Dta::unlocked("one");
+        let two = Dta::unlocked("two");
+        let customer = Customer::of(&[&one, &two], "acme");
+
+        customer
+            .request(&["server-share", "--out", &customer.arg("server.share")])
+            .ok();
+        write_private(&customer.path("pin"), "4711");
+        write_private(&customer.path("wrong"), "1174");
+        let config = customer.arg("customer.toml");
+        let device = customer.arg("alice.device");
+        run(
+            &[
+                "device",
+                "enroll",
+                "--config",
+                &config,
+                "--id",
+                "alice@example.com",
+                "--device",
+                &device,
+                "--pin-file",
+                &customer.arg("pin"),
+            ],
+            &[],
+        )
         .ok();
-    write_private(&customer.path("pin"), "4711");
-    write_private(&customer.path("wrong"), "1174");
-    let config = customer.arg("customer.toml");
-    let device = customer.arg("alice.device");
-    run(
-        &[
-            "device",
-            "enroll",
-            "--config",
-            &config,
-            "--id",
-            "alice@example.com",
-            "--device",
-            &device,
-            "--pin-file",
-            &customer.arg("pin"),
-        ],
-        &[],
-    )
-    .ok();
-    let stored = std::fs::read_to_string(&device).unwrap();
-    // The PIN's digits can occur by chance in random hex. A member that held the PIN would be a fifth.
-    assert!(!masked(&stored).contains("4711"), "{stored}");
-    let members: BTreeMap<String, Value> = serde_json::from_str(&stored).unwrap();
-    assert_eq!(
-        Vec::from_iter(members.keys()),
-        ["mpin_id", "suite", "token", "version"]
-    );
+        let stored = std::fs::read_to_string(&device).unwrap();
+        // The PIN's digits can occur by chance in random hex. A member that held the PIN would be a fifth.
+        assert!(!masked(&stored).contains("4711"), "{stored}");
+        let members: BTreeMap<String, Value> = serde_json::from_str(&stored).unwrap();
+        assert_eq!(
+            Vec::from_iter(members.keys()),
+            ["mpin_id", "suite", "token", "version"]
+        );
 
-    let mut server = Command::new(dta())
-        .args([
-            "device",
-            "server",
-            "--server-share",
-            &customer.arg("server.share"),
-        ])
-        .args(["--listen", "127.0.0.1:0", "--require-permit"])
-        .stdout(Stdio::piped())
-        .stdin(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut line = String::new();
-    BufReader::new(server.stdout.take().unwrap())
-        .read_line(&mut line)
-        .unwrap();
-    let address = line
-        .split_whitespace()
-        .find(|word| word.starts_with("127.0.0.1:"));
-    let address = address.unwrap_or_else(|| panic!("{line}")).to_owned();
+        let mut server = Command::new(dta())
+            .args([
+                "device",
+                "server",
+                "--server-share",
+                &customer.arg("server.share"),
+            ])
+            .args(["--listen", "127.0.0.1:0", "--require-permit"])
+            .stdout(Stdio::piped())
+            .stdin(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut line = String::new();
+        BufReader::new(server.stdout.take().unwrap())
+            .read_line(&mut line)
+            .unwrap();
+        let address = line
+            .split_whitespace()
+            .find(|word| word.starts_with("127.0.0.1:"));
+        let address = address.unwrap_or_else(|| panic!("{line}")).to_owned();
 
-    let login = |pin: &str, permit: &[&str]| {
-        let pin = customer.arg(pin);
-        let fixed = [
-            "device",
-            "login",
-            "--device",
-            &device,
-            "--server",
-            &address,
-            "--pin-file",
-            &pin,
-        ];
-        run(&[&fixed, permit].concat(), &[])
-    };
-    let permit = ["--config", config.as_str()];
-    let said = login("pin", &permit).ok();
-    assert!(said.contains("accepted"), "{said}");
-    let said = login("wrong", &permit).failed(4);
-    assert!(said.contains("wrong PIN"), "{said}");
-    let said = login("pin", &["--no-permit"]).failed(4);
-    assert!(said.contains("permit"), "{said}");
-    server.kill().unwrap();
-    server.wait().unwrap();
+        let login = |pin: &str, permit: &[&str]| {
+            let pin = customer.arg(pin);
+            let fixed = [
+                "device",
+                "login",
+                "--device",
+                &device,
+                "--server",
+                &address,
+                "--pin-file",
+                &pin,
+            ];
+            run(&[&fixed, permit].concat(), &[])
+        };
+        let permit = ["--config", config.as_str()];
+        let said = login("pin", &permit).ok();
+        assert!(said.contains("accepted"), "{said}");
+        let said = login("wrong", &permit).failed(4);
+        assert!(said.contains("wrong PIN"), "{said}");
+        let said = login("pin", &["--no-permit"]).failed(4);
+        assert!(said.contains("permit"), "{said}");
+        server.kill().unwrap();
+        server.wait().unwrap();
+    }
 }
 
 #[test]

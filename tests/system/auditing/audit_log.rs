@@ -10,59 +10,63 @@ use crate::common::Dta;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::kills;
 
-#[test]
-fn every_event_is_in_the_log_in_order_and_the_log_verifies() {
-    let mut dta = Dta::unlocked("events");
-    let customer = Customer::of(&[&dta], "acme");
-    let identity = new_identity();
-    assert_eq!(customer.client_share(&dta, &identity).status, 200);
-    assert_eq!(customer.client_share(&dta, &identity).status, 200);
-    dta.operator(&["lock"]).ok();
-    dta.authority.as_mut().unwrap().terminate();
+mod smoke {
+    use super::*;
 
-    let entries = dta.audit_entries();
-    let names: Vec<_> = entries
-        .iter()
-        .map(|entry| entry["event"].as_str().unwrap())
-        .collect();
-    let mut expected = vec![
-        "ceremony-init",
-        "start",
-        "session-opened",
-        "unlock-share",
-        "unlock-share",
-    ];
-    expected.extend([
-        "unlocked",
-        "customer-added",
-        "client-share",
-        "client-share",
-        "locked",
-        "stop",
-    ]);
-    let kept: Vec<_> = names
-        .iter()
-        .filter(|name| expected.contains(name))
-        .copied()
-        .collect();
-    assert_eq!(kept, expected, "{names:?}");
+    #[test]
+    fn every_event_is_in_the_log_in_order_and_the_log_verifies() {
+        let mut dta = Dta::unlocked("events");
+        let customer = Customer::of(&[&dta], "acme");
+        let identity = new_identity();
+        assert_eq!(customer.client_share(&dta, &identity).status, 200);
+        assert_eq!(customer.client_share(&dta, &identity).status, 200);
+        dta.operator(&["lock"]).ok();
+        dta.authority.as_mut().unwrap().terminate();
 
-    let issued: Vec<_> = entries
-        .iter()
-        .filter(|entry| entry["event"] == "client-share")
-        .collect();
-    assert_eq!(issued[0]["customer"], "acme");
-    assert_eq!(
-        issued[0]["identity"], issued[1]["identity"],
-        "one identity has one tag"
-    );
-    assert!(
-        !entries
+        let entries = dta.audit_entries();
+        let names: Vec<_> = entries
             .iter()
-            .any(|entry| entry.to_string().contains(&identity))
-    );
-    let said = dta.audit_verify().ok();
-    assert!(said.contains(&entries.len().to_string()), "{said}");
+            .map(|entry| entry["event"].as_str().unwrap())
+            .collect();
+        let mut expected = vec![
+            "ceremony-init",
+            "start",
+            "session-opened",
+            "unlock-share",
+            "unlock-share",
+        ];
+        expected.extend([
+            "unlocked",
+            "customer-added",
+            "client-share",
+            "client-share",
+            "locked",
+            "stop",
+        ]);
+        let kept: Vec<_> = names
+            .iter()
+            .filter(|name| expected.contains(name))
+            .copied()
+            .collect();
+        assert_eq!(kept, expected, "{names:?}");
+
+        let issued: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry["event"] == "client-share")
+            .collect();
+        assert_eq!(issued[0]["customer"], "acme");
+        assert_eq!(
+            issued[0]["identity"], issued[1]["identity"],
+            "one identity has one tag"
+        );
+        assert!(
+            !entries
+                .iter()
+                .any(|entry| entry.to_string().contains(&identity))
+        );
+        let said = dta.audit_verify().ok();
+        assert!(said.contains(&entries.len().to_string()), "{said}");
+    }
 }
 
 #[test]

@@ -117,63 +117,67 @@ pub(crate) fn approval_of(dta: &Dta, name: &str) -> String {
     format!("{}-{name}.approval", plan["plan"].as_str().unwrap())
 }
 
-#[test]
-fn a_plan_with_approvers_is_run_only_with_enough_approvals_of_exactly_this_plan() {
-    let dta = planned("flow");
-    let said = run(&dta, &[]).failed(4);
-    assert!(
-        said.contains("the plan needs 2 approvals of this exact file but has 0"),
-        "{said}"
-    );
+mod smoke {
+    use super::*;
 
-    approve(&dta, "xena").ok();
-    let xena = approval_of(&dta, "xena");
-    let said = run(&dta, &[&xena, &xena]).failed(4);
-    assert!(said.contains("has 1 (xena)"), "{said}");
-    assert!(
-        said.contains("xena has already approved; each approver counts only once"),
-        "{said}"
-    );
+    #[test]
+    fn a_plan_with_approvers_is_run_only_with_enough_approvals_of_exactly_this_plan() {
+        let dta = planned("flow");
+        let said = run(&dta, &[]).failed(4);
+        assert!(
+            said.contains("the plan needs 2 approvals of this exact file but has 0"),
+            "{said}"
+        );
 
-    // A holder is not an approver, and an approval of another plan does not count for this one.
-    let key = dta.holder_key(1).display().to_string();
-    let said = here(
-        &dta,
-        &[
-            "ceremony",
-            "approve",
-            "plan.toml",
-            "--holder-key",
-            &key,
-            "--passphrase-file",
-            "passphrase",
-        ],
-    )
-    .failed(4);
-    assert!(
-        said.contains("does not belong to any approver in this plan"),
-        "{said}"
-    );
-    let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
-    std::fs::write(dta.path("plan.toml"), format!("{plan}\n# a comment\n")).unwrap();
-    approve(&dta, "yves").ok();
-    let other = approval_of(&dta, "yves");
-    std::fs::write(dta.path("plan.toml"), &plan).unwrap();
-    let said = run(&dta, &[&xena, &other]).failed(4);
-    assert!(
-        said.contains(&format!("{other}: yves approved a different plan")),
-        "{said}"
-    );
-    assert!(!dta.path("state").exists());
+        approve(&dta, "xena").ok();
+        let xena = approval_of(&dta, "xena");
+        let said = run(&dta, &[&xena, &xena]).failed(4);
+        assert!(said.contains("has 1 (xena)"), "{said}");
+        assert!(
+            said.contains("xena has already approved; each approver counts only once"),
+            "{said}"
+        );
 
-    approve(&dta, "yves").ok();
-    let yves = approval_of(&dta, "yves");
-    assert!(approve(&dta, "yves").failed(6).contains("already exists"));
-    run(&dta, &[&xena, &yves]).ok();
-    verify(&dta, "plan.toml").ok();
-    std::fs::write(dta.path("other.toml"), format!("{plan}\n# a comment\n")).unwrap();
-    let said = verify(&dta, "other.toml").failed(4);
-    assert!(said.contains("error: plan: the transcript says"), "{said}");
+        // A holder is not an approver, and an approval of another plan does not count for this one.
+        let key = dta.holder_key(1).display().to_string();
+        let said = here(
+            &dta,
+            &[
+                "ceremony",
+                "approve",
+                "plan.toml",
+                "--holder-key",
+                &key,
+                "--passphrase-file",
+                "passphrase",
+            ],
+        )
+        .failed(4);
+        assert!(
+            said.contains("does not belong to any approver in this plan"),
+            "{said}"
+        );
+        let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
+        std::fs::write(dta.path("plan.toml"), format!("{plan}\n# a comment\n")).unwrap();
+        approve(&dta, "yves").ok();
+        let other = approval_of(&dta, "yves");
+        std::fs::write(dta.path("plan.toml"), &plan).unwrap();
+        let said = run(&dta, &[&xena, &other]).failed(4);
+        assert!(
+            said.contains(&format!("{other}: yves approved a different plan")),
+            "{said}"
+        );
+        assert!(!dta.path("state").exists());
+
+        approve(&dta, "yves").ok();
+        let yves = approval_of(&dta, "yves");
+        assert!(approve(&dta, "yves").failed(6).contains("already exists"));
+        run(&dta, &[&xena, &yves]).ok();
+        verify(&dta, "plan.toml").ok();
+        std::fs::write(dta.path("other.toml"), format!("{plan}\n# a comment\n")).unwrap();
+        let said = verify(&dta, "other.toml").failed(4);
+        assert!(said.contains("error: plan: the transcript says"), "{said}");
+    }
 }
 
 #[test]

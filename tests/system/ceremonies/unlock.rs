@@ -123,14 +123,18 @@ fn one_of_one_is_allowed_and_said_to_be_no_split() {
     dta.unlock(&[1]);
 }
 
-#[test]
-fn lock_wipes_and_unlocking_again_works() {
-    let dta = Dta::unlocked("again");
-    dta.operator(&["lock"]).ok();
-    assert_eq!(dta.status()["state"], "sealed");
-    assert_eq!(dta.operator(&["status"]).code, 3);
-    dta.unlock(&[2, 3]);
-    assert_eq!(dta.operator(&["status"]).code, 0);
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn lock_wipes_and_unlocking_again_works() {
+        let dta = Dta::unlocked("again");
+        dta.operator(&["lock"]).ok();
+        assert_eq!(dta.status()["state"], "sealed");
+        assert_eq!(dta.operator(&["status"]).code, 3);
+        dta.unlock(&[2, 3]);
+        assert_eq!(dta.operator(&["status"]).code, 0);
+    }
 }
 
 #[test]

@@ -364,92 +364,97 @@ fn group_of_three() -> ([Dta; 3], Customer) {
     (dtas, customer)
 }
 
-#[test]
-fn a_member_that_is_frozen_sealed_or_restarted_costs_no_call_and_is_named() {
-    let (mut dtas, customer) = group_of_three();
-    let identity = new_identity();
-    let expected = issued(&customer, "customer.toml", &identity);
-    says(
-        customer.request(&["key"]).ok(),
-        "any 2 of 3 parties; 1 more may be away",
-    );
-    for dta in &dtas {
-        dta.proxy.as_ref().unwrap().signal(Signal::STOP);
-        assert_eq!(issued(&customer, "customer.toml", &identity), expected);
-        let ran = customer.request(&["client-share", "--identity", &identity]);
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn a_member_that_is_frozen_sealed_or_restarted_costs_no_call_and_is_named() {
+        let (mut dtas, customer) = group_of_three();
+        let identity = new_identity();
+        let expected = issued(&customer, "customer.toml", &identity);
         says(
-            flat(&ran.stderr),
-            &format!("D-TA {}: has not answered yet", dta.name),
+            customer.request(&["key"]).ok(),
+            "any 2 of 3 parties; 1 more may be away",
         );
-        dta.proxy.as_ref().unwrap().signal(Signal::CONT);
-    }
-    for dta in &dtas[..2] {
-        dta.operator(&["lock"]).ok();
-    }
-    let said = flat(customer.request(&["server-share"]).failed(3));
-    says(&said, "east");
-    says(&said, "north");
-    for dta in &dtas[..2] {
-        dta.unlock(&[1]);
-    }
-
-    // A rebuilt member under its old name must not shorten the permit window.
-    let rebuilt = solo("west");
-    let section = customer.section_as(&rebuilt, "rebuilt");
-    write_private(&rebuilt.path("policy.toml"), "permit_window_days = 1");
-    rebuilt
-        .sh("dta customer policy set acme --file policy.toml")
-        .ok();
-    says(
-        flat(
-            customer
-                .try_split(&["--remove", "west", "--add", &section])
-                .failed(4),
-        ),
-        "the check `permit-window` failed for D-TA west",
-    );
-
-    // One after another, as in an upgrade, while a server keeps asking.
-    let config = client::Config::load(&customer.path("customer.toml")).unwrap();
-    let (client, identity) = (
-        client::Client::new(config).unwrap(),
-        identity.parse().unwrap(),
-    );
-    let (runtime, calls, is_over) = (
-        tokio::runtime::Runtime::new().unwrap(),
-        AtomicU32::new(0),
-        AtomicBool::new(false),
-    );
-    std::thread::scope(|scope| {
-        let server = scope.spawn(|| {
-            let begun = Instant::now();
-            while !is_over.load(Ordering::Relaxed) && begun.elapsed() < Duration::from_secs(120) {
-                let issued =
-                    runtime.block_on(client.client_share(&identity, None, client::Source::All));
-                assert_eq!(
-                    hex::encode(*issued.unwrap().share.to_compressed()),
-                    expected[0].trim()
-                );
-                calls.fetch_add(1, Ordering::Relaxed);
-                std::thread::sleep(Duration::from_millis(10));
-            }
-        });
-        for dta in &mut dtas {
-            dta.proxy.as_mut().unwrap().terminate();
-            dta.authority.as_mut().unwrap().terminate();
-            let before = calls.load(Ordering::Relaxed);
-            wait_for("calls without it", || {
-                calls.load(Ordering::Relaxed) > before + 3 || server.is_finished()
-            });
-            dta.start_authority();
-            dta.start_proxy();
-            dta.unlock(&[1]);
-            wait_for("the server to notice", || {
-                runtime.block_on(client.troubles()).is_empty() || server.is_finished()
-            });
+        for dta in &dtas {
+            dta.proxy.as_ref().unwrap().signal(Signal::STOP);
+            assert_eq!(issued(&customer, "customer.toml", &identity), expected);
+            let ran = customer.request(&["client-share", "--identity", &identity]);
+            says(
+                flat(&ran.stderr),
+                &format!("D-TA {}: has not answered yet", dta.name),
+            );
+            dta.proxy.as_ref().unwrap().signal(Signal::CONT);
         }
-        is_over.store(true, Ordering::Relaxed);
-    });
+        for dta in &dtas[..2] {
+            dta.operator(&["lock"]).ok();
+        }
+        let said = flat(customer.request(&["server-share"]).failed(3));
+        says(&said, "east");
+        says(&said, "north");
+        for dta in &dtas[..2] {
+            dta.unlock(&[1]);
+        }
+
+        // A rebuilt member under its old name must not shorten the permit window.
+        let rebuilt = solo("west");
+        let section = customer.section_as(&rebuilt, "rebuilt");
+        write_private(&rebuilt.path("policy.toml"), "permit_window_days = 1");
+        rebuilt
+            .sh("dta customer policy set acme --file policy.toml")
+            .ok();
+        says(
+            flat(
+                customer
+                    .try_split(&["--remove", "west", "--add", &section])
+                    .failed(4),
+            ),
+            "the check `permit-window` failed for D-TA west",
+        );
+
+        // One after another, as in an upgrade, while a server keeps asking.
+        let config = client::Config::load(&customer.path("customer.toml")).unwrap();
+        let (client, identity) = (
+            client::Client::new(config).unwrap(),
+            identity.parse().unwrap(),
+        );
+        let (runtime, calls, is_over) = (
+            tokio::runtime::Runtime::new().unwrap(),
+            AtomicU32::new(0),
+            AtomicBool::new(false),
+        );
+        std::thread::scope(|scope| {
+            let server = scope.spawn(|| {
+                let begun = Instant::now();
+                while !is_over.load(Ordering::Relaxed) && begun.elapsed() < Duration::from_secs(120)
+                {
+                    let issued =
+                        runtime.block_on(client.client_share(&identity, None, client::Source::All));
+                    assert_eq!(
+                        hex::encode(*issued.unwrap().share.to_compressed()),
+                        expected[0].trim()
+                    );
+                    calls.fetch_add(1, Ordering::Relaxed);
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+            });
+            for dta in &mut dtas {
+                dta.proxy.as_mut().unwrap().terminate();
+                dta.authority.as_mut().unwrap().terminate();
+                let before = calls.load(Ordering::Relaxed);
+                wait_for("calls without it", || {
+                    calls.load(Ordering::Relaxed) > before + 3 || server.is_finished()
+                });
+                dta.start_authority();
+                dta.start_proxy();
+                dta.unlock(&[1]);
+                wait_for("the server to notice", || {
+                    runtime.block_on(client.troubles()).is_empty() || server.is_finished()
+                });
+            }
+            is_over.store(true, Ordering::Relaxed);
+        });
+    }
 }
 
 #[test]

@@ -12,41 +12,45 @@ use crate::common::process::wait_for;
 use crate::common::pty::{Place, Pty};
 use crate::common::visitor::Visitor;
 
-#[test]
-fn a_device_enrols_by_invitation_logs_in_and_is_locked_by_the_third_wrong_pin() {
-    let site = LoginSite::start();
-    site.enrolled("alice");
-    assert!(
-        site.enrol("again", &site.read("invitation"))
-            .failed(4)
-            .contains("used")
-    );
-    for dta in &site.dtas {
-        assert_eq!(
-            dta.audit_entries()
-                .iter()
-                .filter(|entry| entry["event"] == "client-share")
-                .count(),
-            1
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn a_device_enrols_by_invitation_logs_in_and_is_locked_by_the_third_wrong_pin() {
+        let site = LoginSite::start();
+        site.enrolled("alice");
+        assert!(
+            site.enrol("again", &site.read("invitation"))
+                .failed(4)
+                .contains("used")
         );
+        for dta in &site.dtas {
+            assert_eq!(
+                dta.audit_entries()
+                    .iter()
+                    .filter(|entry| entry["event"] == "client-share")
+                    .count(),
+                1
+            );
+        }
+        site.log_in("alice", "wrong-pin").failed(4);
+        assert!(
+            site.log_in("alice", "pin")
+                .ok()
+                .contains("since the last login: 1")
+        );
+        for (pin, said) in [
+            ("wrong-pin", "device: 2"),
+            ("wrong-pin", "device: 1"),
+            ("wrong-pin", "locked"),
+            ("pin", "locked"),
+        ] {
+            assert!(site.log_in("alice", pin).failed(4).contains(said));
+        }
+        site.enrol("next", &site.run("user invite ALICE --qr").ok())
+            .ok();
+        site.log_in("next", "pin").ok();
     }
-    site.log_in("alice", "wrong-pin").failed(4);
-    assert!(
-        site.log_in("alice", "pin")
-            .ok()
-            .contains("since the last login: 1")
-    );
-    for (pin, said) in [
-        ("wrong-pin", "device: 2"),
-        ("wrong-pin", "device: 1"),
-        ("wrong-pin", "locked"),
-        ("pin", "locked"),
-    ] {
-        assert!(site.log_in("alice", pin).failed(4).contains(said));
-    }
-    site.enrol("next", &site.run("user invite ALICE --qr").ok())
-        .ok();
-    site.log_in("next", "pin").ok();
 }
 
 #[test]

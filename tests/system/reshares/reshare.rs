@@ -33,52 +33,56 @@ pub fn wait_until(what: &str, ready: impl Fn() -> bool) {
     }
 }
 
-#[test]
-fn new_holders_open_it_with_the_same_secrets_and_the_old_shares_are_stale() {
-    let dta = Dta::unlocked("handover");
-    let customer = Customer::of(&[&dta], "acme");
-    let identity = new_identity();
-    let before = customer.client_share(&dta, &identity).json()["share"].clone();
-    let plan = Reshare::new(&dta, 3, 4);
-    let said = plan.run().ok();
-    for wanted in [
-        "[ 1/10]",
-        "unlock set: 3 of 4 instead of 2 of 3",
-        "joining: handover-new-2, handover-new-3, handover-new-4; leaving: handover-holder-2, handover-holder-3",
-        "handover-new-4 confirmed it",
-        "destroyed on the HSM and confirmed gone",
-        "From now on 3 of 4 holders unlock it; the old shares no longer work.",
-    ] {
-        let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(flat.contains(wanted), "{wanted}: {said}");
-    }
-    assert!(
-        said.lines().all(|line| line.chars().count() <= 200),
-        "{said}"
-    );
-    let during = customer.client_share(&dta, &identity).json()["share"].clone();
-    assert_eq!(before, during, "issuing goes on with the same secret");
+mod smoke {
+    use super::*;
 
-    dta.operator(&["lock"]).ok();
-    assert_eq!(dta.status()["set"]["epoch"], 2);
-    let stale = dta.enter_share(2, &dta.share(2)).failed(4);
-    assert!(stale.contains("not in the roster of epoch 2"), "{stale}");
-    let stale = dta.enter_share(1, &dta.share(1)).failed(4);
-    assert!(stale.contains("stale-epoch"), "{stale}");
-    plan.unlock(&[1, 2, 4]);
-    let after = customer.client_share(&dta, &identity).json()["share"].clone();
-    assert_eq!(before, after);
+    #[test]
+    fn new_holders_open_it_with_the_same_secrets_and_the_old_shares_are_stale() {
+        let dta = Dta::unlocked("handover");
+        let customer = Customer::of(&[&dta], "acme");
+        let identity = new_identity();
+        let before = customer.client_share(&dta, &identity).json()["share"].clone();
+        let plan = Reshare::new(&dta, 3, 4);
+        let said = plan.run().ok();
+        for wanted in [
+            "[ 1/10]",
+            "unlock set: 3 of 4 instead of 2 of 3",
+            "joining: handover-new-2, handover-new-3, handover-new-4; leaving: handover-holder-2, handover-holder-3",
+            "handover-new-4 confirmed it",
+            "destroyed on the HSM and confirmed gone",
+            "From now on 3 of 4 holders unlock it; the old shares no longer work.",
+        ] {
+            let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(flat.contains(wanted), "{wanted}: {said}");
+        }
+        assert!(
+            said.lines().all(|line| line.chars().count() <= 200),
+            "{said}"
+        );
+        let during = customer.client_share(&dta, &identity).json()["share"].clone();
+        assert_eq!(before, during, "issuing goes on with the same secret");
 
-    for (event, times) in [
-        ("reshare-opened", 1),
-        ("reshare-consent", 2),
-        ("reshare-confirmed", 4),
-        ("reshared", 1),
-        ("seal-key-destroyed", 1),
-    ] {
-        assert_eq!(count(&dta, event), times, "{event}");
+        dta.operator(&["lock"]).ok();
+        assert_eq!(dta.status()["set"]["epoch"], 2);
+        let stale = dta.enter_share(2, &dta.share(2)).failed(4);
+        assert!(stale.contains("not in the roster of epoch 2"), "{stale}");
+        let stale = dta.enter_share(1, &dta.share(1)).failed(4);
+        assert!(stale.contains("stale-epoch"), "{stale}");
+        plan.unlock(&[1, 2, 4]);
+        let after = customer.client_share(&dta, &identity).json()["share"].clone();
+        assert_eq!(before, after);
+
+        for (event, times) in [
+            ("reshare-opened", 1),
+            ("reshare-consent", 2),
+            ("reshare-confirmed", 4),
+            ("reshared", 1),
+            ("seal-key-destroyed", 1),
+        ] {
+            assert_eq!(count(&dta, event), times, "{event}");
+        }
+        dta.audit_verify().ok();
     }
-    dta.audit_verify().ok();
 }
 
 #[test]

@@ -112,54 +112,58 @@ fn a_backup_is_one_private_file_that_says_what_it_is_and_is_logged() {
     assert!(!dta.path("sealed.backup").exists());
 }
 
-#[test]
-fn a_lost_disk_is_restored_with_the_surviving_log() {
-    let mut dta = Dta::unlocked("phoenix");
-    let acme = Customer::of(&[&dta], "acme");
-    let identity = new_identity();
-    let before = acme.client_share(&dta, &identity).json()["share"].clone();
-    let socket = dta.arg("operator.sock");
-    let made = here(
-        &dta,
-        &["backup", "--out", "one.backup", "--socket", &socket],
-    );
-    let mut said = format!("$ dta backup --out one.backup\n{}\n", made.ok());
-    lose_the_disk(&mut dta);
+mod smoke {
+    use super::*;
 
-    let audit = dta.arg("saved");
-    let hsm = dta.hsm.config_path().display().to_string();
-    let words = [
-        "ceremony",
-        "restore",
-        "--backup",
-        "one.backup",
-        "--state-dir",
-        "state",
-        "--hsm-config",
-        &hsm,
-        "--audit",
-        "saved",
-        "--anchor-dir",
-        "anchor",
-    ];
-    let restored = here(&dta, &words).ok();
-    assert_plain(&restored);
-    let words = words.join(" ").replace(&hsm, "hsm.toml");
-    said.push_str(&format!("$ dta {words}\n{restored}"));
-    golden("restore.txt", &without_sizes(&said));
-    let said = restore(&dta, "one.backup", &["--audit", &audit]).failed(6);
-    assert!(said.contains("is not empty"), "{said}");
-    dta.start_authority();
-    assert_eq!(dta.status()["state"], "sealed");
-    dta.unlock(&[1, 3]);
-    assert_eq!(acme.client_share(&dta, &identity).json()["share"], before);
-    assert_eq!(events(&dta, "restored").len(), 1);
-    assert!(!events(&dta, "ceremony-init").is_empty(), "the log goes on");
-    let _next = Customer::of(&[&dta], "next");
-    dta.authority.as_mut().unwrap().terminate();
-    dta.audit_verify().ok();
-    dta.start_authority();
-    dta.unlock(&[1, 2]);
+    #[test]
+    fn a_lost_disk_is_restored_with_the_surviving_log() {
+        let mut dta = Dta::unlocked("phoenix");
+        let acme = Customer::of(&[&dta], "acme");
+        let identity = new_identity();
+        let before = acme.client_share(&dta, &identity).json()["share"].clone();
+        let socket = dta.arg("operator.sock");
+        let made = here(
+            &dta,
+            &["backup", "--out", "one.backup", "--socket", &socket],
+        );
+        let mut said = format!("$ dta backup --out one.backup\n{}\n", made.ok());
+        lose_the_disk(&mut dta);
+
+        let audit = dta.arg("saved");
+        let hsm = dta.hsm.config_path().display().to_string();
+        let words = [
+            "ceremony",
+            "restore",
+            "--backup",
+            "one.backup",
+            "--state-dir",
+            "state",
+            "--hsm-config",
+            &hsm,
+            "--audit",
+            "saved",
+            "--anchor-dir",
+            "anchor",
+        ];
+        let restored = here(&dta, &words).ok();
+        assert_plain(&restored);
+        let words = words.join(" ").replace(&hsm, "hsm.toml");
+        said.push_str(&format!("$ dta {words}\n{restored}"));
+        golden("restore.txt", &without_sizes(&said));
+        let said = restore(&dta, "one.backup", &["--audit", &audit]).failed(6);
+        assert!(said.contains("is not empty"), "{said}");
+        dta.start_authority();
+        assert_eq!(dta.status()["state"], "sealed");
+        dta.unlock(&[1, 3]);
+        assert_eq!(acme.client_share(&dta, &identity).json()["share"], before);
+        assert_eq!(events(&dta, "restored").len(), 1);
+        assert!(!events(&dta, "ceremony-init").is_empty(), "the log goes on");
+        let _next = Customer::of(&[&dta], "next");
+        dta.authority.as_mut().unwrap().terminate();
+        dta.audit_verify().ok();
+        dta.start_authority();
+        dta.unlock(&[1, 2]);
+    }
 }
 
 #[test]

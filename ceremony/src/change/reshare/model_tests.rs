@@ -357,36 +357,6 @@ impl Model for World {
     }
 }
 
-#[test]
-fn no_reachable_state_finishes_without_m_on_both_sides_or_heeds_a_stranger() {
-    let mut sizes = vec![
-        ((1, 1), (1, 2)),
-        ((1, 1), (2, 2)),
-        ((1, 2), (1, 1)),
-        ((2, 2), (1, 1)),
-    ];
-    if std::env::var_os("DTA_TEST_LONG").is_some() {
-        sizes.extend([
-            ((1, 2), (1, 2)),
-            ((2, 2), (2, 2)),
-            ((2, 3), (2, 2)),
-            ((1, 2), (2, 3)),
-        ]);
-    }
-    for (old, new) in sizes {
-        let world = World::new(old, new);
-        let checked = world.checker().threads(2).spawn_bfs().join();
-        checked.assert_properties();
-        let words = u32::from(old.1) + u32::from(new.1) + u32::from(old.1) * u32::from(new.1);
-        // Every combination of answers is reached, both before and after expiry.
-        assert_eq!(
-            checked.unique_state_count(),
-            2 * 2_usize.pow(words),
-            "{old:?} {new:?}"
-        );
-    }
-}
-
 /// Fewer than M new shares open nothing, and old shares do not open the new set.
 #[test]
 fn what_came_of_it_opens_with_m_new_shares_and_with_no_old_one() {
@@ -414,6 +384,40 @@ fn what_came_of_it_opens_with_m_new_shares_and_with_no_old_one() {
             }
             let enough = present.count_ones() >= m.into();
             assert_eq!(collector.combine().is_ok(), enough, "{m} {present:b}");
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_reachable_state_finishes_without_m_on_both_sides_or_heeds_a_stranger() {
+        let mut sizes = vec![
+            ((1, 1), (1, 2)),
+            ((1, 1), (2, 2)),
+            ((1, 2), (1, 1)),
+            ((2, 2), (1, 1)),
+        ];
+        if std::env::var_os("DTA_TEST_LONG").is_some() {
+            sizes.extend([
+                ((1, 2), (1, 2)),
+                ((2, 2), (2, 2)),
+                ((2, 3), (2, 2)),
+                ((1, 2), (2, 3)),
+            ]);
+        }
+        for (old, new) in sizes {
+            let world = World::new(old, new);
+            let checked = world.checker().threads(2).spawn_bfs().join();
+            checked.assert_properties();
+            let words = u32::from(old.1) + u32::from(new.1) + u32::from(old.1) * u32::from(new.1);
+            // Every combination of answers is reached, both before and after expiry.
+            assert_eq!(
+                checked.unique_state_count(),
+                2 * 2_usize.pow(words),
+                "{old:?} {new:?}"
+            );
         }
     }
 }

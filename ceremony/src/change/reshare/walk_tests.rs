@@ -44,62 +44,6 @@ const DOMAIN: [&str; 3] = ["fred", "gina", "hans"];
 /// The third is away.
 const APPROVERS: [&str; 3] = ["xena", "yves", "zoe"];
 
-#[test]
-fn no_field_of_a_public_file_or_an_approval_gives_the_operator_power() {
-    walk("public file of dave", &[]);
-    walk("public file of xena", &[]);
-    walk("approval of xena", &[]);
-}
-
-#[test]
-fn no_field_of_a_plan_gives_the_operator_power() {
-    walk(
-        "plan",
-        &[
-            ("/unlock/copies", "each holder makes her own copies"),
-            ("/domain/copies", "each holder makes her own copies"),
-            (
-                "/some_hold_two",
-                "it only permits, and the screen lists both sets",
-            ),
-            (
-                "/approval/holders_approve",
-                "it only permits, and the screen names the approvers",
-            ),
-            ("/hsm/token_label", "a reshare keeps the manifest's HSMs"),
-            ("/hsm/token_serial", "a reshare keeps the manifest's HSMs"),
-            ("/hsm/seal", "each HSM keeps its sealing method"),
-        ],
-    );
-}
-
-#[test]
-fn no_field_of_a_request_gives_the_operator_power() {
-    walk(
-        "request",
-        &[
-            (
-                "/shares/3",
-                "a waived holder's share is checked when she first uses it",
-            ),
-            (
-                "/chain/0/node_signature",
-                "the old shares name the first manifest by its hash",
-            ),
-        ],
-    );
-}
-
-#[test]
-fn no_field_of_an_answer_gives_the_operator_power() {
-    let harmless = [(
-        "/session",
-        "each part is signed for its own session or manifest",
-    )];
-    walk("answer of holder-1", &harmless);
-    walk("answer of fred", &harmless);
-}
-
 /// Only a holder whose key needs a plugin has this member in her answer.
 #[test]
 fn no_field_of_a_one_time_key_can_be_changed() {
@@ -706,4 +650,64 @@ fn session_with_a_log(dealt: &Dealt, time: Instant) -> QuorumSession {
     };
     let sign = |bytes: &[u8]| Ok::<_, Infallible>(node_sign(&node_key(), bytes));
     QuorumSession::open(opening, sign).unwrap()
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_field_of_a_public_file_or_an_approval_gives_the_operator_power() {
+        walk("public file of dave", &[]);
+        walk("public file of xena", &[]);
+        walk("approval of xena", &[]);
+    }
+
+    #[test]
+    fn no_field_of_a_plan_gives_the_operator_power() {
+        walk(
+            "plan",
+            &[
+                ("/unlock/copies", "each holder makes her own copies"),
+                ("/domain/copies", "each holder makes her own copies"),
+                (
+                    "/some_hold_two",
+                    "it only permits, and the screen lists both sets",
+                ),
+                (
+                    "/approval/holders_approve",
+                    "it only permits, and the screen names the approvers",
+                ),
+                ("/hsm/token_label", "a reshare keeps the manifest's HSMs"),
+                ("/hsm/token_serial", "a reshare keeps the manifest's HSMs"),
+                ("/hsm/seal", "each HSM keeps its sealing method"),
+            ],
+        );
+    }
+
+    #[test]
+    fn no_field_of_a_request_gives_the_operator_power() {
+        walk(
+            "request",
+            &[
+                (
+                    "/shares/3",
+                    "a waived holder's share is checked when she first uses it",
+                ),
+                (
+                    "/chain/0/node_signature",
+                    "the old shares name the first manifest by its hash",
+                ),
+            ],
+        );
+    }
+
+    #[test]
+    fn no_field_of_an_answer_gives_the_operator_power() {
+        let harmless = [(
+            "/session",
+            "each part is signed for its own session or manifest",
+        )];
+        walk("answer of holder-1", &harmless);
+        walk("answer of fred", &harmless);
+    }
 }

@@ -137,23 +137,6 @@ async fn chunks_that_are_open_sealed_otherwise_replayed_or_of_another_secret_are
 }
 
 #[tokio::test]
-async fn a_permit_outside_the_group_is_refused_despite_its_proof_and_its_d_ta_is_named() {
-    let customer = Customer::new();
-    let alpha = customer.dta(Setup::named("alpha")).await;
-    let beta = customer.dta(Setup::named("beta")).await;
-    alpha.play(Trick::OutsideTheGroup);
-    for dtas in [&[&alpha][..], &[&alpha, &beta], &[&beta, &alpha]] {
-        let (chunks, result) = fetch(&customer, dtas).await;
-        let error = dta_error(result);
-        assert!(
-            matches!(error, DtaError::Share(mpin::DecodeError::NotInSubgroup)),
-            "{error:?}"
-        );
-        assert!(chunks.is_empty());
-    }
-}
-
-#[tokio::test]
 async fn who_is_revoked_at_one_d_ta_is_named_and_the_others_get_their_permits() {
     let customer = Customer::new();
     let alpha = customer.dta(Setup::named("alpha")).await;
@@ -190,4 +173,25 @@ async fn the_authority_may_be_unlocked_anew_between_two_requests() {
     ask().await.unwrap();
     alpha.unlock_anew(1);
     ask().await.unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_permit_outside_the_group_is_refused_despite_its_proof_and_its_d_ta_is_named() {
+        let customer = Customer::new();
+        let alpha = customer.dta(Setup::named("alpha")).await;
+        let beta = customer.dta(Setup::named("beta")).await;
+        alpha.play(Trick::OutsideTheGroup);
+        for dtas in [&[&alpha][..], &[&alpha, &beta], &[&beta, &alpha]] {
+            let (chunks, result) = fetch(&customer, dtas).await;
+            let error = dta_error(result);
+            assert!(
+                matches!(error, DtaError::Share(mpin::DecodeError::NotInSubgroup)),
+                "{error:?}"
+            );
+            assert!(chunks.is_empty());
+        }
+    }
 }

@@ -176,26 +176,6 @@ async fn a_member_that_answers_but_does_not_issue_is_named_until_it_issues() {
 }
 
 #[tokio::test]
-async fn permits_go_on_without_a_member_that_fails_before_or_in_the_middle_of_its_reply() {
-    let group = Group::of(&[1, 2, 3]).await;
-    for (dta, trick) in group
-        .dtas
-        .iter()
-        .zip([Trick::Cut, Trick::OtherPerson, Trick::Silent])
-    {
-        dta.play(trick);
-        group.gives_the_whole_permits(&group.client()).await;
-        dta.play(Trick::None);
-    }
-    group.dtas[0].play(Trick::OutsideTheGroup);
-    group.gives_the_whole_permits(&group.client()).await;
-    // With no party to spare, the one that was cut short is asked again.
-    group.dtas[0].play(Trick::CutOnce);
-    group.dtas[1].play(Trick::Sealed);
-    group.gives_the_whole_permits(&group.client()).await;
-}
-
-#[tokio::test]
 async fn two_machines_of_one_party_count_once() {
     let group = Group::of(&[1, 1, 2]).await;
     group.dtas[0].play(Trick::Silent);
@@ -421,4 +401,28 @@ async fn a_members_permit_outside_the_subgroup_is_its_own_failure_before_any_sum
         troubles.iter().any(|(dta, _)| dta == "alpha"),
         "{troubles:?}"
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn permits_go_on_without_a_member_that_fails_before_or_in_the_middle_of_its_reply() {
+        let group = Group::of(&[1, 2, 3]).await;
+        for (dta, trick) in group
+            .dtas
+            .iter()
+            .zip([Trick::Cut, Trick::OtherPerson, Trick::Silent])
+        {
+            dta.play(trick);
+            group.gives_the_whole_permits(&group.client()).await;
+            dta.play(Trick::None);
+        }
+        group.dtas[0].play(Trick::OutsideTheGroup);
+        group.gives_the_whole_permits(&group.client()).await;
+        // With no party to spare, the one that was cut short is asked again.
+        group.dtas[0].play(Trick::CutOnce);
+        group.dtas[1].play(Trick::Sealed);
+        group.gives_the_whole_permits(&group.client()).await;
+    }
 }

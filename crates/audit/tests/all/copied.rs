@@ -20,14 +20,6 @@ fn commands() -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-#[test]
-fn a_copy_that_is_taken_under_load_in_the_guides_order_verifies() {
-    // Each copy of one log takes longer than the last, so the long run uses many logs.
-    for _ in 0..count(1, 20) {
-        copy_a_growing_log(50);
-    }
-}
-
 fn copy_a_growing_log(copies: usize) {
     let place = Place::new();
     let log = place.create();
@@ -63,4 +55,16 @@ fn copy_a_growing_log(copies: usize) {
         }
         finished.store(true, std::sync::atomic::Ordering::Relaxed);
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_copy_that_is_taken_under_load_in_the_guides_order_verifies() {
+        // Each copy of one log takes longer than the last, so the long run uses many logs.
+        for _ in 0..count(1, 20) {
+            copy_a_growing_log(50);
+        }
+    }
 }

@@ -82,43 +82,6 @@ fn run_and_kill(directory: &Path, after: Duration) -> BTreeMap<u64, u64> {
     acknowledged
 }
 
-#[test]
-fn no_acknowledged_entry_is_lost_when_the_process_is_killed() {
-    let moments = moments(50, 1000, 10..74);
-    let rounds = moments.len();
-    let mut total = 0;
-    let mut place = Place::new();
-    drop(place.create());
-    for (round, after) in moments.enumerate() {
-        // Start a fresh log now and then, so that reading it stays quick.
-        if round % 25 == 24 {
-            place = Place::new();
-            drop(place.create());
-        }
-        let acknowledged = run_and_kill(&place.dir(), after);
-        total += acknowledged.len();
-
-        let (log, recovered) = place.open().unwrap();
-        drop(log);
-        let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
-        let repair_entry = u64::from(recovered.repaired.is_some());
-        assert_eq!(report.size, recovered.size + repair_entry, "round {round}");
-        let shown = entries(&place.dir());
-        for (index, number) in acknowledged {
-            let Event::ClientShare { request, .. } = &shown[usize::try_from(index).unwrap()].event
-            else {
-                panic!("round {round}: entry {index} is another one");
-            };
-            assert_eq!(
-                request.nonce,
-                format!("nonce-{number:010}"),
-                "round {round}"
-            );
-        }
-    }
-    assert!(total > rounds, "only {total} entries in {rounds} rounds");
-}
-
 /// Fake record headers, each claiming a long entry whose checksum must be computed. No crash leaves these.
 #[test]
 fn an_end_of_made_up_records_is_damage_and_no_torn_tail() {
@@ -140,4 +103,46 @@ fn an_end_of_made_up_records_is_damage_and_no_torn_tail() {
     assert!(matches!(error, audit::OpenError::BadEntry(_)), "{error}");
     let error = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap_err();
     assert!(chain(&error).contains("entry 1 at byte "), "{error}");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_acknowledged_entry_is_lost_when_the_process_is_killed() {
+        let moments = moments(50, 1000, 10..74);
+        let rounds = moments.len();
+        let mut total = 0;
+        let mut place = Place::new();
+        drop(place.create());
+        for (round, after) in moments.enumerate() {
+            // Start a fresh log now and then, so that reading it stays quick.
+            if round % 25 == 24 {
+                place = Place::new();
+                drop(place.create());
+            }
+            let acknowledged = run_and_kill(&place.dir(), after);
+            total += acknowledged.len();
+
+            let (log, recovered) = place.open().unwrap();
+            drop(log);
+            let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+            let repair_entry = u64::from(recovered.repaired.is_some());
+            assert_eq!(report.size, recovered.size + repair_entry, "round {round}");
+            let shown = entries(&place.dir());
+            for (index, number) in acknowledged {
+                let Event::ClientShare { request, .. } =
+                    &shown[usize::try_from(index).unwrap()].event
+                else {
+                    panic!("round {round}: entry {index} is another one");
+                };
+                assert_eq!(
+                    request.nonce,
+                    format!("nonce-{number:010}"),
+                    "round {round}"
+                );
+            }
+        }
+        assert!(total > rounds, "only {total} entries in {rounds} rounds");
+    }
 }

@@ -116,46 +116,6 @@ fn journal_ends(journal: &[u8]) -> (u64, Vec<usize>) {
 }
 
 #[test]
-fn any_change_of_any_file_is_noticed_and_the_entry_or_the_file_is_named() {
-    let place = world();
-    let files = files(&place);
-    assert_eq!(files.len(), 11, "{files:?}");
-    let check = || verify(&place.dir(), &place.node.key, VerifyOptions::default());
-    check().unwrap();
-    let mut changes = 0;
-    while changes < count(400, 10_000) {
-        // Every file in turn: the small ones matter as much as the large ones.
-        let path = &files[changes % files.len()];
-        let good = fs::read(path).unwrap();
-        let (what, changed) = mutate(&good);
-        match &changed {
-            Some(changed) if *changed == good => continue,
-            Some(changed) => fs::write(path, changed).unwrap(),
-            None => fs::remove_file(path).unwrap(),
-        }
-        changes += 1;
-        let name = path
-            .strip_prefix(place.dir())
-            .unwrap()
-            .display()
-            .to_string();
-        match check() {
-            // A missing tile can be derived from the entries, which are still present.
-            Ok(report) if changed.is_none() && report.underived_tile.as_ref() == Some(path) => {}
-            Ok(report) => panic!("{name} {what}: {report:?}"),
-            Err(error) => {
-                let said = chain(&error);
-                let expected = names(path, &good, changed.as_deref());
-                let named = expected.iter().any(|name| said.contains(name));
-                assert!(named, "{name} {what}: {said}, expected one of {expected:?}");
-            }
-        }
-        fs::write(path, good).unwrap();
-    }
-    check().unwrap();
-}
-
-#[test]
 fn two_files_that_changed_places_are_noticed() {
     let place = world();
     let files = files(&place);
@@ -227,5 +187,50 @@ fn a_folder_that_is_gone_doubled_or_renamed_is_noticed() {
             assert!(said.starts_with(&expected), "{said}");
             assert!(said.ends_with("it begins with entry 0"), "{said}");
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn any_change_of_any_file_is_noticed_and_the_entry_or_the_file_is_named() {
+        let place = world();
+        let files = files(&place);
+        assert_eq!(files.len(), 11, "{files:?}");
+        let check = || verify(&place.dir(), &place.node.key, VerifyOptions::default());
+        check().unwrap();
+        let mut changes = 0;
+        while changes < count(400, 10_000) {
+            // Every file in turn: the small ones matter as much as the large ones.
+            let path = &files[changes % files.len()];
+            let good = fs::read(path).unwrap();
+            let (what, changed) = mutate(&good);
+            match &changed {
+                Some(changed) if *changed == good => continue,
+                Some(changed) => fs::write(path, changed).unwrap(),
+                None => fs::remove_file(path).unwrap(),
+            }
+            changes += 1;
+            let name = path
+                .strip_prefix(place.dir())
+                .unwrap()
+                .display()
+                .to_string();
+            match check() {
+                // A missing tile can be derived from the entries, which are still present.
+                Ok(report) if changed.is_none() && report.underived_tile.as_ref() == Some(path) => {
+                }
+                Ok(report) => panic!("{name} {what}: {report:?}"),
+                Err(error) => {
+                    let said = chain(&error);
+                    let expected = names(path, &good, changed.as_deref());
+                    let named = expected.iter().any(|name| said.contains(name));
+                    assert!(named, "{name} {what}: {said}, expected one of {expected:?}");
+                }
+            }
+            fs::write(path, good).unwrap();
+        }
+        check().unwrap();
     }
 }

@@ -84,72 +84,76 @@ fn both_readers_tell_a_half_written_entry_from_a_damaged_one() {
     );
 }
 
-#[test]
-fn an_independent_reader_checks_proofs_and_refuses_changed_ones() {
-    let (place, vkey, checkpoints) = world();
-    let (proof, old) = (
-        place.root.path().join("proof"),
-        place.root.path().join("old"),
-    );
-    for index in [0, 19, 255, 256, 299, 300, 309] {
-        let made = InclusionProof::make(&place.dir(), &checkpoints[2], index)
-            .unwrap()
-            .to_string();
-        fs::write(&proof, &made).unwrap();
-        assert_eq!(
-            read(&[&proof, &vkey], "inclusion"),
-            (true, format!("proved: entry {index} of 310"))
+mod slow {
+    use super::*;
+
+    #[test]
+    fn an_independent_reader_checks_proofs_and_refuses_changed_ones() {
+        let (place, vkey, checkpoints) = world();
+        let (proof, old) = (
+            place.root.path().join("proof"),
+            place.root.path().join("old"),
         );
-        fs::write(
-            &proof,
-            made.replace(&format!("index {index}"), &format!("index {}", index ^ 1)),
-        )
-        .unwrap();
-        assert!(!read(&[&proof, &vkey], "inclusion").0);
-    }
-    for (from, to) in [(0, 1), (0, 2), (1, 2), (2, 2)] {
-        let made =
-            ConsistencyProof::make(&place.dir(), &checkpoints[from], &checkpoints[to]).unwrap();
-        fs::write(&proof, made.to_string()).unwrap();
-        fs::write(&old, checkpoints[from].note()).unwrap();
-        let (good, said) = read(&[&proof, &old, &vkey], "consistency");
-        assert!(good, "{from} {to}: {said}");
-        if from != to {
-            fs::write(&old, checkpoints[to].note()).unwrap();
-            assert!(!read(&[&proof, &old, &vkey], "consistency").0);
+        for index in [0, 19, 255, 256, 299, 300, 309] {
+            let made = InclusionProof::make(&place.dir(), &checkpoints[2], index)
+                .unwrap()
+                .to_string();
+            fs::write(&proof, &made).unwrap();
+            assert_eq!(
+                read(&[&proof, &vkey], "inclusion"),
+                (true, format!("proved: entry {index} of 310"))
+            );
+            fs::write(
+                &proof,
+                made.replace(&format!("index {index}"), &format!("index {}", index ^ 1)),
+            )
+            .unwrap();
+            assert!(!read(&[&proof, &vkey], "inclusion").0);
+        }
+        for (from, to) in [(0, 1), (0, 2), (1, 2), (2, 2)] {
+            let made =
+                ConsistencyProof::make(&place.dir(), &checkpoints[from], &checkpoints[to]).unwrap();
+            fs::write(&proof, made.to_string()).unwrap();
+            fs::write(&old, checkpoints[from].note()).unwrap();
+            let (good, said) = read(&[&proof, &old, &vkey], "consistency");
+            assert!(good, "{from} {to}: {said}");
+            if from != to {
+                fs::write(&old, checkpoints[to].note()).unwrap();
+                assert!(!read(&[&proof, &old, &vkey], "consistency").0);
+            }
         }
     }
-}
 
-#[test]
-fn both_readers_notice_every_changed_byte() {
-    let (place, vkey, _) = world();
-    let copy = place.copy();
-    let files = [
-        "journal",
-        "checkpoint",
-        "shards/000000000000/journal",
-        "tile/0/000",
-        "tile/entries/000",
-        "tile/1/000.p/1",
-    ];
-    for round in 0..count(18, 600) {
-        let path = copy.path(files[round % files.len()]);
-        let good = fs::read(&path).unwrap();
-        let mut random = [0; 5];
-        getrandom::fill(&mut random).unwrap();
-        let at = u32::from_le_bytes(random[..4].try_into().unwrap()) as usize % good.len();
-        let mut changed = good.clone();
-        changed[at] ^= random[4] | 1;
-        fs::write(&path, changed).unwrap();
-        let (good_there, said) = read(&[&copy.dir(), &vkey], "log");
-        assert!(!good_there, "{} byte {at}: {said}", path.display());
-        assert!(
-            verify(&copy.dir(), &copy.node.key, VerifyOptions::default()).is_err(),
-            "{} byte {at}",
-            path.display()
-        );
-        fs::write(&path, good).unwrap();
+    #[test]
+    fn both_readers_notice_every_changed_byte() {
+        let (place, vkey, _) = world();
+        let copy = place.copy();
+        let files = [
+            "journal",
+            "checkpoint",
+            "shards/000000000000/journal",
+            "tile/0/000",
+            "tile/entries/000",
+            "tile/1/000.p/1",
+        ];
+        for round in 0..count(18, 600) {
+            let path = copy.path(files[round % files.len()]);
+            let good = fs::read(&path).unwrap();
+            let mut random = [0; 5];
+            getrandom::fill(&mut random).unwrap();
+            let at = u32::from_le_bytes(random[..4].try_into().unwrap()) as usize % good.len();
+            let mut changed = good.clone();
+            changed[at] ^= random[4] | 1;
+            fs::write(&path, changed).unwrap();
+            let (good_there, said) = read(&[&copy.dir(), &vkey], "log");
+            assert!(!good_there, "{} byte {at}: {said}", path.display());
+            assert!(
+                verify(&copy.dir(), &copy.node.key, VerifyOptions::default()).is_err(),
+                "{} byte {at}",
+                path.display()
+            );
+            fs::write(&path, good).unwrap();
+        }
+        assert!(read(&[&copy.dir(), &vkey], "log").0);
     }
-    assert!(read(&[&copy.dir(), &vkey], "log").0);
 }

@@ -590,41 +590,6 @@ fn child() {
 }
 
 #[test]
-fn killed_at_any_moment_of_a_rotation_the_log_goes_on_and_is_whole() {
-    let mut place = Place::new();
-    drop(place.create());
-    let mut shards = 0;
-    for (round, delay) in moments(40, 1000, 15..100).enumerate() {
-        if round % 20 == 19 {
-            place = Place::new();
-            drop(place.create());
-        }
-        let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "shards::child", "--nocapture"])
-            .env(CHILD, place.dir())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-
-        // On a slow machine, most kills would otherwise come before the first rotation.
-        let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
-        assert!(round % 2 == 1 || said.any(|line| line.unwrap().ends_with("> rotated")));
-        kill_after(&mut child, delay);
-
-        let (log, _) = place
-            .open()
-            .unwrap_or_else(|error| panic!("round {round}: {}", chain(&error)));
-        assert!(log.wait_for_tiles(Duration::from_secs(20)), "round {round}");
-        drop(log);
-        let report = verify(&place.dir(), &place.node.key, VerifyOptions::default())
-            .unwrap_or_else(|error| panic!("round {round}: {}", chain(&error)));
-        assert_eq!(report.begin, 0);
-        shards = shards.max(report.shards);
-    }
-    assert!(shards > 5, "only {shards} shards were made");
-}
-
-#[test]
 fn a_failed_drill_is_not_carried_into_the_next_shard() {
     let place = Place::new();
     let log = place.create();
@@ -675,4 +640,43 @@ fn no_shard_is_closed_after_somebody_wrote_to_its_anchor_or_its_journal() {
         file.set_len(good.len() as u64).unwrap();
     }
     place.rotate(&log);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn killed_at_any_moment_of_a_rotation_the_log_goes_on_and_is_whole() {
+        let mut place = Place::new();
+        drop(place.create());
+        let mut shards = 0;
+        for (round, delay) in moments(40, 1000, 15..100).enumerate() {
+            if round % 20 == 19 {
+                place = Place::new();
+                drop(place.create());
+            }
+            let mut child = Command::new(std::env::current_exe().unwrap())
+                .args(["--exact", "shards::child", "--nocapture"])
+                .env(CHILD, place.dir())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+
+            // On a slow machine, most kills would otherwise come before the first rotation.
+            let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
+            assert!(round % 2 == 1 || said.any(|line| line.unwrap().ends_with("> rotated")));
+            kill_after(&mut child, delay);
+
+            let (log, _) = place
+                .open()
+                .unwrap_or_else(|error| panic!("round {round}: {}", chain(&error)));
+            assert!(log.wait_for_tiles(Duration::from_secs(20)), "round {round}");
+            drop(log);
+            let report = verify(&place.dir(), &place.node.key, VerifyOptions::default())
+                .unwrap_or_else(|error| panic!("round {round}: {}", chain(&error)));
+            assert_eq!(report.begin, 0);
+            shards = shards.max(report.shards);
+        }
+        assert!(shards > 5, "only {shards} shards were made");
+    }
 }

@@ -126,26 +126,6 @@ fn of_the_partial_bundles_only_the_last_two_stay_and_every_checkpoint_is_still_p
 }
 
 #[test]
-fn a_log_verifies_again_and_again_while_it_grows() {
-    let place = Place::new();
-    let log = place.create();
-    append_up_to(&log, 5);
-    place.checkpoint(&log);
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            for size in 6..600 {
-                append_up_to(&log, size);
-                place.checkpoint(&log);
-            }
-        });
-        while !writer.is_finished() {
-            check(&place).unwrap();
-        }
-    });
-    check(&place).unwrap();
-}
-
-#[test]
 fn tiles_that_are_missing_or_changed_are_named_and_made_again_at_the_next_start() {
     let (place, _) = grown(&[530]);
     let whole = tiles(&place);
@@ -537,4 +517,28 @@ fn an_upper_tile_of_archived_entries_is_neither_missing_nor_a_folder() {
         check(&place),
         Err(VerifyError::ArchivedTile(TileError::Wrong { .. }))
     ));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_log_verifies_again_and_again_while_it_grows() {
+        let place = Place::new();
+        let log = place.create();
+        append_up_to(&log, 5);
+        place.checkpoint(&log);
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for size in 6..600 {
+                    append_up_to(&log, size);
+                    place.checkpoint(&log);
+                }
+            });
+            while !writer.is_finished() {
+                check(&place).unwrap();
+            }
+        });
+        check(&place).unwrap();
+    }
 }

@@ -35,16 +35,6 @@ const REQUESTS: [(&str, Call, u8, Option<ProofVersion>); 7] = [
     ("ten-permits", Call::TimePermits, 10, None),
 ];
 
-#[test]
-fn no_request_takes_three_percent_more_instructions_than_recorded() {
-    let counts = instructions::guard("the_requests_that_are_counted", &REQUESTS.map(|one| one.0));
-    // On any processor: a permit hashes once more than a share, not three times more, and proof and seal do not double
-    // a share.
-    let share = counts["client-share"];
-    assert!(counts["one-permit"] < share * 3 / 2, "{counts:?}");
-    assert!(counts["client-share-proven"] < share * 2, "{counts:?}");
-}
-
 /// The proxy's signature check, the lane's encoding, the authority's decision, the signed reply and the log entry.
 #[test]
 #[ignore = "the guard runs it under valgrind"]
@@ -136,5 +126,20 @@ impl Clock for Stopped {
             wall: Timestamp::from_unix_millis(NOW * 1_000),
             monotonic_millis: 0,
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_request_takes_three_percent_more_instructions_than_recorded() {
+        let counts =
+            instructions::guard("the_requests_that_are_counted", &REQUESTS.map(|one| one.0));
+        // On any processor: a permit hashes once more than a share, not three times more, and proof and seal do not double
+        // a share.
+        let share = counts["client-share"];
+        assert!(counts["one-permit"] < share * 3 / 2, "{counts:?}");
+        assert!(counts["client-share-proven"] < share * 2, "{counts:?}");
     }
 }

@@ -48,82 +48,6 @@ impl Trial {
 }
 
 #[test]
-fn no_file_gives_anything_when_put_back_cut_doubled_swapped_or_made_up() {
-    let trial = Trial::new(false);
-    for (seed, place) in (0..).zip(PLACES) {
-        for deed in DEEDS {
-            trial.after(seed, |forger| forger.file(place, deed));
-        }
-    }
-}
-
-#[test]
-fn no_table_gives_anything_when_put_back_cut_doubled_swapped_or_made_up() {
-    let trial = Trial::new(false);
-    for (seed, table) in (0..).zip(tables(&trial.site)) {
-        for deed in DEEDS {
-            trial.after(seed, |forger| forger.table(&table, deed).unwrap());
-        }
-    }
-}
-
-#[test]
-fn no_unsigned_entry_gives_anything_or_lets_an_older_registry_in() {
-    let trial = Trial::new(true);
-    for event in events(&trial.site) {
-        let refusal = trial.after(0, |forger| forger.append(&event));
-        let is_out_of_place = event["event"] == "shard-opened" || event["event"] == "restored";
-        assert_eq!(refusal.is_some(), is_out_of_place, "{event}: {refusal:?}");
-        let refusal = trial.after(0, |forger| {
-            forger.file("state/state.db", Deed::PutBack);
-            forger.append(&event);
-        });
-        assert!(refusal.is_some(), "{event}");
-    }
-}
-
-#[test]
-fn no_mix_of_changes_to_a_stopped_d_ta_gives_anything() {
-    let seeds = if std::env::var_os("DTA_TEST_LONG").is_some() {
-        2_000
-    } else {
-        100
-    };
-    let mut refused = 0;
-    for killed in [false, true] {
-        let trial = Trial::new(killed);
-        let (tables, events) = (tables(&trial.site), events(&trial.site));
-        let start = events
-            .iter()
-            .find(|event| event["event"] == "start")
-            .unwrap();
-        let forge = |forger: &mut Forger<'_>| {
-            for _ in 0..=forger.below(4) {
-                let (deed, place) = (forger.pick(&DEEDS), forger.pick(&PLACES));
-                let (table, event) = (forger.pick(&tables), forger.pick(&events));
-                match forger.below(5) {
-                    0 => forger.file(place, deed),
-                    1 => forger.file(place, Deed::PutBack),
-                    2 => drop(forger.table(&table, deed)),
-                    3 => forger.append(&event),
-                    _ => {
-                        forger.append(start);
-                        forger.append(&event);
-                    }
-                }
-            }
-        };
-        let half = (u64::from(killed)..seeds).step_by(2);
-        refused += half.filter_map(|seed| trial.after(seed, forge)).count() as u64;
-    }
-    println!("{refused} of {seeds} refused, the others granted no more");
-    assert!(
-        (seeds / 10..seeds * 9 / 10).contains(&refused),
-        "both outcomes are tried"
-    );
-}
-
-#[test]
 fn a_new_domain_set_owes_a_drill_at_once() {
     let status = Site::found().unlocked().unwrap().issuer.status().report();
     let drills = status
@@ -134,4 +58,84 @@ fn a_new_domain_set_owes_a_drill_at_once() {
         drills.eq([("unlock", false), ("domain", true)]),
         "{status:?}"
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_file_gives_anything_when_put_back_cut_doubled_swapped_or_made_up() {
+        let trial = Trial::new(false);
+        for (seed, place) in (0..).zip(PLACES) {
+            for deed in DEEDS {
+                trial.after(seed, |forger| forger.file(place, deed));
+            }
+        }
+    }
+
+    #[test]
+    fn no_table_gives_anything_when_put_back_cut_doubled_swapped_or_made_up() {
+        let trial = Trial::new(false);
+        for (seed, table) in (0..).zip(tables(&trial.site)) {
+            for deed in DEEDS {
+                trial.after(seed, |forger| forger.table(&table, deed).unwrap());
+            }
+        }
+    }
+
+    #[test]
+    fn no_unsigned_entry_gives_anything_or_lets_an_older_registry_in() {
+        let trial = Trial::new(true);
+        for event in events(&trial.site) {
+            let refusal = trial.after(0, |forger| forger.append(&event));
+            let is_out_of_place = event["event"] == "shard-opened" || event["event"] == "restored";
+            assert_eq!(refusal.is_some(), is_out_of_place, "{event}: {refusal:?}");
+            let refusal = trial.after(0, |forger| {
+                forger.file("state/state.db", Deed::PutBack);
+                forger.append(&event);
+            });
+            assert!(refusal.is_some(), "{event}");
+        }
+    }
+
+    #[test]
+    fn no_mix_of_changes_to_a_stopped_d_ta_gives_anything() {
+        let seeds = if std::env::var_os("DTA_TEST_LONG").is_some() {
+            2_000
+        } else {
+            100
+        };
+        let mut refused = 0;
+        for killed in [false, true] {
+            let trial = Trial::new(killed);
+            let (tables, events) = (tables(&trial.site), events(&trial.site));
+            let start = events
+                .iter()
+                .find(|event| event["event"] == "start")
+                .unwrap();
+            let forge = |forger: &mut Forger<'_>| {
+                for _ in 0..=forger.below(4) {
+                    let (deed, place) = (forger.pick(&DEEDS), forger.pick(&PLACES));
+                    let (table, event) = (forger.pick(&tables), forger.pick(&events));
+                    match forger.below(5) {
+                        0 => forger.file(place, deed),
+                        1 => forger.file(place, Deed::PutBack),
+                        2 => drop(forger.table(&table, deed)),
+                        3 => forger.append(&event),
+                        _ => {
+                            forger.append(start);
+                            forger.append(&event);
+                        }
+                    }
+                }
+            };
+            let half = (u64::from(killed)..seeds).step_by(2);
+            refused += half.filter_map(|seed| trial.after(seed, forge)).count() as u64;
+        }
+        println!("{refused} of {seeds} refused, the others granted no more");
+        assert!(
+            (seeds / 10..seeds * 9 / 10).contains(&refused),
+            "both outcomes are tried"
+        );
+    }
 }

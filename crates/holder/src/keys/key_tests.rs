@@ -40,13 +40,6 @@ fn a_key_file_opens_again_under_its_passphrase_with_mode_0600() {
 }
 
 #[test]
-fn the_real_work_factor_opens_too() {
-    let dir = tempfile::tempdir().unwrap();
-    let (secret, _) = alice().write(dir.path(), &passphrase()).unwrap();
-    assert!(HolderSecrets::open(&secret, &passphrase()).is_ok());
-}
-
-#[test]
 fn a_wrong_passphrase_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let (secret, _) = alice().write_weakly(dir.path(), &passphrase()).unwrap();
@@ -240,5 +233,16 @@ fn a_plugins_identity_takes_no_recipient_of_software_or_of_another_plugin() {
     for recipient in [alice().public().recipient.clone(), yubikey.parse().unwrap()] {
         let identity = PluginIdentity::new("AGE-PLUGIN-TEST-1D9JX2MN5D968JAGUYQJ", recipient);
         assert!(identity.unwrap_err().ends_with("the same age plugin"));
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_real_work_factor_opens_too() {
+        let dir = tempfile::tempdir().unwrap();
+        let (secret, _) = alice().write(dir.path(), &passphrase()).unwrap();
+        assert!(HolderSecrets::open(&secret, &passphrase()).is_ok());
     }
 }

@@ -360,17 +360,6 @@ mod tests {
     }
 
     #[test]
-    fn the_standard_cost_opens_too() {
-        let encoded = Dealt::new(1, 1).shares[0].encode();
-        let layer = seal(&encoded, &pin("2468"), PinCost::STANDARD).unwrap();
-        let opened = PinnedShare::parse(&layer)
-            .unwrap()
-            .open(&pin("2468"))
-            .unwrap();
-        assert_eq!(opened.unwrap(), encoded);
-    }
-
-    #[test]
     fn every_changed_byte_of_a_layer_is_refused_before_or_by_the_cipher() {
         let encoded = Dealt::new(1, 1).shares[0].encode();
         let layer = seal(&encoded, &pin("2468"), PinCost::CHEAP).unwrap();
@@ -435,6 +424,21 @@ mod tests {
         #[test]
         fn no_bytes_make_the_layer_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let _ = PinnedShare::parse(&bytes);
+        }
+    }
+
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn the_standard_cost_opens_too() {
+            let encoded = Dealt::new(1, 1).shares[0].encode();
+            let layer = seal(&encoded, &pin("2468"), PinCost::STANDARD).unwrap();
+            let opened = PinnedShare::parse(&layer)
+                .unwrap()
+                .open(&pin("2468"))
+                .unwrap();
+            assert_eq!(opened.unwrap(), encoded);
         }
     }
 }

@@ -17,20 +17,6 @@ const COUNT_ERRORS: usize = 0x1201;
 const MAKE_MEM_UNDEFINED: usize = 0x4d43_0001;
 
 #[test]
-fn memcheck_sees_no_leak_of_a_master_secret_and_catches_the_controls() {
-    let ran = Command::new("valgrind")
-        .args(["--quiet", "--error-limit=no"])
-        .arg("--suppressions=tests/all/constant_time.supp")
-        .arg(std::env::current_exe().unwrap())
-        .args(["--ignored", "multiply_by_an_undefined_secret"])
-        .output()
-        .expect("no valgrind here; packaging/scripts/prerequisites.sh tests installs it");
-
-    let [verdict, reports] = [&ran.stdout, &ran.stderr].map(|text| String::from_utf8_lossy(text));
-    assert!(verdict.contains("ok. 1 passed"), "{verdict}\n{reports}");
-}
-
-#[test]
 #[ignore = "the test above runs it under Valgrind"]
 fn multiply_by_an_undefined_secret() {
     let defined = MasterSecret::<Blst>::random().unwrap();
@@ -97,4 +83,23 @@ fn ask_valgrind(request: usize, memory: &mut [u8]) -> usize {
         );
     }
     answer
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn memcheck_sees_no_leak_of_a_master_secret_and_catches_the_controls() {
+        let ran = Command::new("valgrind")
+            .args(["--quiet", "--error-limit=no"])
+            .arg("--suppressions=tests/all/constant_time.supp")
+            .arg(std::env::current_exe().unwrap())
+            .args(["--ignored", "multiply_by_an_undefined_secret"])
+            .output()
+            .expect("no valgrind here; packaging/scripts/prerequisites.sh tests installs it");
+
+        let [verdict, reports] =
+            [&ran.stdout, &ran.stderr].map(|text| String::from_utf8_lossy(text));
+        assert!(verdict.contains("ok. 1 passed"), "{verdict}\n{reports}");
+    }
 }

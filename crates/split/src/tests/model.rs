@@ -308,19 +308,6 @@ fn rules(flaw: Option<Flaw>) -> Rules {
 }
 
 #[test]
-fn with_two_splits_at_once_some_group_is_always_whole_and_no_party_learns_the_key() {
-    let side_by_side = rules(None);
-    let from_the_first = Rules {
-        numbers: [1, 2, 1],
-        second: (1, [0, 2]),
-        ..rules(None)
-    };
-    for rules in [side_by_side, from_the_first] {
-        rules.checker().spawn_dfs().join().assert_properties();
-    }
-}
-
-#[test]
 fn the_model_catches_each_flaw() {
     for (flaw, property) in [
         (Flaw::WipesNewerParts, "some group is whole"),
@@ -337,5 +324,22 @@ fn the_model_catches_each_flaw() {
             .spawn_dfs()
             .join();
         assert!(checked.discovery(property).is_some(), "{property}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn with_two_splits_at_once_some_group_is_always_whole_and_no_party_learns_the_key() {
+        let side_by_side = rules(None);
+        let from_the_first = Rules {
+            numbers: [1, 2, 1],
+            second: (1, [0, 2]),
+            ..rules(None)
+        };
+        for rules in [side_by_side, from_the_first] {
+            rules.checker().spawn_dfs().join().assert_properties();
+        }
     }
 }

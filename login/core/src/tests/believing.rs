@@ -197,87 +197,91 @@ fn mutate(world: &World, dice: &mut Dice) {
     }
 }
 
-#[test]
-fn whatever_is_changed_in_the_tables_nobody_gains_an_account_a_group_or_a_device() {
-    let mut world = World::new();
-    let people = ["admin", "mallory", "leaver"].map(|name| {
-        let (phone, groups) = (
-            world.enrol(&world.invite(name)),
-            Some(vec![format!("of-{name}")]),
+mod slow {
+    use super::*;
+
+    #[test]
+    fn whatever_is_changed_in_the_tables_nobody_gains_an_account_a_group_or_a_device() {
+        let mut world = World::new();
+        let people = ["admin", "mallory", "leaver"].map(|name| {
+            let (phone, groups) = (
+                world.enrol(&world.invite(name)),
+                Some(vec![format!("of-{name}")]),
+            );
+            world
+                .login()
+                .save(&Person {
+                    name: name.to_owned(),
+                    groups,
+                    ..Person::default()
+                })
+                .unwrap();
+            let (lost, browser) = (world.add(&phone), world.sign_in(&phone));
+            world
+                .login()
+                .end(lost.name.id(), crate::Ending::Lost)
+                .unwrap();
+            (
+                name,
+                world.token(&browser).unwrap(),
+                world.invite(name),
+                browser,
+                phone,
+                lost,
+            )
+        });
+        world.login().disable(people[2].4.name.user()).unwrap();
+        let (genuine, anchor) = (world.dump(), fs::read(world.path("login.anchor")).unwrap());
+        let seeds = if std::env::var_os("DTA_TEST_LONG").is_some() {
+            2_000
+        } else if world.postgres.is_some() {
+            20
+        } else {
+            100
+        };
+        let mut started = 0;
+        for seed in 0..seeds {
+            world.store = None;
+            let _ = fs::remove_file(world.path("login.db-wal"));
+            world.put_back(&genuine);
+            fs::write(world.path("login.anchor"), &anchor).unwrap();
+            let mut dice = Dice(seed);
+            (0..=seed % 3).for_each(|_| mutate(&world, &mut dice));
+            if world.restart().is_err() {
+                continue;
+            }
+            started += 1;
+            for (name, token, code, browser, phone, lost) in &people {
+                let own = json!({ "sub": phone.name.user(), "preferred_username": name, "groups": [format!("of-{name}")] });
+                let session = world
+                    .type_pin(phone, RIGHT, SIGN_IN)
+                    .ok()
+                    .and_then(|finished| finished.session);
+                let fresh = crate::Browser {
+                    session,
+                    ..browser.clone()
+                };
+                let tokens = [Ok(token.clone()), world.token(browser), world.token(&fresh)];
+                for claims in tokens
+                    .iter()
+                    .flatten()
+                    .flat_map(|token| world.userinfo(token))
+                {
+                    assert!(claims == own && *name != "leaver", "seed {seed}: {claims}");
+                }
+                assert!(world.type_pin(lost, RIGHT, SIGN_IN).is_err(), "seed {seed}");
+                let invited = world.login().invited(code).map(|invited| invited.user);
+                for user in [invited, world.login().named(name).map(|user| user.id)]
+                    .into_iter()
+                    .flatten()
+                {
+                    assert_eq!(user, phone.name.user(), "seed {seed}");
+                }
+            }
+        }
+        assert!(
+            (seeds / 10..seeds * 9 / 10).contains(&started),
+            "{started} starts"
         );
-        world
-            .login()
-            .save(&Person {
-                name: name.to_owned(),
-                groups,
-                ..Person::default()
-            })
-            .unwrap();
-        let (lost, browser) = (world.add(&phone), world.sign_in(&phone));
-        world
-            .login()
-            .end(lost.name.id(), crate::Ending::Lost)
-            .unwrap();
-        (
-            name,
-            world.token(&browser).unwrap(),
-            world.invite(name),
-            browser,
-            phone,
-            lost,
-        )
-    });
-    world.login().disable(people[2].4.name.user()).unwrap();
-    let (genuine, anchor) = (world.dump(), fs::read(world.path("login.anchor")).unwrap());
-    let seeds = if std::env::var_os("DTA_TEST_LONG").is_some() {
-        2_000
-    } else if world.postgres.is_some() {
-        20
-    } else {
-        100
-    };
-    let mut started = 0;
-    for seed in 0..seeds {
-        world.store = None;
-        let _ = fs::remove_file(world.path("login.db-wal"));
-        world.put_back(&genuine);
-        fs::write(world.path("login.anchor"), &anchor).unwrap();
-        let mut dice = Dice(seed);
-        (0..=seed % 3).for_each(|_| mutate(&world, &mut dice));
-        if world.restart().is_err() {
-            continue;
-        }
-        started += 1;
-        for (name, token, code, browser, phone, lost) in &people {
-            let own = json!({ "sub": phone.name.user(), "preferred_username": name, "groups": [format!("of-{name}")] });
-            let session = world
-                .type_pin(phone, RIGHT, SIGN_IN)
-                .ok()
-                .and_then(|finished| finished.session);
-            let fresh = crate::Browser {
-                session,
-                ..browser.clone()
-            };
-            let tokens = [Ok(token.clone()), world.token(browser), world.token(&fresh)];
-            for claims in tokens
-                .iter()
-                .flatten()
-                .flat_map(|token| world.userinfo(token))
-            {
-                assert!(claims == own && *name != "leaver", "seed {seed}: {claims}");
-            }
-            assert!(world.type_pin(lost, RIGHT, SIGN_IN).is_err(), "seed {seed}");
-            let invited = world.login().invited(code).map(|invited| invited.user);
-            for user in [invited, world.login().named(name).map(|user| user.id)]
-                .into_iter()
-                .flatten()
-            {
-                assert_eq!(user, phone.name.user(), "seed {seed}");
-            }
-        }
     }
-    assert!(
-        (seeds / 10..seeds * 9 / 10).contains(&started),
-        "{started} starts"
-    );
 }

@@ -268,15 +268,19 @@ fn cases() -> u32 {
     usual * std::env::var_os("DTA_TEST_LONG").map_or(1, |_| 100)
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), failure_persistence: None, max_shrink_iters: 600, ..ProptestConfig::default() })]
+mod slow {
+    use super::*;
 
-    #[test]
-    fn whatever_was_made_works_exactly_if_the_model_says_so(steps in steps()) {
-        let mut run = Run::new();
-        for step in &steps {
-            run.take(step);
-            run.compare(step);
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: cases(), failure_persistence: None, max_shrink_iters: 600, ..ProptestConfig::default() })]
+
+        #[test]
+        fn whatever_was_made_works_exactly_if_the_model_says_so(steps in steps()) {
+            let mut run = Run::new();
+            for step in &steps {
+                run.take(step);
+                run.compare(step);
+            }
         }
     }
 }

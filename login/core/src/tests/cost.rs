@@ -11,11 +11,6 @@ use super::world::{RIGHT, SIGN_IN, World};
 use crate::api::{Begin, Purpose};
 use crate::{Browser, Login, Result};
 
-#[test]
-fn no_login_takes_three_percent_more_instructions_than_recorded() {
-    instructions::guard("the_logins_that_are_counted", &["pin-login"]);
-}
-
 /// The verifier's part: the challenge, the signature, the proof of `x`, the pairings, and both commits on SQLite.
 #[test]
 #[ignore = "the guard runs it under valgrind"]
@@ -115,4 +110,13 @@ fn a_code_flow_takes_three_transactions_and_nine_round_trips() {
         assert_eq!((refresh.transactions, refresh.round_trips), (1, 3));
     }
     assert_eq!(world.count("event WHERE detail LIKE '2 times %'"), 1);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_login_takes_three_percent_more_instructions_than_recorded() {
+        instructions::guard("the_logins_that_are_counted", &["pin-login"]);
+    }
 }

@@ -224,82 +224,6 @@ fn without_a_denial_every_flow_works() {
 }
 
 #[test]
-fn no_flow_works_after_any_denial() {
-    let denials: [(&str, Denial); 9] = [
-        ("the user is disabled", |world, kim| {
-            world.login().disable(kim.stock.user()).unwrap()
-        }),
-        ("the user is removed", |world, kim| {
-            world.login().remove(kim.stock.user()).unwrap()
-        }),
-        ("the user leaves the group", |world, kim| {
-            world.put_into(kim.stock.user(), &["guests"])
-        }),
-        ("the application takes another group", |world, _| {
-            world.change_app("shop", |shop| shop.groups = vec!["board".to_owned()])
-        }),
-        ("the device is lost", |world, kim| {
-            kim.revoke(world, Ending::Lost)
-        }),
-        ("the device is replaced", |world, kim| {
-            kim.revoke(world, Ending::Replaced)
-        }),
-        ("the device is locked", |world, kim| {
-            for _ in 0..3 {
-                assert!(world.type_pin(&kim.phone, RIGHT + 1, SIGN_IN).is_err());
-                let ticket = kim.stock_ticket(world, RIGHT + 1).unwrap();
-                assert!(
-                    world
-                        .login()
-                        .stock_authenticate(app("shop", world), &ticket)
-                        .is_err()
-                );
-            }
-        }),
-        ("a D-TA lists the device", |world, kim| {
-            let (login, settings) = (world.login(), &world.settings);
-            let masters = [&settings.master, settings.stock.as_ref().unwrap()];
-            for (master, device) in masters
-                .into_iter()
-                .zip([kim.phone.name.id(), kim.stock.id()])
-            {
-                login
-                    .heed_list(master, "one", &[device], Listing::Part)
-                    .unwrap();
-            }
-        }),
-        ("the master key is retired", |world, _| {
-            world.settings.master = master_of(&MasterSecret::random().unwrap());
-            world.settings.stock = Some(stock_master_of(&MasterSecret::random().unwrap()));
-        }),
-    ];
-    for (denial, deny) in denials {
-        assert_eq!(working_after(deny), [], "{denial}");
-    }
-}
-
-#[test]
-fn each_switch_of_an_application_stops_its_flows_and_no_other() {
-    let switches: [(Switch, &[Flow]); 8] = [
-        (|shop| shop.resource = None, &[Flow::Api]),
-        (|shop| shop.introspect = false, &[Flow::Introspect]),
-        (|shop| shop.refresh_tokens = false, &[Flow::Refresh]),
-        (|shop| shop.phone = false, &[Flow::Phone]),
-        (|shop| shop.device_grant = false, &[Flow::Terminal]),
-        (|shop| shop.may_sign = false, &[Flow::Sign, Flow::StockSign]),
-        (|shop| shop.radius = false, &[Flow::Password]),
-        (|shop| shop.stock = false, &[Flow::Stock, Flow::StockSign]),
-    ];
-    for (switch, stopped) in switches {
-        let others = Vec::from_iter(flows().filter(|flow| !stopped.contains(flow)));
-        assert_eq!(
-            working_after(|world, _| world.change_app("shop", switch)),
-            others
-        );
-    }
-}
-
-#[test]
 fn somebody_outside_the_groups_is_refused_before_the_pin_with_an_event() {
     for flow in [
         Flow::Phone,
@@ -319,5 +243,85 @@ fn somebody_outside_the_groups_is_refused_before_the_pin_with_an_event() {
         );
         let events = ["not-allowed", "signed", "login"].map(|what| world.events(what));
         assert_eq!(events, [1, 0, logins], "{flow:?}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_flow_works_after_any_denial() {
+        let denials: [(&str, Denial); 9] = [
+            ("the user is disabled", |world, kim| {
+                world.login().disable(kim.stock.user()).unwrap()
+            }),
+            ("the user is removed", |world, kim| {
+                world.login().remove(kim.stock.user()).unwrap()
+            }),
+            ("the user leaves the group", |world, kim| {
+                world.put_into(kim.stock.user(), &["guests"])
+            }),
+            ("the application takes another group", |world, _| {
+                world.change_app("shop", |shop| shop.groups = vec!["board".to_owned()])
+            }),
+            ("the device is lost", |world, kim| {
+                kim.revoke(world, Ending::Lost)
+            }),
+            ("the device is replaced", |world, kim| {
+                kim.revoke(world, Ending::Replaced)
+            }),
+            ("the device is locked", |world, kim| {
+                for _ in 0..3 {
+                    assert!(world.type_pin(&kim.phone, RIGHT + 1, SIGN_IN).is_err());
+                    let ticket = kim.stock_ticket(world, RIGHT + 1).unwrap();
+                    assert!(
+                        world
+                            .login()
+                            .stock_authenticate(app("shop", world), &ticket)
+                            .is_err()
+                    );
+                }
+            }),
+            ("a D-TA lists the device", |world, kim| {
+                let (login, settings) = (world.login(), &world.settings);
+                let masters = [&settings.master, settings.stock.as_ref().unwrap()];
+                for (master, device) in masters
+                    .into_iter()
+                    .zip([kim.phone.name.id(), kim.stock.id()])
+                {
+                    login
+                        .heed_list(master, "one", &[device], Listing::Part)
+                        .unwrap();
+                }
+            }),
+            ("the master key is retired", |world, _| {
+                world.settings.master = master_of(&MasterSecret::random().unwrap());
+                world.settings.stock = Some(stock_master_of(&MasterSecret::random().unwrap()));
+            }),
+        ];
+        for (denial, deny) in denials {
+            assert_eq!(working_after(deny), [], "{denial}");
+        }
+    }
+
+    #[test]
+    fn each_switch_of_an_application_stops_its_flows_and_no_other() {
+        let switches: [(Switch, &[Flow]); 8] = [
+            (|shop| shop.resource = None, &[Flow::Api]),
+            (|shop| shop.introspect = false, &[Flow::Introspect]),
+            (|shop| shop.refresh_tokens = false, &[Flow::Refresh]),
+            (|shop| shop.phone = false, &[Flow::Phone]),
+            (|shop| shop.device_grant = false, &[Flow::Terminal]),
+            (|shop| shop.may_sign = false, &[Flow::Sign, Flow::StockSign]),
+            (|shop| shop.radius = false, &[Flow::Password]),
+            (|shop| shop.stock = false, &[Flow::Stock, Flow::StockSign]),
+        ];
+        for (switch, stopped) in switches {
+            let others = Vec::from_iter(flows().filter(|flow| !stopped.contains(flow)));
+            assert_eq!(
+                working_after(|world, _| world.change_app("shop", switch)),
+                others
+            );
+        }
     }
 }

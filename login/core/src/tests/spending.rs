@@ -59,47 +59,6 @@ fn a_user_enrols_a_hundred_times_a_month_but_an_operator_can_always_invite() {
 }
 
 #[test]
-fn a_users_sessions_codes_tokens_and_events_are_bounded_and_hide_nothing_from_a_clean_up() {
-    let world = World::new();
-    let [ann, bob] = ["ann", "bob"].map(|name| world.enrol(&world.invite(name)));
-    let others = world.token(&world.sign_in(&bob)).unwrap();
-    let browser = (0..=budgets::SESSIONS)
-        .map(|_| world.sign_in(&ann))
-        .last()
-        .unwrap();
-    (0..=budgets::TOKENS).for_each(|_| drop(world.token(&browser).unwrap()));
-    (0..=budgets::OPEN_CODES).for_each(|_| drop(world.authorize(&browser).unwrap()));
-    let own = |table| world.count(&format!("{table} WHERE user = '{}'", ann.name.user()));
-    assert_eq!(
-        ["session", "code"].map(own),
-        [budgets::SESSIONS, budgets::TOKENS + budgets::OPEN_CODES]
-    );
-    world.userinfo(&others).unwrap();
-    world.flood(What::Login, &ann, None);
-    let rows = |what| {
-        let user = ann.name.user();
-        world.count(&format!("event WHERE user = '{user}' AND what = '{what}'"))
-    };
-    assert_eq!(
-        ["token", "login", "events-dropped"].map(rows),
-        [budgets::EVENTS, budgets::EVENTS, 1]
-    );
-    let [_, unrecorded, _] = [(); 3].map(|()| {
-        world.wait(HOUR);
-        world.sign_in(&ann);
-        world.now.get()
-    });
-    assert_eq!(
-        world
-            .login()
-            .clean(unrecorded, unrecorded, false)
-            .unwrap()
-            .len(),
-        1
-    );
-}
-
-#[test]
 fn strangers_mail_is_capped_and_an_announcement_goes_first_until_it_is_taken() {
     let mut world = World::new();
     let asked = (0..30).filter(|number| {
@@ -228,4 +187,49 @@ fn one_network_cannot_cause_all_the_complaints_of_a_site() {
     assert_eq!(world.events("call-refused"), 100);
     complain("192.0.2.2", 120);
     assert_eq!(world.events("call-refused"), 101);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_users_sessions_codes_tokens_and_events_are_bounded_and_hide_nothing_from_a_clean_up() {
+        let world = World::new();
+        let [ann, bob] = ["ann", "bob"].map(|name| world.enrol(&world.invite(name)));
+        let others = world.token(&world.sign_in(&bob)).unwrap();
+        let browser = (0..=budgets::SESSIONS)
+            .map(|_| world.sign_in(&ann))
+            .last()
+            .unwrap();
+        (0..=budgets::TOKENS).for_each(|_| drop(world.token(&browser).unwrap()));
+        (0..=budgets::OPEN_CODES).for_each(|_| drop(world.authorize(&browser).unwrap()));
+        let own = |table| world.count(&format!("{table} WHERE user = '{}'", ann.name.user()));
+        assert_eq!(
+            ["session", "code"].map(own),
+            [budgets::SESSIONS, budgets::TOKENS + budgets::OPEN_CODES]
+        );
+        world.userinfo(&others).unwrap();
+        world.flood(What::Login, &ann, None);
+        let rows = |what| {
+            let user = ann.name.user();
+            world.count(&format!("event WHERE user = '{user}' AND what = '{what}'"))
+        };
+        assert_eq!(
+            ["token", "login", "events-dropped"].map(rows),
+            [budgets::EVENTS, budgets::EVENTS, 1]
+        );
+        let [_, unrecorded, _] = [(); 3].map(|()| {
+            world.wait(HOUR);
+            world.sign_in(&ann);
+            world.now.get()
+        });
+        assert_eq!(
+            world
+                .login()
+                .clean(unrecorded, unrecorded, false)
+                .unwrap()
+                .len(),
+            1
+        );
+    }
 }
