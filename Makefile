@@ -5,7 +5,7 @@ SHELL := /bin/bash
 unexport CARGO_TARGET_DIR CARGO_INCREMENTAL
 # Where packaging/scripts/ci-tools.sh puts its tools.
 export PATH := $(PATH):$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
-.PHONY: help release program test-build package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools test-programs test-docs check test test-all test-rest test-login test-login-core test-long coverage models fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
+.PHONY: help release program test-build package dist book holder-page clients demo demo-clean example-node example-python basic-test-tools test-tools test-programs test-docs check test test-slow test-all test-rest test-login test-login-core test-long coverage models fuzz bench lint formatting lint-clients clippy docs links workflows licences notices advisories
 
 # How everything is compiled that is only checked or tested. That file explains it.
 CHECKED := --release --config .cargo/checked.toml --workspace --features=system-tests --locked
@@ -88,11 +88,15 @@ check: ## formatting, clippy and the tests that your change can reach (SINCE=COM
 test: basic-test-tools ## each crate's quick tests, and one system test for each main task
 	@packaging/scripts/test.sh basic
 
+test-slow: basic-test-tools program ## the other tests that need no browser, Node.js, database server or outside program
+	@packaging/scripts/prerequisites.sh slow-tests
+	@packaging/scripts/test.sh slow
+
 test-all: test-tools program holder-page ## every test, and the login service's once more on PostgreSQL
 	@packaging/scripts/test.sh
 
-# What `make test-all` adds to `make test`.
-test-rest: test-tools program holder-page
+# What `make test-all` adds to `make test` and `make test-slow`.
+test-rest: test-tools holder-page
 	@packaging/scripts/test.sh rest
 
 test-login: test-tools ## only the login's tests, on SQLite and on PostgreSQL

@@ -22,13 +22,7 @@ remap() {
   CFLAGS+=" '-ffile-prefix-map=${1//\'/"$quote"}=$2'"
 }
 
-# Only a build with debug assertions knows these variables. See tests/system/repository/cheap_keys.rs.
-if [ -n "$program" ] && grep -qsE 'DTA_TEST_(CHEAP_KEYS|HASHES)' "$program" "$program-authority"; then
-  printf 'error: %s is the build for the demo and the tests, which can weaken keys, so it makes no package\ntry: %s\n' "$program" \
-    'make release, and name target/release/dta' >&2
-  exit 1
-fi
-
+[ -z "$program" ] || packaging/scripts/no-test-build.sh "$program"
 packaging/scripts/ci-tools.sh mdbook mdbook-mermaid
 if [ -n "$program" ]; then
   suffix='~trial' compression=(-Zgzip -z1)

@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# The tests that need more than `make test` installs. packaging/scripts/test.sh reads this file.
+# The tests that need more than `make test-slow` installs. packaging/scripts/test.sh reads this file.
 #
 #   needs WHAT PROBE TEST...
 #
 # A TEST is a part of a test's name, or a filterset of cargo-nextest. If the PROBE fails, those tests are left out and
 # counted. In the gate that is a failure. With the probe `everything`, only `make test-all` runs the tests.
-# test.sh also leaves the slow tests to `make test-all`, by the names of their modules.
+# test.sh also leaves the slow tests out of `make test`, by the names of their modules.
 
 needs "a browser or Node.js" everything \
   logins::outside:: logins::apis:: building::pages::{the_scripts_,a_browser_} \

@@ -68,7 +68,7 @@ jobs:
     timeout-minutes: 120
     container:
       image: rust:1.95-bookworm
-      # `make test` leaves out the tests that need further rights, and counts them.
+      # `make test-slow` leaves out the tests that need further rights, and counts them.
       options: --init --tmpfs /dev/shm:rw,exec,size=5g --ulimit memlock=-1 --cap-add IPC_LOCK --cap-add SYS_PTRACE
     steps:
       - uses: actions/checkout@v5
@@ -80,7 +80,7 @@ jobs:
           cache-on-failure: true
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: make demo demo-clean ONCE=1
-      - run: make test
+      - run: make test test-slow
 
   # Only the crate `client` is meant for macOS. This runner has no containers, and too old a bash for our scripts.
   macos:

@@ -21,6 +21,7 @@ for file in package.json clients/javascript/package{,-lock}.json clients/python/
     refuse "$file does not have the version $version of Cargo.toml" "set it there, and commit"
 done
 [ -e "docs/releases/$version.md" ] || refuse "docs/releases has no page for $version" "write that page, and commit"
+[ -z "$program" ] || packaging/scripts/no-test-build.sh "$program"
 packaging/scripts/notices.py check >&2
 
 # The program and both packages contain the committed modules. Without the compilers, `check` would only report a skip.

@@ -3,6 +3,7 @@
 # to install, and stops.
 #   prerequisites.sh                     building, and the demo
 #   prerequisites.sh basic-tests         `make test`
+#   prerequisites.sh slow-tests          `make test-slow`
 #   prerequisites.sh tests               `make test-all`
 #   prerequisites.sh long-tests          `make test-long`; `repetitions`, `bare` and `arm64` are for some of its parts
 #   prerequisites.sh book|package|dist   the targets with these names
@@ -69,14 +70,18 @@ for_basic-tests() {
   need rsync
 }
 
-has_postgres() { has initdb || any_file /usr/lib/postgresql/*/bin/initdb; }
-
-for_tests() {
+for_slow-tests() {
   for_basic-tests
   need python3-cryptography /usr/bin/python3 -c 'import cryptography'
   need faketime
   need jq
   need strace
+}
+
+has_postgres() { has initdb || any_file /usr/lib/postgresql/*/bin/initdb; }
+
+for_tests() {
+  for_slow-tests
   need chromium-headless-shell
   need postgresql has_postgres
   need ldap-utils has ldapsearch
@@ -197,7 +202,7 @@ provide() {
   packaging/scripts/debian-packages.sh "${absent[@]}"
 }
 
-has "for_$task" || { echo "usage: $0 [basic-tests|tests|long-tests|repetitions|bare|arm64|book|package|dist|program NAME]" >&2; exit 2; }
+has "for_$task" || { echo "usage: $0 [basic-tests|slow-tests|tests|long-tests|repetitions|bare|arm64|book|package|dist|program NAME]" >&2; exit 2; }
 has cargo || refuse "cargo was not found; this project builds with Rust 1.95 or newer" \
   "install Rust from https://rustup.rs and open a new shell"
 provide "for_$task"

@@ -56,10 +56,10 @@ part() {
       cargo clippy --config .cargo/macos.toml --locked --package client --all-targets -- -D warnings ;;
     wasm) $scripts/wasm.sh compare ;;
 
-    debian-12) tests/package/bare.sh bookworm container:demo container:test ;;
+    debian-12) tests/package/bare.sh bookworm container:demo container:test container:test-slow ;;
     # The first command adds the target for WebAssembly to the Rust that the bare machine borrows.
     debian-12-all) make --no-print-directory holder-page; tests/package/bare.sh bookworm root:test-all ;;
-    debian-13) tests/package/bare.sh trixie user:demo user:test ;;
+    debian-13) tests/package/bare.sh trixie user:demo user:test user:test-slow ;;
 
     *)
       $scripts/prerequisites.sh repetitions

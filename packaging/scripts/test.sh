@@ -2,7 +2,8 @@
 # Runs the tests, and says which took longest and which it left out. tests/needs.sh says what each test needs.
 #   test.sh              every test, and the login's once more on PostgreSQL
 #   test.sh basic        the quick ones, if they need no browser, Node.js, database server or outside program
-#   test.sh rest         all that `basic` does not run
+#   test.sh slow         the slow ones that need none of those either
+#   test.sh rest         all that `basic` and `slow` do not run
 #   test.sh login        only the login's, on both databases
 #   test.sh login-core   only those of its decisions, on both databases
 #   test.sh filter A B   those in cargo-nextest's filterset A, and on PostgreSQL the login's that are in B too
@@ -53,7 +54,7 @@ needs() {
 
   if [ "$probe" = everything ]; then
     the_rest+=" | $tests"
-    [ "$selection" = basic ] || return 0
+    [[ $selection == basic || $selection == slow ]] || return 0
   elif bash -c "$probe" >/dev/null 2>&1; then
     return
   elif [ -n "${DTA_TEST_GATE:-}" ]; then
@@ -63,17 +64,20 @@ needs() {
   reasons+=("$what") lacking+=("$tests") possible+=" - ($tests)"
 }
 . tests/needs.sh
-with_outside_programs=$the_rest
 
 # A crate's test is quick unless it is in a module `slow`. A system test is quick only if it is in a module `smoke`.
-needs "more time: they are in a module \`slow\`, or are system tests outside a module \`smoke\`" everything \
-  'test(/(^|::)slow::/)' '(binary(system) - test(::smoke::))'
+slow='test(/(^|::)slow::/) | (binary(system) - test(::smoke::))'
+if [ "$selection" = basic ]; then
+  reasons=('more time: `make test-slow` runs most of these' "${reasons[@]}") lacking=("$slow" "${lacking[@]}") possible+=" - ($slow)"
+fi
 
 # A test that is missing from that list must fail on a machine that has these programs too.
-if [ "$selection" = basic ]; then
+if [[ $selection == basic || $selection == slow ]]; then
   export DTA_TEST_DATABASE=none
   mkdir "$TMPDIR/hidden"
-  for program in node npm chromium chromium-headless-shell haproxy ldapsearch faketime jq strace; do
+  hidden=(node npm chromium chromium-headless-shell haproxy ldapsearch)
+  [ "$selection" = slow ] || hidden+=(faketime jq strace)
+  for program in "${hidden[@]}"; do
     printf '#!/bin/sh\necho "this test needs %s, so list it in tests/needs.sh" >&2; exit 127\n' $program >"$TMPDIR/hidden/$program"
   done
   chmod +x "$TMPDIR"/hidden/*
@@ -99,6 +103,7 @@ first='all()' second='all()'
 case $selection in
   '') ;;
   basic) second='' ;;
+  slow) first=$slow second='' ;;
   rest) first=$the_rest ;;
   login) first='package(/^login/) | test(/^logins::/)' ;;
   login-core) first='package(login)' second=$first ;;
@@ -115,7 +120,7 @@ chosen() {
   if [ -n "$second" ]; then
     printf '\n== the login on PostgreSQL\n'
     # The gate does not repeat a system test that brings its own server, or is about another program. The long run does.
-    [ -n "${DTA_TEST_LONG:-}" ] || second="($second) - (binary(system) & ($with_outside_programs))"
+    [ -n "${DTA_TEST_LONG:-}" ] || second="($second) - (binary(system) & ($the_rest))"
     DTA_TEST_DATABASE=postgres run --profile "postgres${DTA_TEST_LONG:+-long}" -E "($second) & ($possible)" --no-tests pass || status=1
   fi
   return "$status"
@@ -135,7 +140,7 @@ say_what_was_left_out() {
     left_out=$((left_out + count))
   done
 
-  if [ "$selection" = basic ]; then
+  if [[ $selection == basic || $selection == slow ]]; then
     echo '`make test-all` installs the programs, runs those of these tests that this machine allows, and repeats the login on PostgreSQL.'
   fi
   [ $left_out = 0 ] || echo 'Root has all the rights that they need, unless a container withholds them.'

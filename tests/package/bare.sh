@@ -78,7 +78,7 @@ enabled() { find "$root/etc" -path '*/multi-user.target.wants/*.service' -o -pat
 for step in "${@:2}"; do
   who=${step%:*} target=${step#*:}
   log=target/bare/$suite-$who-$target.log
-  grep -qE "make $target( |\`)" README.md || { echo "FAIL the README has no \`make $target\`"; exit 1; }
+  grep -qE "make $target( |\`)" README.md docs/CONTRIBUTING.md || { echo "FAIL neither the README nor CONTRIBUTING.md has \`make $target\`"; exit 1; }
   [ "$who" != user ] || chown -R 1000:1000 "$root$source"
 
   began=$SECONDS used=$(cpu) had=$(packages) services=$(enabled)

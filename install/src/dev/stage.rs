@@ -21,7 +21,7 @@ use super::processes::{Processes, Stop};
 pub(super) const HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 pub(super) const CUSTOMER: &str = "acme";
 
-/// The passphrase lies beside the key, so only the directory's mode protects either.
+/// The holder's flags. The passphrase is public, so only the directory's mode protects the key.
 const HOLDER: &str = "--holder-key dev.holder --passphrase-file dev.passphrase";
 
 /// Variables that begin like this may name a real site's files, sockets or supervisor.

@@ -20,7 +20,7 @@ fn work_factor(program: &mut Command) -> u8 {
         .args(["holder", "new", "ann", "--passphrase-file", "passphrase"])
         .current_dir(&directory)
         .output()
-        .expect("`make test-all` builds the program");
+        .expect("`make test-slow` builds the program");
     Ran::from(ran).ok();
     work_factor_of(&std::fs::read_to_string(directory.path().join("ann.holder")).unwrap())
 }

@@ -14,6 +14,7 @@ fn programs_for_two_processors_make_no_package() {
     }
     let build = "
         take packaging/build.sh
+        take packaging/scripts/no-test-build.sh
         stand_in packaging/scripts/source.sh 'echo 1'
         stand_in packaging/scripts/ci-tools.sh true
         packaging/build.sh dta";
@@ -29,6 +30,7 @@ fn the_build_for_the_demo_and_the_tests_makes_no_package() {
     std::os::unix::fs::symlink(dta(), top.path().join("dta")).unwrap();
     let build = "
         take packaging/build.sh
+        take packaging/scripts/no-test-build.sh
         stand_in packaging/scripts/source.sh 'echo 1'
         stand_in packaging/scripts/ci-tools.sh true
         packaging/build.sh dta";

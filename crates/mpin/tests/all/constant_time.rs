@@ -17,7 +17,7 @@ const COUNT_ERRORS: usize = 0x1201;
 const MAKE_MEM_UNDEFINED: usize = 0x4d43_0001;
 
 #[test]
-#[ignore = "the test above runs it under Valgrind"]
+#[ignore = "the test below runs it under Valgrind"]
 fn multiply_by_an_undefined_secret() {
     let defined = MasterSecret::<Blst>::random().unwrap();
     let mut bytes = *defined.to_be_bytes();
