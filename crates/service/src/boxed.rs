@@ -1,7 +1,7 @@
-//! The one stream type and the one body type that our servers give to hyper.
+//! Type-erased streams and bodies, for the HTTP code that several servers share.
 //!
-//! Hyper compiles its state machines anew for each combination of stream, service and body, at about half a megabyte
-//! each. With these types it compiles them once. A request pays for that with two or three small allocations.
+//! Rust compiles hyper's state machines again for each combination of stream, service and body. With these types, that
+//! shared code is compiled once. A request pays for that with two or three small allocations.
 //!
 //! The functions that call hyper also return a boxed future, because an `async fn` is compiled in each crate that
 //! awaits it.
