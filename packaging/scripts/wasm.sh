@@ -54,7 +54,8 @@ install_compilers() {
 describe() {
   {
     find crates/base/src/{hex.rs,hpke.rs,text} crates/mpin/src login/page/src clients/wasm/src -type f | LC_ALL=C sort | xargs cat
-    sed -n '/^\[profile\.wasm/,/^$/p' Cargo.toml
+    # The profile `wasm` inherits from `release`, and Cargo mixes both into the order of the functions.
+    sed -En '/^\[profile\.(release|wasm)/,/^$/p' Cargo.toml
   } | sha256sum | sed 's/-$/sources/'
   sha256sum "${committed[@]}"
 
