@@ -36,7 +36,7 @@ case ${1:-} in
       tsc --project tsconfig.json
       eslint --config "$tools/eslint.config.js" --max-warnings 0 .
     )
-    "$home/bin/ruff" check --no-cache tests/compat tests/outside tests/system/logins tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
+    "$home/bin/ruff" check --no-cache tests/compat tests/outside tests/system/any_hsm tests/system/logins tests/system/hardware_keys/age-plugin-stick login/page/tests/webkit.py
     cd clients/python
     sources=(src tests "$root/tests/system/packages" "$root"/packaging/scripts/*.py "$root/docs/examples/login")
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"

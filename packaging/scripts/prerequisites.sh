@@ -74,6 +74,7 @@ for_slow-tests() {
   for_basic-tests
   need python3-cryptography /usr/bin/python3 -c 'import cryptography'
   need faketime
+  need opensc has pkcs11-tool
   need jq
   need strace
 }
@@ -145,7 +146,7 @@ for_long-tests() {
   need libtss2-tcti-swtpm0 any_file /usr/lib/*/libtss2-tcti-swtpm.so.0
   need libtss2-tcti-tabrmd0 any_file /usr/lib/*/libtss2-tcti-tabrmd.so.0
   need pkg-config
-  for package in libapache2-mod-auth-openidc opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 \
+  for package in libapache2-mod-auth-openidc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 \
     libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd swtpm dbus libssl-dev libclang-dev; do
     need "$package" is_installed "$package"
   done

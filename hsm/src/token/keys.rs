@@ -67,7 +67,8 @@ enum Template {
     Full,
     /// For CloudHSM, where these attributes are fixed or unsupported.
     Lean,
-    /// For tpm2-pkcs11, whose key pairs always both sign and decrypt.
+    /// For tpm2-pkcs11, whose key pairs always both sign and decrypt. Also for Yubico's modules 2.6.0 to 2.7.1, which take
+    /// any `CKA_UNWRAP` for true.
     Leanest,
 }
 
@@ -87,7 +88,8 @@ impl Template {
             Attribute::Encrypt(false)
             | Attribute::Sign(false)
             | Attribute::Verify(false)
-            | Attribute::Decrypt(false) => !matches!(self, Self::Leanest),
+            | Attribute::Decrypt(false)
+            | Attribute::Unwrap(false) => !matches!(self, Self::Leanest),
             _ => true,
         });
         template

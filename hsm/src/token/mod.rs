@@ -312,6 +312,9 @@ impl Token<'_> {
             keys::refuse_taken(&login.session, label)?;
             generate(login)
         })?;
+
+        // OpenSC before 0.24 reports a new key as not sensitive until it has read the card again.
+        state.start_over();
         let accepted = self.run(state, Repeat::IfLost, |login, _| accept(login, label));
         if accepted.is_err() {
             self.run(state, Repeat::IfLost, |login, _| {

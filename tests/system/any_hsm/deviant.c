@@ -232,6 +232,15 @@ static CK_RV generate_pair(CK_SESSION_HANDLE session, CK_MECHANISM *mechanism, C
         return CKR_FUNCTION_REJECTED;
     if (has("short-labels") && find(private, private_length, CKA_LABEL)->ulValueLen > 40) /* YubiHSM2 without put-opaque */
         return CKR_FUNCTION_REJECTED;
+    /* Yubico's modules 2.6.0 to 2.7.1 take any CKA_UNWRAP for true, and ask the device for a wrap key. */
+    static CK_BBOOL no = CK_FALSE;
+    CK_ATTRIBUTE with_default[32] = {{CKA_UNWRAP, &no, sizeof no}};
+    if (has("yubihsm") && mechanism->mechanism == CKM_RSA_PKCS_KEY_PAIR_GEN) {
+        if (find(private, private_length, CKA_UNWRAP))
+            return CKR_FUNCTION_REJECTED;
+        memcpy(with_default + 1, private, private_length++ * sizeof *private);
+        private = with_default;
+    }
     static CK_BBOOL yes = CK_TRUE;
     CK_ATTRIBUTE *derive = find(private, private_length, CKA_DERIVE);
     if (has("derives") && derive && mechanism->mechanism != CKM_RSA_PKCS_KEY_PAIR_GEN) /* a broken one */

@@ -3,6 +3,7 @@
 # It rewrites hsm.toml, adds to hsm.env, makes the file `ready`, and keeps the module's daemons until it is ended.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/../../..") lib=/usr/lib/$(uname -m)-linux-gnu label=dta-suite
+devices=$root/tests/system/any_hsm/devices
 trap 'for job in $(jobs -p); do pkill -P "$job" || true; kill "$job" || true; done; wait' EXIT
 trap 'exit 0' TERM
 
@@ -50,6 +51,30 @@ case $1 in
     await tpm2_getrandom 1
     tpm2_ptool init
     tpm2_ptool addtoken --pid 1 --label $label --userpin "$(<pin)" --sopin "$(<so-pin)"
+    ;;
+  nitrokey)
+    configure module "$lib/opensc-pkcs11.so"
+    cc -shared -fPIC -o reader.so "$devices/reader.c"
+    echo "app default { reader_driver pcsc { provider_library = $PWD/reader.so; enable_pinpad = false;
+      max_send_size = 65535; max_recv_size = 65536; } }" >opensc.conf
+    setting "OPENSC_CONF=$PWD/opensc.conf"
+    setting "DTA_CARD_SOCKET=$PWD/card"
+    printf 648219 >pin; printf 3537363231383830 >so-pin
+    /usr/bin/python3 "$devices/smartcard_hsm.py" card DENK0100001 "$(<pin)" &
+    await test -S card
+    # The label depends on OpenSC's version.
+    configure token_label "$(tool --list-token-slots | sed -n 's/^ *token label *: //p')"
+    ;;
+  yubihsm)
+    # packaging/scripts/hsms.sh unpacks the module.
+    configure module "$(find "$root/target/yubihsm" -name yubihsm_pkcs11.so -type f)"
+    configure token_label YubiHSM
+    printf 0002password >pin
+    /usr/bin/python3 "$devices/yubihsm.py" port &
+    await test -s port
+    echo "connector = http://127.0.0.1:$(<port)" >yubihsm.conf
+    setting "YUBIHSM_PKCS11_CONF=$PWD/yubihsm.conf"
+    setting "LD_LIBRARY_PATH=$root/target/yubihsm$lib"
     ;;
   p11-kit-proxy)
     configure module "$lib/p11-kit-proxy.so"

@@ -31,6 +31,7 @@ hsms! {
     like_a_nethsm: Rig::deviant(NETHSM), RsaOaepSha1, Without;
     like_a_yubihsm: Rig::deviant(YUBIHSM), RsaOaepSha1, Without;
     like_a_cloudhsm: Rig::deviant("wants-zeros replaces-iv picky no-data no-officer no-eddsa"), AesGcm, Without;
+    nitrokey_through_opensc: Rig::module("nitrokey"), RsaOaepSha256, Without;
     #[ignore] like_a_protectserver: Rig::deviant("wants-zeros replaces-iv"), AesGcm, With;
     #[ignore] like_protecttoolkit_7_0: Rig::deviant("replaces-iv appends-given-iv"), RsaOaepSha1, With;
     #[ignore] like_a_full_token: Rig::deviant("no-gcm no-data-memory"), RsaOaepSha1, Without;
@@ -43,6 +44,7 @@ hsms! {
     #[ignore] with_pins_that_expire: Rig::deviant("reset-expires"), AesGcm, Without;
     #[ignore] kryoptic: Rig::module("kryoptic"), AesGcm, With;
     #[ignore] tpm2: Rig::module("tpm2"), RsaOaepSha256, Without;
+    #[ignore] yubihsm: Rig::module("yubihsm"), RsaOaepSha256, Without;
     #[ignore] p11_kit_proxy: Rig::module("p11-kit-proxy"), AesGcm, With;
     #[ignore] p11_kit_remote: Rig::module("p11-kit-remote"), RsaOaepSha1, With;
 }
