@@ -12,6 +12,7 @@ mod certificate;
 mod dev;
 mod doctor;
 mod guided;
+mod hsms;
 mod new_log;
 mod ping;
 mod questions;

@@ -88,7 +88,10 @@ fn reclaim_stopped(file: &Path) -> Result<HsmReclaimed> {
     let _state = GiveBack::of(&config.state_dir, &STATE_ENTRIES);
 
     // The HSM's process has often stopped with the authority.
-    let hsm_config = file.with_file_name("hsm.toml");
+    let hsm_config = match site::Site::configured_by(file) {
+        Some(site) => site.active_hsm_instance().config("hsm"),
+        None => file.with_file_name("hsm.toml"),
+    };
     let child = match HsmClient::connect(&config.hsm_socket) {
         Err(HsmError::NotRunning { .. }) if hsm_config.exists() => Some(spawn_hsm(&hsm_config)?),
         _ => None,

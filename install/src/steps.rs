@@ -263,10 +263,15 @@ pub(crate) fn start(
     roles: &[&str],
     is_ready: impl Fn() -> bool,
 ) -> Result {
+    let instance_of = |role: &str| match role {
+        "hsm" => site.active_hsm_instance(),
+        _ => site.clone(),
+    };
+
     if site.has_systemd() {
         systemctl(&[&["enable", "--now"], units].concat())?;
         // A target starts even if one of its services fails.
-        let services = roles.iter().map(|role| site.unit(role));
+        let services = roles.iter().map(|role| instance_of(role).unit(role));
         succeed(Command::new("systemctl").arg("start").args(services))?;
     } else if let Ok(how) = std::env::var(START_WITH) {
         // They may have been started a moment ago.
@@ -281,6 +286,7 @@ pub(crate) fn start(
         }
         console::say("systemd does not run these services here. Start them in this order:");
         for role in roles {
+            let site = instance_of(role);
             let variables = site.etc(&format!("{role}.env"));
             let before = match variables.exists() {
                 true => format!("set -a; . {}; set +a; ", variables.display()),

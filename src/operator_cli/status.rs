@@ -3,8 +3,8 @@
 use base::words::counted;
 use base::{Error, Exit, Result};
 use control::operator::{
-    AuditState, AuthorityState, DrillStatus, Hindrance, HsmCheckpoint, HsmState, Op, OpenDrill,
-    OwedKey, StatusReport,
+    AuditState, AuthorityState, DrillStatus, Hindrance, HsmCheckpoint, HsmHealth, HsmState, Op,
+    OpenDrill, OwedKey, StatusReport,
 };
 use quorum::Timestamp;
 use service::link::{Health, clock_warning};
@@ -108,6 +108,9 @@ fn describe(report: &StatusReport) -> String {
         ));
     }
     lines.push(("hsm", describe_hsm(report)));
+    for spare in report.spares() {
+        lines.push(("spare", spare.describe()));
+    }
     lines.push(("audit", describe_audit(report)));
     if let Some(OpenDrill { session, accepted }) = &report.drilling {
         let (have, left) = (accepted.len(), session.left);
@@ -189,7 +192,7 @@ fn describe_owed(owed: &OwedKey) -> String {
     )
 }
 
-/// Fails with the most urgent problem that affects issuing, if any. `site` names the D-TA in a suggested command.
+/// Fails with the most urgent problem that affects issuing or the next unlock, if any. `site` names the D-TA in a suggested command.
 fn verdict(report: &StatusReport, site: &str) -> Result {
     let failed =
         |exit, what: &str, remedy: &str| Err(Error::new(exit, what.to_owned()).remedy_is(remedy));
@@ -217,7 +220,21 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
         );
     }
     match report.state {
-        AuthorityState::Unlocked => Ok(()),
+        // A spare that is only down will work again, and leaves the exit code alone.
+        AuthorityState::Unlocked => {
+            let mut spares = report.spares();
+            match spares.find(|spare| spare.state == HsmHealth::Unusable) {
+                Some(spare) => failed(
+                    Exit::Hsm,
+                    &format!(
+                        "the authority is issuing, but its spare HSM {} could not unlock it",
+                        spare.serial
+                    ),
+                    spare.remedy_for_a_spare(),
+                ),
+                None => Ok(()),
+            }
+        }
         AuthorityState::Sealed | AuthorityState::Unlocking => {
             let missing = usize::from(report.set.m).saturating_sub(report.accepted.len());
             failed(
@@ -257,6 +274,7 @@ mod tests {
             must_keep_running: false,
             restored_from: None,
             removed_with_keys: Vec::new(),
+            hsms: Vec::new(),
             audit: AuditReport {
                 size: 7,
                 state: AuditState::Ready,

@@ -112,3 +112,7 @@ typed() {
   echo "$1# $2"
   on "$1" expect keyboard.exp "$(printf '%q ' "${@:2}")" 2>&1 | stdbuf -oL tr -d '\r'
 }
+
+# A script that mounts a further file system for the copies of the backups. `--check` would refuse a plain tmpfs.
+mount_backups='mkdir -p /mnt/backups /run/disk/lower /run/disk/upper /run/disk/work
+  mount -t overlay -o lowerdir=/run/disk/lower,upperdir=/run/disk/upper,workdir=/run/disk/work overlay /mnt/backups'

@@ -52,7 +52,7 @@ ok "the socket units listen on IPv6 too"
 
 # The test starts the timer's job itself, so as not to wait for it.
 on east "systemctl --quiet is-active dta-catch-up@east.timer
-  mkdir -p /mnt/backups; mount -t tmpfs -o mode=755 tmpfs /mnt/backups; chown dta-copy /mnt/backups
+  $mount_backups; chown dta-copy /mnt/backups
   $(sed -n 's/^# printf/printf/p' "$source/docs/guide/site/backup.md")
   dta backup; install -d -m 500 -o dta-authority /tmp/read-only
   unshare --mount sh -ec 'mount --bind -r /tmp/read-only /var/backups/dta/east; dta customer suspend login-example'" >"$work/change.log" 2>&1

@@ -56,7 +56,7 @@ ok "the tutorial of $release has led to a person at an application"
 
 # East copies its backups as its own manual says. Release 0.4.0 had no copy program.
 copy_by() {
-  step east "mkdir /mnt/backups; mount -t tmpfs -o mode=755 tmpfs /mnt/backups
+  step east "$mount_backups
     $(sed -n '/^# printf/,/^# dta backup/ s/^# //p' "$manual/$1")"
 }
 case $release in

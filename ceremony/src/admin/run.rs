@@ -128,8 +128,8 @@ impl Run<'_> {
             hsm.refuse_new_device(chain.authority())?;
             if !standing.is_settled() {
                 let message = format!(
-                    "the SO PIN of HSM {} is not settled: a change of the admin set was interrupted, or state.db is an \
-                     older copy",
+                    "the SO PIN of HSM {} is not settled: a change of the admin set was interrupted, or state.db was \
+                     restored",
                     hsm.serial()
                 );
                 return Err(conflict(message).remedy_is(FINISH));

@@ -70,15 +70,12 @@ pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are
 pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first backup in a drill (`dta ceremony drill \
  --domain`). Only a drill proves to its holders that the escrow key is theirs.";
 
-/// Follows any change that voids earlier backups. A D-TA that has a backup folder gets its backup when the command ends.
-pub(crate) fn say_that_backups_are_void() {
-    const VOID: &str = "earlier backups can no longer be restored.";
+/// Follows a change that outdates all earlier backups, and `why` says how. A D-TA that has a backup folder gets its backup
+/// when the command ends.
+pub(crate) fn say_to_back_up(why: &str) {
     if site::socket::touched().is_some() {
-        print_wrapped("note: ", VOID);
+        print_wrapped("note: ", why);
     } else {
-        print_wrapped(
-            "Next: ",
-            &format!("run `dta backup --out FILE` now; {VOID}"),
-        );
+        print_wrapped("Next: ", &format!("run `dta backup --out FILE` now; {why}"));
     }
 }

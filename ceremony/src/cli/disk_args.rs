@@ -44,8 +44,13 @@ impl DiskArgs {
     }
 }
 
-/// The `hsm.toml` of the site that the command line means. A D-TA's further HSM has a name of its own.
+/// The `hsm.toml` of the active HSM of the site that the command line means. A D-TA's further HSM has a name of its own.
 pub(crate) fn hsm_config_of(args: &SiteArgs) -> Result<PathBuf> {
-    let is_fit = |site: &Site| site.has("hsm") && (args.name.is_some() || site.has("authority"));
-    Ok(args.among("D-TA", is_fit)?.config("hsm"))
+    let is_fit = |site: &Site| {
+        site.active_hsm_instance().has("hsm") && (args.name.is_some() || site.has("authority"))
+    };
+    Ok(args
+        .among("D-TA", is_fit)?
+        .active_hsm_instance()
+        .config("hsm"))
 }

@@ -6,10 +6,10 @@ use base::Result;
 use control::steps::Steps;
 use serde_json::json;
 use service::owner::GiveBack;
-use site::console::print_wrapped;
+use site::console::{print_complaint, print_wrapped};
 use site::output::{is_json, print_json};
 
-use super::{LaterChanges, LogFate, Restore, Restored, steps};
+use super::{LaterChanges, LogFate, MOVE_CHECKPOINT_FILES, Restore, Restored, steps};
 use crate::cli::STATE_ENTRIES;
 use crate::cli::backup::read_backup;
 use crate::cli::spawn::spawn_hsm;
@@ -18,8 +18,8 @@ use crate::terminal::screens;
 
 /// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock set remain.
 ///
-/// Nothing that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. A backup from before a
-/// reshare is refused.
+/// No file that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. A backup from before a
+/// reshare needs an HSM from before that reshare.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("log").required(true),
@@ -51,8 +51,8 @@ pub struct RestoreArgs {
     /// survived.
     #[arg(long, value_name = "DIR")]
     anchor_dir: Option<PathBuf>,
-    /// Discard the changes that were made after the backup.
-    #[arg(long, conflicts_with = "log_is_lost")]
+    /// Discard the changes that were made after the backup, even a change of HSMs.
+    #[arg(long)]
     accept_older: bool,
 }
 
@@ -95,6 +95,15 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
 }
 
 fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
+    if restored.undoes_hsm_change {
+        let warning = format!(
+            "the D-TA has the HSMs of the backup again. Holders who have signed the later change {MOVE_CHECKPOINT_FILES}. \
+             Keep the `dta hsm` of every other HSM stopped until the unlock, and then run `dta hsm reclaim`. Remove again \
+             any HSM that you had removed. Then reshare, because an HSM that was added since still has its keys."
+        );
+        print_complaint("warning: ", &warning);
+    }
+
     if is_json() {
         return print_json(&json!({
             "state_dir": args.state_dir,

@@ -2,8 +2,9 @@
 //!
 //! It continues the surviving audit log. If that is lost too, it starts a new log whose first entry says so. A
 //! `restored` entry records which generation is valid from now on, and the node key signs a checkpoint over it.
-//! `state.db` is created last, in one step, so no authority can start from an unfinished run. The token and the original
-//! log are not changed. An anchor directory is written only if it has no checkpoint of a log that goes on.
+//! `state.db` is created last, in one step, so no authority can start from an unfinished run. The original log is not
+//! changed, and the token only if the restore undoes a change of HSMs.
+//! An anchor directory is written only if it has no checkpoint of a log that goes on.
 
 pub(crate) mod command;
 mod script;
@@ -26,7 +27,9 @@ use control::steps::Step;
 use hsm::{HsmClient, HsmError};
 use quorum::{Epoch, HsmKey, ManifestChain, Name, NodeKey};
 use state::backup::Backup;
-use state::{AnchorError, SealContext, StateDir, checkpoint_label, compare_anchor, open_k_hsm};
+use state::{
+    AnchorError, AnchorObject, SealContext, StateDir, checkpoint_label, compare_anchor, open_k_hsm,
+};
 
 use crate::failure::{Failure, Leftovers};
 
@@ -34,6 +37,8 @@ const NOT_VERIFIED: &str = "the audit log does not verify";
 const CHECK_TOKEN: &str = "check that hsm.toml points to this D-TA's token";
 const FIND_LOG: &str = "this machine may have been replaced: if the D-TA now runs on another one, do not restore it \
     here. Otherwise find the newest copy of the log; if it is lost, pass `--log-is-lost`";
+/// What holders do before they answer under a manifest that is older than one which they have seen.
+pub const MOVE_CHECKPOINT_FILES: &str = "first move their files NAME.holder.seen* aside";
 // A failed restore removes what it created, so the log's advice for an authority's operator does not apply.
 const FIX_HSM: &str = "fix the HSM, then run this command again";
 const FIX_DISK: &str = "fix the disk that holds the state directory, then run this command again";
@@ -50,7 +55,7 @@ pub struct Restore<'a> {
     pub log: LogFate<'a>,
     /// The directory with the copy of the log's last checkpoint.
     pub anchor_dir: Option<&'a Path>,
-    /// Whether to accept losing changes that are in the log but not in the backup.
+    /// Whether to accept losing changes that the log or the token shows, and the backup lacks.
     pub later_changes: LaterChanges,
 }
 
@@ -80,6 +85,8 @@ pub struct Restored {
     pub lost: Vec<String>,
     /// The last known checkpoint of the log, if the log was lost.
     pub before: Option<TreeHead>,
+    /// Whether an HSM was added or removed after the backup.
+    pub undoes_hsm_change: bool,
 }
 
 /// Runs the restore, and calls `report` after each step.
@@ -128,6 +135,8 @@ impl Run<'_> {
             .context("cannot create a directory")?;
         done(steps::directory(state_dir.display()));
         let (key, node) = self.check_token(chain)?;
+        let undoes_hsm_change = self.check_anchor(chain, key)?;
+        self.check_node_key(node)?;
         done(steps::token(&key.token_label, &key.hsm));
         self.check_wrap(key)?;
         done(steps::seal_key(&key.key_label));
@@ -136,15 +145,23 @@ impl Run<'_> {
             // All nodes share one log, whichever of them made the backup or ran since.
             verifier: verifier_of_all(chain, node),
         };
-        let (restored, step) = self.place_log(&own, at_backup)?;
+        let (mut restored, step) = self.place_log(&own, at_backup)?;
         done(step);
+
+        // No authority would start from a manifest that is older than the token's anchor.
+        if undoes_hsm_change {
+            let label = AnchorObject::label(&chain.authority_id());
+            self.restore
+                .hsm
+                .put_data(&label, &AnchorObject::of(chain).encode())?;
+            restored.undoes_hsm_change = true;
+        }
         self.write_state()?;
         done(steps::done(state_dir.display(), restored.generation));
         Ok(restored)
     }
 
-    /// Checks that the token is listed in the manifest, records no later manifest, and holds its node's key. That node
-    /// need not be the one that made the backup.
+    /// Finds the token's seal key and node in the manifest. That node need not be the one that made the backup.
     fn check_token<'c>(&self, chain: &'c ManifestChain) -> Result<(&'c HsmKey, &'c NodeKey)> {
         let hsm = self.restore.hsm;
         let token = hsm.token_info()?.id();
@@ -153,24 +170,44 @@ impl Run<'_> {
         let key = keys
             .find(|key| key.hsm.as_str() == token.serial)
             .ok_or_else(|| self.not_listed(&token, chain))?;
-        match compare_anchor(hsm, chain, key)? {
-            Ok(_) => {}
-            Err(AnchorError::RolledBack { token, disk }) => return Err(outdated(disk, token)),
-            Err(error) => return Err(error.into()),
-        }
         let node = node_on(chain.current(), &key.hsm).ok_or_else(|| {
             other_token(format!(
                 "the backup's manifest lists no node key for the token with serial {}",
                 key.hsm
             ))
         })?;
-        if hsm.find_node_key(node.node.as_str())?.public_key != node.public_key() {
-            return Err(other_token(format!(
-                "the token's key {} is not the node key listed in the backup's manifest",
-                node.node
-            )));
-        }
         Ok((key, node))
+    }
+
+    /// Refuses a token that records a later manifest, unless only the HSMs have changed and the operator accepts that.
+    /// Returns whether they have.
+    fn check_anchor(&self, chain: &ManifestChain, key: &HsmKey) -> Result<bool> {
+        let accepts_older = self.restore.later_changes == LaterChanges::GiveUp;
+        match compare_anchor(self.restore.hsm, chain, key)? {
+            Ok(_) => Ok(false),
+            Err(AnchorError::RolledBack { token, disk }) if token == disk && accepts_older => {
+                Ok(true)
+            }
+            Err(AnchorError::RolledBack { token, disk }) => Err(outdated(disk, token)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn check_node_key(&self, node: &NodeKey) -> Result {
+        if self
+            .restore
+            .hsm
+            .find_node_key(node.node.as_str())?
+            .public_key
+            == node.public_key()
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "the token's key {} is not the node key listed in the backup's manifest",
+            node.node
+        );
+        Err(refused(message).remedy_is(CHECK_TOKEN))
     }
 
     /// The refusal of an unknown serial number. A token that has a listed node key holds a vendor's backup.
@@ -294,6 +331,8 @@ impl Run<'_> {
             ));
         }
 
+        ensure_no_key_in_force_was_destroyed(to, self.restore.backup.chain(), since)?;
+
         // An authority refuses an empty anchor directory at a path that its log has used. The checkpoint is the original
         // log's, so that a restore which stops after this can be repeated.
         if let Some(directory) = empty_anchor {
@@ -316,6 +355,7 @@ impl Run<'_> {
             generation,
             lost,
             before: None,
+            undoes_hsm_change: false,
         };
         Ok((restored, steps::log_goes_on(report.size)))
     }
@@ -345,6 +385,7 @@ impl Run<'_> {
             generation: self.restore.backup.generation(),
             lost: Vec::new(),
             before: Some(head),
+            undoes_hsm_change: false,
         };
         Ok((restored, steps::log_begins(head.size)))
     }
@@ -374,6 +415,33 @@ impl Run<'_> {
     fn sign(&self, own: &Signer<'_>, bytes: &[u8]) -> Result<Vec<u8>, HsmError> {
         self.restore.hsm.sign(own.node.as_str(), bytes)
     }
+}
+
+/// Refuses a log with which no authority would start, because it records the destruction of one of the backup's seal keys.
+/// The backup was made when the log had `since` entries.
+fn ensure_no_key_in_force_was_destroyed(log: &Path, chain: &ManifestChain, since: u64) -> Result {
+    let mut destroyed_on = None;
+    auditor::show(log, &Filter::default(), |entry| {
+        if entry.index >= since
+            && entry.event == "seal-key-destroyed"
+            && let Ok(Event::SealKeyDestroyed { hsm, key, .. }) = entry.event()
+            && (chain.current().hsm_keys.iter())
+                .any(|own| own.hsm.as_str() == hsm && own.key_label.as_str() == key)
+        {
+            destroyed_on = Some(hsm);
+        }
+        ControlFlow::Continue(())
+    })
+    .context(NOT_VERIFIED)?;
+
+    let Some(hsm) = destroyed_on else {
+        return Ok(());
+    };
+    let message = format!(
+        "the audit log records that the backup's seal key on HSM {hsm} was destroyed, so that log cannot go on"
+    );
+    Err(conflict(message)
+        .remedy_is("use a later backup, or begin a new log with `--log-is-lost --accept-older`"))
 }
 
 /// Refuses a log whose entries `begin` after the backup, which was made when the log had `since` entries.
@@ -409,8 +477,10 @@ fn outdated(backup: Epoch, token: Epoch) -> Error {
             "the backup and the token are both at epoch {token}, but the token records a later manifest: the backup \
              was made before an HSM was added or removed"
         );
-        return refused(message)
-            .remedy_is("use a backup made after the last `dta hsm add` or `dta hsm remove`");
+        return refused(message).remedy_is(
+            "use a backup made after the last `dta hsm add` or `dta hsm remove`. If there is none, pass \
+             `--accept-older`, which undoes that change",
+        );
     }
     let message = format!(
         "the backup is from epoch {backup}, but the token is at epoch {token}: the backup was made before a reshare, \

@@ -16,6 +16,9 @@ use crate::reader::ReadError;
 use crate::shards::PathError;
 use crate::{BadEntry, Hash, HeaderFault, Latch, ShardGap, TileError, Timestamp};
 
+/// The remedy for an `anchor_dir` that has lost its checkpoint.
+pub const MOUNT_THE_ANCHOR: &str = "mount the disk that holds `anchor_dir`. If you have replaced that disk, see docs/reference/dta/repair.md";
+
 /// An event was not logged, so the caller must not do what it records.
 ///
 /// After [`AppendError::TimedOut`] the entry may still reach the log. An entry without a reply is harmless, but a reply
@@ -137,7 +140,7 @@ impl CheckpointError {
             Self::Write { .. } => {
                 Some("check that the directory exists, is mounted and has free space")
             }
-            Self::AnchorMissing { .. } => Some("mount the disk that holds `anchor_dir`"),
+            Self::AnchorMissing { .. } => Some(MOUNT_THE_ANCHOR),
             Self::AnchorChanged { .. } => {
                 Some("find out whether a second copy of this authority is running")
             }
@@ -310,7 +313,7 @@ impl OpenError {
             Self::UnsignedRestore { .. } | Self::UnsignedShard { .. } => Some(
                 "somebody wrote to the log: find out who, and run `dta restore` with the newest copy of the log",
             ),
-            Self::AnchorMissing { .. } => Some("mount the disk that holds `anchor_dir`"),
+            Self::AnchorMissing { .. } => Some(MOUNT_THE_ANCHOR),
             Self::FirstCheckpoint(error) => error.remedy(),
             Self::Append(error) => error.remedy(),
         }

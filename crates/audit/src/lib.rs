@@ -62,7 +62,7 @@ pub use base::{Hash, Hex, HexError};
 pub use canonical::NotCanonical;
 pub use checkpoint::{Checkpoint, CheckpointFault, ReadCheckpointError};
 pub use entry::{Entry, EntryFault, LoggedPermits, MAX_ENTRY_BYTES};
-pub use error::{AppendError, CheckpointError, OpenError};
+pub use error::{AppendError, CheckpointError, MOUNT_THE_ANCHOR, OpenError};
 pub use event::{
     CustomerChange, DestroyedKey, Event, GoneKey, HsmEvent, Operator, Participant, RefusedRequest,
     Request, Roots, Set, SignedRequest,

@@ -157,12 +157,12 @@ impl Controller {
                 // The backup itself is good even if this fails. After a crash, a split would then ask for a new one.
                 Effect::BacksUp => drop(checkpointer.cover()),
                 Effect::Restricts if !has_changed => checkpointer.after_restriction(),
-                Effect::Restricts | Effect::Locks | Effect::Other => {}
+                Effect::Restricts | Effect::Other => {}
             }
             Ok(done)
         });
         // An older snapshot would lose the change unnoticed. Even an operation that failed may have made one.
-        if has_changed || effect == Effect::Locks {
+        if has_changed {
             checkpointer.keep_at_once();
         }
         let done = done?;
@@ -301,8 +301,8 @@ impl Controller {
         }
         // The new keys of an open reshare or change of HSMs are not leftovers.
         let open = controller.change.is_some();
-        let is_restored = self.shared.owner.pending_restore().is_some();
-        if controller.retire_again.as_ref().is_some_and(due) && !open && !is_restored {
+        let may_write = self.shared.owner.may_write();
+        if controller.retire_again.as_ref().is_some_and(due) && !open && may_write {
             self.retire_keys(&mut controller);
         }
     }
@@ -319,6 +319,13 @@ impl Controller {
 
     fn lock(&self, controller: &mut ControllerState, operator: Operator) -> StatusReport {
         self.seal(controller, "operator", Some(operator));
+
+        // The lock is the last act of an unlocked authority, and the last write before the next unlock.
+        if self.shared.owner.may_write() {
+            self.shared.checkpointer.keep_at_once();
+            let _no_write_in_progress = self.shared.checkpointer.pause_keeping();
+            self.shared.owner.forbid_writes();
+        }
         self.shared.status.report()
     }
 
@@ -453,7 +460,6 @@ enum Effect {
     /// Makes a backup. After a restart, a split can finish only if a checkpoint covers the backup's entry.
     BacksUp,
     Restricts,
-    Locks,
     /// Any other operation, or a ceremony that waits for its own checkpoint.
     Other,
 }
@@ -471,7 +477,6 @@ impl Effect {
                 Self::Restricts
             }
             Op::Backup {} => Self::BacksUp,
-            Op::Lock {} => Self::Locks,
             _ => Self::Other,
         }
     }

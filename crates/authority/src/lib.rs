@@ -62,6 +62,7 @@ use self::controller::{Controller, Shared};
 use self::hsm::checkpointer::Checkpointer;
 use self::hsm::other_hsms::OtherHsms;
 use self::hsm::owner::Owner;
+use self::hsm::probe::SealedState;
 use self::hsm::token::Token;
 use self::issue::decide::Names;
 use self::issue::issuer::{Identification, Issuer, Setup};
@@ -134,7 +135,6 @@ async fn serve(
     let metrics = Metrics::new(
         &config,
         Arc::clone(&parts.issuer),
-        &parts.controller.shared.node,
         link,
         Arc::clone(&reloader.file),
     );
@@ -215,15 +215,16 @@ fn assemble(config: &Config, found: Found) -> Parts {
     let token = || Token::new(&config.hsm_socket, &node);
     let impatient = || Token::impatient(&config.hsm_socket, &node);
     let vault = Arc::new(Vault::default());
-    let owner = Arc::new(Owner::new(&config.hsm_socket, &node, &log, restore));
+    let owner = Arc::new(Owner::new(&config.hsm_socket, &node, &log));
+    let hsm_sockets = std::iter::once(&config.hsm_socket).chain(&config.other_hsm_sockets);
     let status = StatusSource::new(
-        chain.clone(),
-        impatient(),
+        SealedState::of(&state),
+        &Vec::from_iter(hsm_sockets.map(PathBuf::as_path)),
         &owner,
         Arc::clone(&log),
         config.unsigned_time(),
     );
-    let status = Arc::new(status.with_start(drills, keys, base::Hex(digests.binary)));
+    let status = Arc::new(status.with_start(drills, keys, restore, base::Hex(digests.binary)));
     status.note_backup(last_backup);
     let sealed = Snapshot {
         authority_id: authority_id.clone(),

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use audit::{Event, Log, Operator};
+use base::error::conflict;
 use base::{Error, Exit};
 use control::logbook::{AUDIT_DIR, verifier_of_all};
 use control::operator::HsmReclaimed;
@@ -81,11 +82,15 @@ pub fn reclaim_stopped(config: &Config, operator: Operator) -> base::Result<HsmR
     compare_registry(&state, &recovered)?;
     refuse_older_manifest(chain, &recovered)?;
     if log.pending_restore(&recovered)?.is_some() {
-        return Err(StartError::from(TokenError::NotTakenYet).into());
+        let what = "this machine was restored, and takes no HSM before its first unlock";
+        return Err(conflict(what).remedy_is(
+            "if every other machine of this D-TA is off for good, have the holders unlock this one",
+        ));
     }
 
     let log = Arc::new(log);
-    let owner = Owner::new(&config.hsm_socket, &node, &log, None);
+    let owner = Owner::new(&config.hsm_socket, &node, &log);
+    owner.allow_writes();
     let others = OtherHsms::new(&config.other_hsm_sockets);
     let tokens = Tokens::identify(&owner, &others, chain).map_err(StartError::from)?;
     let in_use = &tokens.found[0];
@@ -131,6 +136,10 @@ impl Tokens {
                 Ok(token) => found.push(token),
                 Err(error) => left.push(error.to_string()),
             }
+        }
+
+        for token in &found {
+            token.client().refresh()?;
         }
         Ok(Self { found, left })
     }

@@ -453,7 +453,8 @@ impl From<StartError> for Error {
             StartError::Log(audit::OpenError::AnchorMissing { .. }) => (
                 Exit::Conflict,
                 Some(
-                    "mount the disk that holds `anchor_dir`. If that disk has gone to another machine, this one may \
+                    "mount the disk that holds `anchor_dir`. If you have replaced that disk, see \
+                     docs/reference/dta/repair.md. If that disk has gone to another machine, this one may \
                      have been replaced: then keep it off, and do not restore it (docs/guide/site/move.md)",
                 ),
             ),

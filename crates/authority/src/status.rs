@@ -3,11 +3,12 @@
 //!
 //! Nothing here waits for the controller, where an operation may be waiting for a slow HSM.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use audit::{Event, Log, LogState};
+use audit::{Event, Log, LogState, PendingRestore};
 use base::sync::lock;
 use base::time::unix_seconds;
 use control::operator::{
@@ -23,8 +24,7 @@ use wire::signature::SKEW_SECONDS;
 use crate::change::owed::KeyBook;
 use crate::hsm::other_hsms::Member;
 use crate::hsm::owner::Owner;
-use crate::hsm::probe::{NotReady, Probe};
-use crate::hsm::token::Token;
+use crate::hsm::probe::{self, Probe, ProbeOutcome, SealedState};
 use crate::unlock::drill_book::DrillBook;
 use crate::unlock::phase::Phase;
 
@@ -40,8 +40,11 @@ struct Board {
 
 /// The source of status reports.
 pub(crate) struct StatusSource {
-    chain: Mutex<ManifestChain>,
-    pub(crate) hsm: Probe,
+    sealed_state: Mutex<Arc<SealedState>>,
+    /// One for each socket. The first is that of the active HSM.
+    probes: Vec<Probe>,
+    /// The restore that awaits its first unlock.
+    restore: Mutex<Option<PendingRestore>>,
     pub(crate) owner: Arc<Owner>,
     log: Arc<Log>,
     /// How long entries may go without a checkpoint before issuing stops.
@@ -96,10 +99,10 @@ impl Session {
 }
 
 impl StatusSource {
-    /// The status of an authority that has just started.
+    /// The status of an authority that has just started. The first of `hsm_sockets` is that of the active HSM.
     pub(crate) fn new(
-        chain: ManifestChain,
-        token: Token,
+        sealed_state: Arc<SealedState>,
+        hsm_sockets: &[&Path],
         owner: &Arc<Owner>,
         log: Arc<Log>,
         max_unsigned: Duration,
@@ -110,8 +113,9 @@ impl StatusSource {
             session: None,
         });
         Self {
-            chain: Mutex::new(chain),
-            hsm: Probe::new(token, owner),
+            sealed_state: Mutex::new(sealed_state),
+            probes: Vec::from_iter(hsm_sockets.iter().map(|socket| Probe::new(socket, owner))),
+            restore: Mutex::default(),
             owner: Arc::clone(owner),
             state_displaced: AtomicBool::new(false),
             hsm_checkpoint: Mutex::default(),
@@ -128,9 +132,16 @@ impl StatusSource {
         }
     }
 
-    /// Adds the drills and the destroyed seal keys recorded in the log, and the program's hash.
-    pub(crate) fn with_start(self, drills: DrillBook, keys: KeyBook, binary: base::Hash) -> Self {
+    /// Adds the drills, the destroyed seal keys and the restore that the log records, and the program's hash.
+    pub(crate) fn with_start(
+        self,
+        drills: DrillBook,
+        keys: KeyBook,
+        restore: Option<PendingRestore>,
+        binary: base::Hash,
+    ) -> Self {
         Self {
+            restore: Mutex::new(restore),
             binary: Some(binary),
             drills: Mutex::new(drills),
             keys: Mutex::new(keys),
@@ -156,13 +167,13 @@ impl StatusSource {
 
     /// The seal keys that must still be destroyed, and the HSMs that have them.
     pub(crate) fn owed_keys(&self) -> Vec<Member> {
-        let chain = lock(&self.chain).clone();
+        let chain = self.manifests();
         lock(&self.keys).owed(&chain)
     }
 
     /// Like `owed_keys`, but includes HSMs that were declared gone.
     pub(crate) fn left_keys(&self) -> Vec<Member> {
-        let chain = lock(&self.chain).clone();
+        let chain = self.manifests();
         lock(&self.keys).left(&chain)
     }
 
@@ -183,7 +194,7 @@ impl StatusSource {
 
     /// The events to log for overdue drills.
     pub(crate) fn overdue_drills(&self, now: u64) -> Vec<Event> {
-        let chain = lock(&self.chain).clone();
+        let chain = self.manifests();
         lock(&self.drills).warnings(&chain, now)
     }
 
@@ -249,15 +260,25 @@ impl StatusSource {
         (said.elapsed() < CLOCK_REPORT_LASTS).then_some(ahead)
     }
 
-    /// The current status. Waits at most two seconds for the HSM.
+    /// The current status. Waits at most two seconds for the HSMs.
     pub(crate) fn report(&self) -> StatusReport {
-        self.with_hsm(self.hsm.ask(self.manifests()).wait().err())
+        self.with_hsms(&self.probe_hsms())
     }
 
-    /// The current status, for a caller that has already asked the HSM.
-    pub(crate) fn with_hsm(&self, not_ready: Option<NotReady>) -> StatusReport {
+    /// Checks all HSMs at once, and waits at most two seconds. The first outcome is that of the active HSM.
+    pub(crate) fn probe_hsms(&self) -> Vec<ProbeOutcome> {
+        let state = Arc::clone(&lock(&self.sealed_state));
+        let asked = Vec::from_iter(self.probes.iter().map(|probe| probe.ask(&state)));
+        asked.iter().map(|probe| probe.wait()).collect()
+    }
+
+    /// The current status, for a caller that has already asked the HSMs or does not need them.
+    pub(crate) fn with_hsms(&self, outcomes: &[ProbeOutcome]) -> StatusReport {
+        let not_ready = outcomes
+            .first()
+            .and_then(|active| active.result.clone().err());
         let blocked = self.hindrance().filter(|one| *one != Hindrance::Sealed);
-        let chain = lock(&self.chain).clone();
+        let chain = self.manifests();
         let unlock = &chain.current().unlock;
         let Board { state, session } = lock(&self.board).clone();
         let session = session.map(Session::report);
@@ -297,11 +318,9 @@ impl StatusSource {
                 .map(str::to_owned),
             hsm_reason: not_ready.map(|one| one.reason),
             hsm_checkpoint: Some(lock(&self.hsm_checkpoint).clone()),
+            hsms: probe::statuses(&chain.current().hsm_keys, outcomes),
             must_keep_running: rescue.is_some(),
-            restored_from: self
-                .owner
-                .pending_restore()
-                .map(|restore| restore.backup_made),
+            restored_from: lock(&self.restore).map(|restore| restore.backup_made),
             audit: AuditReport {
                 size: self.log.statistics().entries,
                 state: blocked.map_or(AuditState::Ready, |_| AuditState::Blocked),
@@ -323,6 +342,10 @@ impl StatusSource {
 
     /// Records the current phase.
     pub(crate) fn note(&self, phase: &Phase) {
+        if phase.unlocked().is_ok() {
+            *lock(&self.restore) = None;
+        }
+
         let session = match phase {
             Phase::Unlocking(unlocking) => Some(Session::of(&unlocking.session)),
             Phase::Sealed(_) | Phase::Unlocked(_) | Phase::Stopping => None,
@@ -339,12 +362,12 @@ impl StatusSource {
     }
 
     /// Switches to the new manifest chain after a reshare or a change of HSMs.
-    pub(crate) fn go_over(&self, chain: ManifestChain) {
-        *lock(&self.chain) = chain;
+    pub(crate) fn go_over(&self, state: &StateDir) {
+        *lock(&self.sealed_state) = SealedState::of(state);
     }
 
     /// The current manifest chain.
     pub(crate) fn manifests(&self) -> ManifestChain {
-        lock(&self.chain).clone()
+        lock(&self.sealed_state).chain.clone()
     }
 }

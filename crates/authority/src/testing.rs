@@ -39,6 +39,7 @@ use crate::hsm::checkpointer::Checkpointer;
 use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::OtherHsms;
 use crate::hsm::owner::Owner;
+use crate::hsm::probe::SealedState;
 use crate::hsm::token::Token;
 use crate::issue::decide::Names;
 use crate::issue::issuer::{Identification, Issuer, Setup};
@@ -179,10 +180,11 @@ impl World {
             keys: None,
             number: 0,
         };
-        let owner = Arc::new(Owner::new(&hsm.socket(), &node, &log, None));
+        let owner = Arc::new(Owner::new(&hsm.socket(), &node, &log));
+        owner.allow_writes();
         let status = Arc::new(StatusSource::new(
-            chain.clone(),
-            token(),
+            SealedState::of(&self.state),
+            &[token().client().socket()],
             &owner,
             Arc::clone(&log),
             Duration::from_secs(60),

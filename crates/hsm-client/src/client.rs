@@ -181,6 +181,14 @@ impl HsmClient {
         }
     }
 
+    /// Makes later requests see what the token holds now.
+    ///
+    /// Some libraries, such as tpm2-pkcs11 and OpenSC, read their token only when they start. They miss a key or an object
+    /// that another process has changed since. Every release of `dta hsm` restarts the library before it lists keys.
+    pub fn refresh(&self) -> Result<(), HsmError> {
+        self.list_keys("dta-refresh").map(drop)
+    }
+
     pub fn try_data(&self) -> Result<(), HsmError> {
         self.expect_done(&Request::TryData {}, &[])
     }
@@ -396,6 +404,10 @@ impl HsmClient {
     fn patience(&self, request: &Request) -> Duration {
         match request {
             Request::CreateRsaSealKey { .. } => RSA_KEY_WITHIN,
+            // It restarts the library and logs in, which takes a smart card seconds.
+            Request::ListKeys { .. } => Timeouts::default()
+                .request
+                .max(self.shared.timeouts.request),
             _ => self.shared.timeouts.request,
         }
     }

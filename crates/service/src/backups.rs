@@ -12,6 +12,8 @@ use crate::monitor::Scrape;
 
 /// If the folder's disk takes longer to answer, the metrics are omitted.
 const DISK_PATIENCE: Duration = Duration::from_secs(1);
+/// The age at which a stamp shows a failure. A nightly job may miss one night.
+pub const OVERDUE: Duration = Duration::from_secs(48 * 3_600);
 pub const LONGEST_STAMP: u64 = 4_096;
 
 /// What a [`Stamp`] holds.

@@ -10,6 +10,8 @@ use crate::files::entries;
 pub const VERIFIER: &str = "dta-verifier";
 /// This user runs the site's own command that copies the backup folder, and its group may read that folder.
 pub const COPIER: &str = "dta-copy";
+/// In a site's directory: the site's own program, which copies the backup folder off the machine.
+pub const COPY_COMMAND: &str = "copy-backup";
 /// This file is in a site's directory from the beginning of a ceremony until its records are verified.
 pub const FOUNDING: &str = "founding";
 /// This file is in a site's directory while a restore is under way.

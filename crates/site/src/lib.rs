@@ -24,4 +24,4 @@ pub mod socket;
 pub mod words;
 
 pub use choice::{BY_PATH, EITHER, ONE_DTA, RootArgs, SiteArgs, name, name_argument, plain_path};
-pub use layout::{COPIER, FOUNDING, Kind, PLACES, RESTORING, Site, VERIFIER};
+pub use layout::{COPIER, COPY_COMMAND, FOUNDING, Kind, PLACES, RESTORING, Site, VERIFIER};

@@ -52,7 +52,22 @@ impl Site {
         Ok(named.into())
     }
 
-    /// Whether the site's HSM is SoftHSM2.
+    /// The instance whose `hsm.toml` is behind the authority's `hsm_socket`. If no other one is, that is this one.
+    pub fn active_hsm_instance(&self) -> Self {
+        let socket_of = |site: &Self, role, key| Some(site.etc(&site.setting(role, key).pop()?));
+        let active = socket_of(self, "authority", "hsm_socket");
+        let is_active = |site: &Self| {
+            let own = socket_of(site, "hsm", "socket");
+            own.zip(active.as_ref())
+                .is_some_and(|(own, active)| is_same_socket(&own, active))
+        };
+
+        let others = Self::all(&self.root).into_iter().filter(Self::is_named);
+        let mut all = std::iter::once(self.clone()).chain(others);
+        all.find(is_active).unwrap_or_else(|| self.clone())
+    }
+
+    /// Whether the site's own HSM is SoftHSM2.
     pub fn is_trial(&self) -> bool {
         self.path("hsm", "module")
             .is_ok_and(|module| module.ends_with("libsofthsm2.so"))
@@ -100,6 +115,17 @@ impl Site {
         Err(conflict(what)
             .remedy_is("leave the flag out, or edit that file and restart its service"))
     }
+}
+
+/// A socket exists only while its process runs, so only its directory is resolved.
+pub fn is_same_socket(one: &Path, other: &Path) -> bool {
+    let resolved = |socket: &Path| {
+        let socket = std::path::absolute(socket).ok()?;
+        let directory = socket.ancestors().skip(1).find(|path| path.exists())?;
+        let below = socket.strip_prefix(directory).ok()?;
+        Some(directory.canonicalize().ok()?.join(below))
+    };
+    resolved(one) == resolved(other)
 }
 
 /// Refuses a flag that names a file with other content than the `copy` that an earlier run has made.

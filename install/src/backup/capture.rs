@@ -4,7 +4,8 @@
 //! is known to need, the certificates that those name, and what the operator has listed.
 //!
 //! A file that the configuration names outside the site's directory is taken as if it lay in `outside/` there, and the
-//! copy of the configuration names it so. A restore therefore writes nowhere else.
+//! copy of the configuration names it so. A restore therefore writes nowhere else, except to the directories of the
+//! instances that configure a D-TA's further HSMs.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -25,13 +26,15 @@ use service::tls::Pem;
 use site::console::print_wrapped;
 use site::files::{entries, group_name};
 use site::settings::{document, values};
-use site::{FOUNDING, Kind, RESTORING, Site};
+use site::socket::{SocketArgs, manifest_chain};
+use site::{COPY_COMMAND, FOUNDING, Kind, RESTORING, Site};
 use toml_edit::{TableLike, Value};
 use zeroize::Zeroizing;
 
-use super::configuration::{Configuration, Content, Entry, UNITS, is_unit_of};
-use super::{COPY_COMMAND, VKEY};
+use super::VKEY;
+use super::configuration::{Configuration, Content, Entry, UNITS, hsm_drop_ins, is_unit_of};
 use crate::certificate::CA_FILE;
+use crate::hsms::{CurrentHsm, HsmService};
 use crate::registration::Request;
 use crate::steps;
 
@@ -56,6 +59,8 @@ const PLAIN_FILES: [&str; 7] = [
 ];
 /// The files of a D-TA's units. Like a drop-in, each may hold a password if the operator has closed it to others.
 const UNIT_FILES: [&str; 4] = ["hsm.env", "outbound.env", "follow.env", COPY_COMMAND];
+/// The files that a backup takes from the instance of a further HSM.
+const HSM_FILES: [&str; 4] = ["hsm.toml", "hsm.env", "softhsm2.conf", ADDED_FILES];
 /// The files that no list brings into a D-TA's backup.
 const SECRET_FILES: [&str; 3] = ["pin", "so-pin", "outbound.password"];
 
@@ -66,8 +71,15 @@ impl Configuration {
         let mut capture = Capture::new(&site.root, site.directory());
         capture.spelled = Site::at(&site.name, &root).directory();
         capture.is_public = kind == Kind::Dta;
+        let mut hsm_instances = Vec::new();
         match kind {
-            Kind::Dta => capture.add_dta(site)?,
+            Kind::Dta => {
+                capture.add_dta(site)?;
+                for instance in other_hsm_instances(site) {
+                    capture.add_hsm_instance(&instance)?;
+                    hsm_instances.push(instance.name);
+                }
+            }
             Kind::Login => capture.add_tree(&site.directory())?,
         }
         capture.expect(&needed_files(site, kind)?)?;
@@ -106,6 +118,7 @@ impl Configuration {
             seen: Vec::new(),
             left_out: capture.left_out,
             units,
+            hsm_instances,
         })
     }
 
@@ -132,8 +145,9 @@ fn needed_files(site: &Site, kind: Kind) -> Result<Vec<PathBuf>> {
     let mut needed = vec![site.config(kind.role())];
     match kind {
         Kind::Dta => {
-            hsm::Config::read(&site.config("hsm"))?;
-            needed.push(site.config("hsm"));
+            let file = site.active_hsm_instance().config("hsm");
+            hsm::Config::read(&file)?;
+            needed.push(file);
         }
         Kind::Login => {
             let config = Loaded::read(&site.config("verifier"))?.config;
@@ -142,6 +156,24 @@ fn needed_files(site: &Site, kind: Kind) -> Result<Vec<PathBuf>> {
         }
     }
     Ok(needed)
+}
+
+/// The instances other than `site` that configure one of its current HSMs.
+fn other_hsm_instances(site: &Site) -> Vec<Site> {
+    let socket = SocketArgs::at(site.operator_socket());
+    let status = socket.status().ok();
+    // The backup fails without the authority, and says why.
+    let hsms = manifest_chain(&socket)
+        .map(|chain| CurrentHsm::all(site, chain.current(), status.as_ref()))
+        .unwrap_or_default();
+
+    let services = hsms.into_iter().filter_map(|hsm| hsm.service);
+    let mut instances = Vec::from_iter(services.map(|service| service.instance));
+    instances.push(site.active_hsm_instance());
+    instances.retain(|instance| instance.name != site.name);
+    instances.sort_by(|one, other| one.name.cmp(&other.name));
+    instances.dedup_by(|one, other| one.name == other.name);
+    instances
 }
 
 /// Whether a D-TA needs this file of its directory.
@@ -168,16 +200,12 @@ fn is_passing(path: &Path) -> bool {
     name.starts_with('.') || name.ends_with(".new") || [FOUNDING, RESTORING].contains(&&*name)
 }
 
-/// The files without which a restored D-TA may not reach its HSM, apart from those that every backup holds.
-pub(super) fn files_for_the_hsm(site: &Site) -> BTreeSet<PathBuf> {
-    let mut files = BTreeSet::from([site.etc("hsm.env")]);
+/// The files without which a restored D-TA may not reach this HSM.
+pub(super) fn files_for_the_hsm(service: &HsmService) -> BTreeSet<PathBuf> {
+    let site = &service.instance;
+    let mut files = BTreeSet::from([service.file.clone(), site.etc("hsm.env")]);
     for instance in [site.name.as_str(), ""] {
-        let drop_ins = entries(
-            &site
-                .root
-                .join(UNITS)
-                .join(format!("dta-hsm@{instance}.service.d")),
-        );
+        let drop_ins = entries(&site.root.join(hsm_drop_ins(instance)));
         files.extend(
             drop_ins
                 .into_iter()
@@ -279,6 +307,24 @@ impl<'a> Capture<'a> {
             self.add_file(&file, &file)?;
         }
         Ok(())
+    }
+
+    /// Adds what another instance's `dta hsm` needs, and nothing else of that instance.
+    fn add_hsm_instance(&mut self, instance: &Site) -> Result {
+        self.secrets
+            .extend(SECRET_FILES.map(|name| real(&instance.etc(name))));
+        self.add_directory(&instance.directory())?;
+
+        let mut wanted = Vec::from(HSM_FILES.map(|name| instance.etc(name)));
+        wanted.retain(|file| is_of_a_dta(file));
+        wanted.extend(added_files(instance, |it| print_wrapped("warning: ", it))?);
+        for file in wanted {
+            self.add_file(&file, &file)?;
+        }
+        // This notes a closed `hsm.env`.
+        self.leave_out_the_rest(&instance.etc("hsm.env"));
+
+        self.add_drop_ins(&instance.root.join(hsm_drop_ins(&instance.name)))
     }
 
     fn add_drop_ins(&mut self, directory: &Path) -> Result {

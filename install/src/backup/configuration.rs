@@ -32,6 +32,9 @@ pub struct Configuration {
     pub(crate) left_out: Vec<Entry>,
     /// The site's units that were enabled.
     pub(crate) units: Vec<String>,
+    /// The other instances that configure one of this D-TA's HSMs. `files` has those configurations too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) hsm_instances: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,7 +77,9 @@ impl Configuration {
                 "it is damaged, or of a later release (line {line}, column {column})"
             ))
         })?;
-        name(&read.name).map_err(refused)?;
+        for instance in std::iter::once(&read.name).chain(&read.hsm_instances) {
+            name(instance).map_err(refused)?;
+        }
         let is_plain = |path: &Path| {
             path.components()
                 .all(|part| matches!(part, Component::Normal(_)))
@@ -89,7 +94,13 @@ impl Configuration {
             unit.is_some_and(|unit| is_unit_of(unit, &read.name) || is_unit_of(unit, ""))
         };
         let own = Path::new("etc/dta").join(&read.name);
-        let is_own = |path: &Path| is_plain(path) && (path.starts_with(&own) || is_drop_in(path));
+        let is_of_an_hsm = |path: &Path| {
+            let mut instances = read.hsm_instances.iter();
+            read.kind == Kind::Dta && instances.any(|instance| is_of_hsm_instance(path, instance))
+        };
+        let is_own = |path: &Path| {
+            is_plain(path) && (path.starts_with(&own) || is_drop_in(path) || is_of_an_hsm(path))
+        };
         let foreign = (read.files.iter().find(|one| !is_own(&one.path)))
             .or((read.seen.iter())
                 .find(|one| !is_plain(&one.path) || !one.path.starts_with("seen")))
@@ -118,6 +129,17 @@ impl Configuration {
             seen: Vec::new(),
             left_out: Vec::new(),
             units: Vec::new(),
+            hsm_instances: Vec::new(),
+        }
+    }
+
+    /// Drops the files of each other instance that is a D-TA or a login service of its own below `root`.
+    pub(crate) fn spare_other_services(&mut self, root: &Path) {
+        for instance in &self.hsm_instances {
+            if *instance != self.name && Site::at(instance, root).kind().is_some() {
+                self.files
+                    .retain(|entry| !is_of_hsm_instance(&entry.path, instance));
+            }
         }
     }
 
@@ -174,6 +196,17 @@ impl Configuration {
         }
         moves
     }
+}
+
+/// Whether a path below the root is in that instance's directory, or among the drop-ins of its `dta hsm`.
+fn is_of_hsm_instance(path: &Path, instance: &str) -> bool {
+    path.starts_with(Path::new("etc/dta").join(instance))
+        || path.starts_with(hsm_drop_ins(instance))
+}
+
+/// Below the root: the directory of the drop-ins for an instance's `dta hsm`, or with an empty name for every instance's.
+pub(super) fn hsm_drop_ins(instance: &str) -> PathBuf {
+    Path::new(UNITS).join(format!("dta-hsm@{instance}.service.d"))
 }
 
 /// Whether `unit` is one of ours with this instance, such as `dta-proxy@east.socket`.
@@ -288,6 +321,35 @@ mod tests {
                 "{new}: {refusal}"
             );
         }
+    }
+
+    #[test]
+    fn another_instances_files_come_back_only_for_its_hsm_and_never_into_another_d_ta() {
+        let with_spare = |path: &str| {
+            let json = VERSION_1
+                .replace("etc/dta/east/hsm.toml", path)
+                .replace(r#""units""#, r#""hsm_instances":["east-2"],"units""#);
+            Configuration::parse(json.as_bytes())
+        };
+        for path in [
+            "etc/dta/west/hsm.toml",
+            "etc/systemd/system/dta-proxy@east-2.service.d/a.conf",
+        ] {
+            let refusal = with_spare(path).err().unwrap().to_string();
+            assert!(refusal.contains("not this site's"), "{path}: {refusal}");
+        }
+        with_spare("etc/systemd/system/dta-hsm@east-2.service.d/a.conf").unwrap();
+
+        let root = tempfile::tempdir().unwrap();
+        let mut read = with_spare("etc/dta/east-2/hsm.toml").unwrap();
+        read.spare_other_services(root.path());
+        assert_eq!(read.files.len(), 2);
+
+        let other = Site::at("east-2", root.path());
+        std::fs::create_dir_all(other.directory()).unwrap();
+        std::fs::write(other.config("authority"), "").unwrap();
+        read.spare_other_services(root.path());
+        assert_eq!(read.files.len(), 1);
     }
 
     #[test]

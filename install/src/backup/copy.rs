@@ -11,17 +11,21 @@ use base::files::{self, Privacy};
 use base::paths::shell_word;
 use base::text::LONGEST_FILE;
 use base::time::unix_seconds;
+use rustix::fs::{major, statfs};
 use service::backups::{LONGEST_STAMP, Stamp, Stamped};
+use site::console::print_complaint;
 use site::files::at;
-use site::{Kind, Site, SiteArgs, output};
+use site::{COPY_COMMAND, Kind, Site, SiteArgs, output};
 
 use super::capture::{name_of, real};
 use super::{Set, kept, with_folder};
 
-/// In a site's directory: the site's own program, which copies the folder off the machine.
-pub(crate) const COPY_COMMAND: &str = "copy-backup";
 /// A second, and the tick by which the kernel's clock for files lags.
 const SECOND_OF_FILES: Duration = Duration::from_millis(1_020);
+/// The `statfs` types of tmpfs, ramfs and hugetlbfs.
+const IN_MEMORY: [u32; 3] = [0x0102_1994, 0x8584_58f6, 0x9584_58f6];
+/// The `statfs` types of Btrfs, ZFS and overlayfs, whose files name no block device.
+const LOCAL_WITHOUT_DEVICE: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0x794c_7630];
 
 /// Record that the backup folder has just been copied off this machine.
 ///
@@ -38,7 +42,7 @@ pub struct CopiedArgs {
     /// Record instead that a copy of this item would outlive this machine and any one HSM. `dta doctor` names the items.
     #[arg(long, value_name = "ITEM", conflicts_with = "began_with")]
     kept: Vec<String>,
-    /// Record nothing. Before a copy, refuse this directory if it is on this machine's own disk, or has a later backup.
+    /// Record nothing. Before a copy, refuse this directory if it is on this machine's own file system or in its memory, or has a later backup.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["began_with", "kept"])]
     check: Option<PathBuf>,
     #[command(flatten)]
@@ -51,8 +55,9 @@ pub fn copied(args: &CopiedArgs) -> Result {
     if let Some(destination) = &args.check {
         expect_another_disk(&site, kind, destination)?;
         expect_no_later_backup(&site, kind, destination)?;
+        let is_local_disk = check_medium(destination)?;
         output::print(
-            &serde_json::json!({ "checked": destination.to_string_lossy() }),
+            &serde_json::json!({ "checked": destination.to_string_lossy(), "local_disk": is_local_disk }),
             |_| {},
         )
     } else if args.kept.is_empty() {
@@ -69,11 +74,7 @@ pub fn copied(args: &CopiedArgs) -> Result {
 /// Without its mount, a destination is a plain directory on this machine, and rsync succeeds there too.
 fn expect_another_disk(site: &Site, kind: Kind, destination: &Path) -> Result {
     let destination = std::path::absolute(destination).map_err(at(destination))?;
-    // rsync creates a missing directory. The dot makes an automounter mount it first.
-    let device = |path: &Path| {
-        let nearest = path.ancestors().find_map(|it| it.join(".").metadata().ok());
-        nearest.map(|found| found.dev())
-    };
+    let device = |path: &Path| Some(nearest_directory(path)?.metadata().ok()?.dev());
 
     if [device(&site.folder(kind)), device(&site.root)].contains(&device(&destination)) {
         let what = format!(
@@ -83,6 +84,40 @@ fn expect_another_disk(site: &Site, kind: Kind, destination: &Path) -> Result {
         return Err(refused(what).remedy_is("mount another machine's disk there, and copy again"));
     }
     Ok(())
+}
+
+/// The directory itself, or the one in which rsync would create it. The dot makes an automounter mount it first.
+fn nearest_directory(path: &Path) -> Option<PathBuf> {
+    let mut ancestors = path.ancestors().map(|ancestor| ancestor.join("."));
+    ancestors.find(|directory| directory.exists())
+}
+
+/// Refuses a file system in memory, and warns of a disk of this machine. Returns whether it is such a disk.
+fn check_medium(destination: &Path) -> Result<bool> {
+    let destination = std::path::absolute(destination).map_err(at(destination))?;
+    let directory = nearest_directory(&destination).unwrap_or_else(|| "/".into());
+    let file_system = statfs(&directory).map_err(|error| at(&directory)(error.into()))?;
+    let device = directory.metadata().map_err(at(&directory))?.dev();
+
+    // The type of this field depends on the processor. Every magic number has 32 bits.
+    let magic = i128::from(file_system.f_type) as u32;
+    let shown = destination.display();
+    if IN_MEMORY.contains(&magic) {
+        let what =
+            format!("{shown} is in this machine's memory, so a restart would erase the copy");
+        return Err(refused(what).remedy_is("mount another machine's disk there, and copy again"));
+    }
+
+    // A network file system has no block device.
+    let is_local_disk = major(device) != 0 || LOCAL_WITHOUT_DEVICE.contains(&magic);
+    if is_local_disk {
+        let warning = format!(
+            "{shown} is a disk of this machine, which is not off-site. Whatever destroys the machine can destroy the \
+             copy too, unless you take that disk away or copy it on."
+        );
+        print_complaint("warning: ", &warning);
+    }
+    Ok(is_local_disk)
 }
 
 /// A machine that has gone back to a snapshot would replace the only backups that have the newer keys.

@@ -22,6 +22,7 @@ use site::{Kind, Site};
 
 use super::capture::{files_for_the_hsm, real};
 use super::{Configuration, LONGEST_CONFIGURATION, Set, lock_folder, recovery_key};
+use crate::hsms::{CurrentHsm, HsmService};
 
 /// In a D-TA's folder: the [`Item::line`] of each item that the operator has kept.
 const RECORD: &str = "kept";
@@ -33,8 +34,17 @@ pub(crate) struct Item {
     pub(crate) what: String,
     /// Changes when a kept copy stops being enough. It is no hash of a file, since a PIN could be guessed from that.
     version: String,
-    /// Whether the domain set needs the item too, for a recovery on another HSM.
-    is_for_any_hsm: bool,
+    need: Need,
+}
+
+/// When a restore depends on a copy of an item.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// The domain set needs the item too, for a recovery on another HSM.
+    Always,
+    WithoutDomainSet,
+    /// No copy can exist. `--kept` still accepts the name, as releases up to 0.7.0 asked for it.
+    Never,
 }
 
 impl Item {
@@ -48,6 +58,7 @@ pub(crate) struct KeepList {
     pub(crate) manifest: Manifest,
     /// `None` if the authority does not answer.
     pub(crate) status: Option<StatusReport>,
+    pub(crate) hsms: Vec<CurrentHsm>,
     items: Vec<Item>,
     recorded: BTreeSet<String>,
 }
@@ -65,8 +76,10 @@ impl KeepList {
             backup.chain().current().clone()
         };
 
+        let hsms = CurrentHsm::all(site, &manifest, status.as_ref());
         Some(Self {
-            items: items(site, &manifest),
+            items: items(site, &manifest, &hsms),
+            hsms,
             recorded: read_record(&folder),
             manifest,
             status,
@@ -79,67 +92,117 @@ impl KeepList {
         drills.any(|drill| drill.kind == "domain" && drill.last.is_some())
     }
 
+    /// Whether every HSM is SoftHSM2.
+    pub(crate) fn is_trial(&self) -> bool {
+        self.hsms.iter().all(CurrentHsm::is_softhsm)
+    }
+
+    /// The D-TA's only HSM, if neither a backup of it nor a domain set can make up for its loss.
+    pub(crate) fn irreplaceable_hsm(&self) -> Option<&CurrentHsm> {
+        match &self.hsms[..] {
+            [only] if !only.can_be_backed_up() && self.manifest.domain.is_none() => Some(only),
+            _ => None,
+        }
+    }
+
     /// The items that the D-TA depends on, and of which no current copy is recorded.
     pub(crate) fn missing(&self) -> Vec<&Item> {
         self.items
             .iter()
-            .filter(|item| item.is_for_any_hsm || !self.has_drilled_domain_set())
+            .filter(|item| match item.need {
+                Need::Always => true,
+                Need::WithoutDomainSet => !self.has_drilled_domain_set(),
+                Need::Never => false,
+            })
             .filter(|item| !self.recorded.contains(&item.line()))
             .collect()
     }
 }
 
-fn items(site: &Site, manifest: &Manifest) -> Vec<Item> {
-    // A PIN that only systemd can hand out has no file here.
-    let pin_file = hsm::Config::read(&site.config("hsm"))
-        .ok()
-        .map(|config| PathBuf::from(config.pin_file.to_string()))
-        .filter(|file| file.exists());
-    let pin_version = version_of(pin_file.as_deref());
-
-    // All HSMs of an epoch use one label. A token's copy opens only with the PIN of its time, so a new PIN outdates it.
-    let labels = BTreeSet::from_iter(manifest.hsm_keys.iter().map(|it| it.key_label.to_string()));
-    let tokens = if site.etc("softhsm2.conf").exists() && site.tokens().exists() {
-        format!(", in the token's directory {}", site.tokens().display())
-    } else {
-        ", in a backup of the whole token".to_owned()
+fn items(site: &Site, manifest: &Manifest, hsms: &[CurrentHsm]) -> Vec<Item> {
+    // The items of the instance's own HSM have plain names, which a switch of HSMs does not change. Once that HSM is
+    // removed, the active one inherits them.
+    let is_own = |hsm: &CurrentHsm| {
+        let mut service = hsm.service.iter();
+        service.any(|service| service.file == site.config("hsm"))
     };
-    let mut items = Vec::from_iter(labels.into_iter().map(|label| Item {
-        what: format!("the HSM's seal key {label}{tokens}"),
-        name: label,
-        version: format!("{}/{pin_version}", manifest.hash()),
-        is_for_any_hsm: false,
-    }));
+    let plain = hsms.iter().position(is_own).unwrap_or(0);
 
-    items.push(Item {
-        name: "pin".to_owned(),
-        what: match &pin_file {
-            Some(file) => format!("the HSM's PIN, in {}", file.display()),
-            None => "the HSM's PIN".to_owned(),
-        },
-        version: pin_version,
-        is_for_any_hsm: false,
-    });
+    let mut items = Vec::new();
+    for (at, hsm) in hsms.iter().enumerate() {
+        let suffix = if at == plain {
+            String::new()
+        } else {
+            format!("@{}", hsm.key.hsm)
+        };
+        items.extend(seal_key_and_pin(manifest, hsm, &suffix));
+    }
 
-    let pin_file = pin_file.as_deref().map(real);
-    for file in lacking_files(site) {
-        if Some(real(&file)) != pin_file {
+    let services = Vec::from_iter(hsms.iter().filter_map(|hsm| hsm.service.as_ref()));
+    let pin_files = Vec::from_iter(services.iter().filter_map(|it| Some(real(&it.pin_file()?))));
+    for file in lacking_files(site, &services) {
+        if !pin_files.contains(&real(&file)) {
             let name = file.strip_prefix(site.directory()).unwrap_or(&file);
             items.push(Item {
                 name: name.display().to_string(),
                 what: format!("{}, which the backups lack", file.display()),
                 version: version_of(Some(&file)),
-                is_for_any_hsm: true,
+                need: Need::Always,
             });
         }
     }
     items
 }
 
-/// The files for the HSM that the last backup or the last copy does not hold.
+/// The two items of one HSM. Their names end with `suffix`.
+fn seal_key_and_pin(manifest: &Manifest, hsm: &CurrentHsm, suffix: &str) -> [Item; 2] {
+    let service = hsm.service.as_ref();
+    let pin_file = service.and_then(HsmService::pin_file);
+    let pin_version = version_of(pin_file.as_deref());
+
+    let label = &hsm.key.key_label;
+    let (seal_key, pin) = if manifest.hsm_keys.len() == 1 {
+        (
+            format!("the HSM's seal key {label}"),
+            "the HSM's PIN".to_owned(),
+        )
+    } else {
+        (
+            format!("the seal key {label} of HSM {hsm}"),
+            format!("the PIN of HSM {hsm}"),
+        )
+    };
+
+    let seal_key = Item {
+        name: format!("{label}{suffix}"),
+        what: match service.and_then(HsmService::token_directory) {
+            Some(tokens) => format!("{seal_key}, in the token's directory {}", tokens.display()),
+            None => format!("{seal_key}, in a backup of the whole token"),
+        },
+        // A token's copy opens only with the PIN of its time, so a new PIN outdates it.
+        version: format!("{}/{pin_version}", manifest.hash()),
+        need: if hsm.can_be_backed_up() {
+            Need::WithoutDomainSet
+        } else {
+            Need::Never
+        },
+    };
+    let pin = Item {
+        name: format!("pin{suffix}"),
+        what: match &pin_file {
+            Some(file) => format!("{pin}, in {}", file.display()),
+            None => pin,
+        },
+        version: pin_version,
+        need: Need::WithoutDomainSet,
+    };
+    [seal_key, pin]
+}
+
+/// The files for these HSMs that the last backup or the last copy does not hold.
 ///
 /// Both count, since root's backup takes files that the nightly one cannot read.
-fn lacking_files(site: &Site) -> BTreeSet<PathBuf> {
+fn lacking_files(site: &Site, services: &[&HsmService]) -> BTreeSet<PathBuf> {
     let read = |stamp| {
         let set = Set::stamped(stamp, &site.folder(Kind::Dta))?;
         let json = files::read(&set.configuration(), LONGEST_CONFIGURATION).ok()?;
@@ -147,7 +210,7 @@ fn lacking_files(site: &Site) -> BTreeSet<PathBuf> {
     };
     let backups = [Stamp::Made, Stamp::Copied].map(read);
 
-    let mut wanted = files_for_the_hsm(site);
+    let mut wanted = BTreeSet::from_iter(services.iter().flat_map(|it| files_for_the_hsm(it)));
     wanted.retain(|file| {
         backups.iter().flatten().any(|backup| {
             let mut held = backup.files.iter();
@@ -168,6 +231,16 @@ fn version_of(file: Option<&Path>) -> String {
 fn read_record(folder: &Path) -> BTreeSet<String> {
     let text = files::read_text(&folder.join(RECORD), LONGEST_FILE).unwrap_or_default();
     text.lines().map(str::to_owned).collect()
+}
+
+/// The risk of an [irreplaceable HSM](KeepList::irreplaceable_hsm), and its remedy.
+pub(crate) fn warning_of_no_backup(hsm: &CurrentHsm) -> (String, String) {
+    (
+        format!("the HSM {hsm} cannot be backed up, and with it you would lose every master secret"),
+        "add a domain set in a reshare (docs/reference/ceremonies/reshare.md), or add a second HSM \
+         (docs/reference/ceremonies/hsms.md)"
+            .to_owned(),
+    )
 }
 
 /// The command that records these items.
@@ -229,7 +302,7 @@ pub(crate) fn say_what_to_keep(site: &Site, kind: Kind) {
 
     let list = KeepList::of(site);
     let missing = list.as_ref().map(KeepList::missing).unwrap_or_default();
-    if site.is_trial() {
+    if list.as_ref().map_or(site.is_trial(), KeepList::is_trial) {
         let token = if missing.is_empty() {
             ""
         } else {
@@ -249,6 +322,10 @@ pub(crate) fn say_what_to_keep(site: &Site, kind: Kind) {
     keep("the holders' keys and shares, each with its holder; only a drill proves their copies");
     keep("the proxy's TLS key, unless you can get a new certificate from the same CA");
 
+    if let Some(hsm) = list.as_ref().and_then(KeepList::irreplaceable_hsm) {
+        let (what, remedy) = warning_of_no_backup(hsm);
+        print_wrapped("warning: ", &format!("{what}. So {remedy}."));
+    }
     if !missing.is_empty() {
         print_wrapped(
             "",

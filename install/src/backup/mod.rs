@@ -43,7 +43,6 @@ pub use self::catch_up::catch_up;
 pub(crate) use self::catch_up::unit_state;
 pub use self::configuration::Configuration;
 pub(crate) use self::configuration::{Entry, Moves};
-pub(crate) use self::copy::COPY_COMMAND;
 pub use self::copy::{CopiedArgs, copied};
 use self::freshness::{Freshness, Present};
 pub(crate) use self::kept::say_what_to_keep;

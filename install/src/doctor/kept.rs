@@ -5,6 +5,7 @@ use site::{Kind, Site};
 
 use super::{Level, Visit, in_time};
 use crate::backup::kept::{self, KeepList};
+use crate::hsms::CurrentHsm;
 
 const TOPIC: &str = "kept";
 
@@ -30,13 +31,17 @@ impl Visit<'_> {
             None if !self.has_hsm_failed() => return,
             _ => vec![ways_without_the_hsm(&list)],
         };
-        if site.is_trial() {
+        if list.is_trial() {
             warnings.truncate(1);
         }
 
         if warnings.is_empty() {
             let what = if list.has_drilled_domain_set() {
                 "both sets have passed a drill, and the domain set can replace the HSM"
+            } else if list.hsms.len() > 1 {
+                "by your word, what each HSM needs is kept elsewhere"
+            } else if !list.hsms.iter().any(CurrentHsm::can_be_backed_up) {
+                "by your word, the PIN is kept elsewhere, and the domain set can replace the HSM"
             } else {
                 "by your word, the seal key and the PIN are kept elsewhere"
             };
@@ -66,7 +71,8 @@ pub(super) fn drill_remedy(drill: &DrillStatus) -> String {
 
 /// Each way in which a single loss could still cost the master secrets.
 fn risks(site: &Site, list: &KeepList, status: &StatusReport) -> Vec<Warning> {
-    let mut risks = unrecorded(site, list);
+    let mut risks = Vec::from_iter(list.irreplaceable_hsm().map(kept::warning_of_no_backup));
+    risks.extend(unrecorded(site, list));
 
     // A founding or a reshare may have used the shares on this machine. A new domain set is reported as overdue.
     match status.drills.iter().find(|drill| drill.kind == "unlock") {
@@ -100,7 +106,7 @@ fn unrecorded(site: &Site, list: &KeepList) -> Vec<Warning> {
     }
 
     let missing = list.missing();
-    let per_warning = if site.is_trial() { usize::MAX } else { 1 };
+    let per_warning = if list.is_trial() { usize::MAX } else { 1 };
     let warnings = missing.chunks(per_warning).map(|items| {
         let things = Vec::from_iter(items.iter().map(|item| item.what.as_str())).join("; ");
         let command = kept::command(site, items);
@@ -126,7 +132,7 @@ fn ways_without_the_hsm(list: &KeepList) -> Warning {
             serials.join(", ")
         ));
     }
-    if let Some(key) = manifest.hsm_keys.first() {
+    if let Some(CurrentHsm { key, .. }) = list.hsms.iter().find(|hsm| hsm.can_be_backed_up()) {
         ways.push(format!(
             "bring back a backup of the HSM that has the seal key {}, on another device with `replaces_serial` (docs/reference/hsm.md)",
             key.key_label
@@ -135,6 +141,15 @@ fn ways_without_the_hsm(list: &KeepList) -> Warning {
     if manifest.domain.is_some() {
         ways.push(
             "have the domain set recover the D-TA with `dta restore FOLDER --new-hsm` (docs/guide/site/restore.md)".to_owned(),
+        );
+    }
+
+    if ways.is_empty() {
+        let what =
+            "this HSM has no backup and the D-TA has no domain set, so nothing can replace the HSM";
+        return (
+            what.to_owned(),
+            "bring this very HSM back. If the authority is unlocked, keep it running".to_owned(),
         );
     }
 

@@ -3,6 +3,7 @@
 mod certificates;
 mod hints;
 mod holders;
+mod hsms;
 mod kept;
 mod login;
 mod network;
@@ -22,9 +23,7 @@ use std::time::Duration;
 use base::error::{Context, causes, failed};
 use base::time::unix_seconds;
 use base::{Exit, Result};
-use ceremony::cli::LACKS_A_GROUP;
-use control::operator::{Hindrance, HsmCheckpoint, StatusReport};
-use hsm::{HsmChild, HsmClient, HsmError};
+use control::operator::{Hindrance, StatusReport};
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use service::config::load;
@@ -36,12 +35,13 @@ use site::socket::{SocketArgs, manifest_chain};
 use site::{Kind, Site, SiteArgs};
 
 use crate::units;
+use site::settings::is_same_socket;
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Check this machine's D-TAs and login services, and suggest a remedy for each finding.
 ///
-/// It exits with 1 if any check reports FAIL. If `dta hsm` is not running, it logs in to the token once.
+/// It exits with 1 if any check reports FAIL. It logs in to each HSM once.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta doctor east",
@@ -202,6 +202,7 @@ impl Visit<'_> {
                 "run the same `dta restore` again",
             );
         }
+        let hsm = hsm.filter(|_| !self.uses_another_hsm_config());
         if let Some(authority) = &authority {
             self.agreement(hsm.as_ref(), authority, proxy.as_ref());
         }
@@ -264,18 +265,7 @@ impl Visit<'_> {
         authority: &authority::Config,
         proxy: Option<&proxy::Config>,
     ) {
-        // A socket exists only while its process runs, so only its directory is resolved.
-        let resolved = |socket: &Path| {
-            let socket = std::path::absolute(socket).ok()?;
-            let directory = socket.ancestors().skip(1).find(|path| path.exists())?;
-            Some(
-                directory
-                    .canonicalize()
-                    .ok()?
-                    .join(socket.strip_prefix(directory).ok()?),
-            )
-        };
-        let differ = |one: &Path, other: &Path| resolved(one) != resolved(other);
+        let differ = |one: &Path, other: &Path| !is_same_socket(one, other);
 
         let mut sockets = authority
             .other_hsm_sockets
@@ -357,43 +347,6 @@ impl Visit<'_> {
         );
     }
 
-    fn hsm(&mut self, config: &hsm::Config) {
-        self.secret_file(Path::new(&config.pin_file.to_string()), Level::Warn);
-        let ask = |client: HsmClient| client.random(16).and_then(|_| client.token_info());
-        let token = match HsmClient::connect(&config.socket) {
-            Err(HsmError::NotRunning { .. }) => {
-                let program = std::env::current_exe().unwrap_or_else(|_| "dta".into());
-                HsmChild::spawn_with(
-                    &program,
-                    &self.directory.join("hsm.toml"),
-                    &[("DTA_LOG".into(), "off".into())],
-                )
-                .and_then(|child| ask(child.client()))
-            }
-            running => running.and_then(ask),
-        };
-        let explained = |error: HsmError| {
-            let is_the_pin = matches!(
-                error,
-                HsmError::PinFile { .. }
-                    | HsmError::WrongPin { .. }
-                    | HsmError::PinLocked { .. }
-                    | HsmError::PinUnusable { .. }
-            );
-            let error = base::Error::from(error);
-            let remedy = match error.remedy() {
-                _ if is_the_pin || self.user("hsm").is_none() => return error,
-                Some(remedy) => format!("{remedy}; {LACKS_A_GROUP}"),
-                None => LACKS_A_GROUP.to_owned(),
-            };
-            error.remedy_is(remedy)
-        };
-        let token = token.map_err(explained);
-        if let Some(token) = self.attempt("hsm", token) {
-            self.ok("hsm", format!("logged in to token {}", token.id()));
-        }
-    }
-
     fn authority(&mut self, config: &authority::Config) {
         self.link_certificates(authority::certificates(config));
         config
@@ -430,6 +383,8 @@ impl Visit<'_> {
                 "mount another disk there, so that one snapshot cannot roll back both",
             );
         }
+
+        hsms::refresh_tokens(config);
         let socket = SocketArgs::at(config.operator_socket.clone());
         match socket.status() {
             Ok(status) => {
@@ -506,24 +461,7 @@ impl Visit<'_> {
                 format!("{}{}", one.remedy(), status.unless_practice()),
             ),
         }
-        if let Some(reason) = &status.hsm_reason {
-            self.say(
-                Level::Fail,
-                "hsm",
-                reason,
-                (status.hsm_remedy.as_deref()).unwrap_or("start `dta hsm`, or check its log"),
-            );
-        } else {
-            self.hsm_checkpoint(status);
-        }
-        for serial in &status.removed_with_keys {
-            self.say(
-                Level::Warn,
-                "hsm",
-                format!("the removed HSM {serial} may still have its keys, so whoever has it can ask for today's shares"),
-                "destroy them with `dta hsm remove --finish`; if that HSM is lost, reshare (docs/guide/ceremonies/reshare.md)",
-            );
-        }
+        self.hsms_of_the_authority(status);
         if let Some(ahead) = status.clock_difference {
             self.say(
                 Level::Fail,
@@ -539,32 +477,6 @@ impl Visit<'_> {
                 format!("the {} set's drill is overdue", drill.kind),
                 kept::drill_remedy(drill),
             );
-        }
-    }
-
-    /// Whether the HSM would reveal an older snapshot of this machine.
-    fn hsm_checkpoint(&mut self, status: &StatusReport) {
-        match &status.hsm_checkpoint {
-            Some(HsmCheckpoint::Ready) => {}
-            Some(HsmCheckpoint::Unsupported) => self.ok(
-                "hsm",
-                "the token has no data objects, so only the copy can reveal an older snapshot of this machine",
-            ),
-            Some(HsmCheckpoint::Failed { reason }) => self.say(
-                Level::Warn,
-                "kept",
-                format!(
-                    "the HSM did not store the last checkpoint, so an older snapshot of this machine could start \
-                     unnoticed: {reason}"
-                ),
-                "make room on the token, or fix what else the HSM reports; the authority tries again every minute",
-            ),
-            None => self.say(
-                Level::Warn,
-                "kept",
-                "cannot tell whether the HSM would reveal an older snapshot, because the authority runs an earlier release",
-                "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
-            ),
         }
     }
 

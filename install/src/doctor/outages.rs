@@ -235,7 +235,7 @@ fn obstacle(state: &Path, anchor: &Path) -> Option<(String, &'static str)> {
         "{} has lost its copy of the last checkpoint",
         anchor.display()
     );
-    is_lost.then_some((why, "mount the disk that holds `anchor_dir`"))
+    is_lost.then_some((why, audit::MOUNT_THE_ANCHOR))
 }
 
 /// Whether the log records that it keeps a checkpoint in `anchor`. Each journal repeats that in its first entry.

@@ -8,17 +8,16 @@ use std::time::Duration;
 use audit::VerifierKey;
 use control::logbook::verifier_of_all;
 use quorum::ManifestChain;
-use service::backups::Stamp;
+use service::backups::{OVERDUE, Stamp};
 use service::monitor::SCRAPED;
 use service::process::wait;
-use site::{Kind, Site};
+use site::{COPY_COMMAND, Kind, Site};
 
 use super::{Level, Visit, in_time};
 use crate::backup::freshness::{Freshness, Present};
-use crate::backup::{COPY_COMMAND, Set, VKEY, copy, recovery_key, unit_state};
+use crate::backup::{Set, VKEY, copy, recovery_key, unit_state};
 
-/// A nightly job may miss one night.
-const HOURS_ALLOWED: u64 = 48;
+const HOURS_ALLOWED: u64 = OVERDUE.as_secs() / 3_600;
 const SCRAPED_WITHIN: u64 = 3_600;
 const PATIENCE: Duration = Duration::from_secs(6);
 

@@ -98,7 +98,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
         request: request.hash(),
         pins: report.customer_toml,
         ca: pem,
-        trial: site.is_some_and(|site| site.is_trial()),
+        trial: site.is_some_and(|site| site.active_hsm_instance().is_trial()),
     };
     if is_json() {
         return print_json(&serde_json::json!({

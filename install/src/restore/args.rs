@@ -59,8 +59,8 @@ pub(super) struct DtaArgs {
     /// The directory of the audit log, if that has survived elsewhere. The log then goes on.
     #[arg(long, value_name = "DIR")]
     pub(super) audit: Option<PathBuf>,
-    /// Discard the changes that the log shows and the backup lacks.
-    #[arg(long, conflicts_with = "log_is_lost")]
+    /// Discard the changes that the log or the HSM shows and the backup lacks.
+    #[arg(long)]
     pub(super) accept_older: bool,
     /// Begin a new log, even if a copy of the old one seems complete.
     #[arg(long, conflicts_with = "audit")]

@@ -8,7 +8,7 @@ use audit::VerifierKey;
 use audit::files::anchor_path;
 use base::error::{causes, conflict, refused, usage};
 use base::words::counted;
-use base::{Error, Hex, Result};
+use base::{Hex, Result};
 use ceremony::cli::backup::read_backup;
 use ceremony::recover::no_domain_set;
 use ceremony::unlock::restored::ask_before_taking;
@@ -29,7 +29,7 @@ use super::source::Source;
 use super::stage::Stage;
 use super::staging::{STATE, Staging};
 use super::{Restore, RestoreArgs, layout, say_lost};
-use crate::backup::{Configuration, Set, say_what_to_keep};
+use crate::backup::{Configuration, say_what_to_keep};
 use crate::steps::{self, Dta, heading};
 use crate::unlock::{Scripted, Unlock, pair_up};
 
@@ -84,7 +84,9 @@ pub(super) fn run(args: &RestoreArgs, source: Source) -> Result {
         None if args.check => Ok(PathBuf::new()),
         _ => restore.path(role, key),
     };
-    path("hsm", "module")?;
+    if restore.configuration.hsm_instances.is_empty() {
+        path("hsm", "module")?;
+    }
 
     let dta = DtaRestore {
         restore: &restore,
@@ -136,7 +138,9 @@ impl DtaRestore<'_> {
     fn check(&self) -> Result {
         self.describe();
         self.expect_sound_files()?;
-        if !self.flags.new_hsm {
+        if self.flags.accept_older {
+            self.warn_of_later_manifest();
+        } else if !self.flags.new_hsm {
             self.expect_latest_manifest()?;
         }
         self.expect_usable_pins()?;
@@ -210,9 +214,10 @@ impl DtaRestore<'_> {
         heading(4, 5, "the services");
         let hsm = self.hsm_site();
         if hsm.name != site.name && site.has_systemd() {
-            steps::systemctl(&["start", &hsm.unit("hsm")])?;
+            steps::systemctl(&["enable", "--now", &hsm.unit("hsm")])?;
         }
-        let roles = Vec::from_iter(ROLES.into_iter().filter(|role| site.has(role)));
+        let is_configured = |role: &&str| site.has(role) || hsm.has(role) && *role == "hsm";
+        let roles = Vec::from_iter(ROLES.into_iter().filter(is_configured));
         restore.start(&roles, || self.socket.status().is_ok())?;
 
         heading(5, 5, "the unlock");
@@ -352,29 +357,6 @@ impl DtaRestore<'_> {
         Ok(())
     }
 
-    /// The HSM refuses a backup from before a reshare. The folder's newest backup or a running authority shows one too.
-    fn expect_latest_manifest(&self) -> Result {
-        let newest = self
-            .restore
-            .source
-            .folder
-            .as_deref()
-            .and_then(|folder| Set::all_in(folder).pop());
-        let in_folder =
-            newest.and_then(|set| Some(read_backup(&set.state()).ok()?.chain().clone()));
-        let running = manifest_chain(&SocketArgs::at(self.site.operator_socket())).ok();
-
-        let own = self.backup.chain();
-        let mut known = in_folder.into_iter().chain(running);
-        if known.any(|it| {
-            it.authority_id() == own.authority_id() && it.manifests().len() > own.manifests().len()
-        }) {
-            return Err(refused("this backup was made before a reshare or a change of HSMs, so the D-TA's HSM refuses it")
-                .remedy_is("take a later backup; `dta backup` makes one while the D-TA is unlocked"));
-        }
-        Ok(())
-    }
-
     fn ask(&self, log: Option<&Path>) -> Result {
         let restore = self.restore;
         console::before_a_question(!restore.args.yes);
@@ -388,14 +370,12 @@ impl DtaRestore<'_> {
             layout::show(self.site, &restore.configuration, &restore.moves);
         }
 
-        let warn = |error: Error, end: &str| {
-            print_wrapped("warning: ", &format!("{}. {end}", causes(&error)))
-        };
-        if let Err(error) = self.expect_latest_manifest() {
-            warn(error, "Take a later backup.");
+        if !self.flags.new_hsm {
+            self.warn_of_later_manifest();
         }
         if let Err(error) = self.verify_copy(None) {
-            warn(error, "The restore does not need it.");
+            let warning = format!("{}. The restore does not need it.", causes(&error));
+            print_wrapped("warning: ", &warning);
         }
         self.say_lost_with(log)?;
 
@@ -466,6 +446,9 @@ impl DtaRestore<'_> {
     fn prepare_machine(&self) -> Result {
         let site = self.site;
         self.restore.lay_out()?;
+        for instance in &self.restore.configuration.hsm_instances {
+            crate::setup::socket_directory(&Site::at(instance, &site.root))?;
+        }
         // The anchor's disk may be the old machine's, whose users had other ids.
         if self.anchored().is_some() {
             site.give_all(&self.anchor, Kind::Dta.user())?;
@@ -509,12 +492,14 @@ impl DtaRestore<'_> {
         let ceremony = if self.flags.new_hsm {
             self.plan_recovery(log)?
         } else {
-            let words = match log {
-                None => "ceremony restore --log-is-lost",
-                Some(_) if self.flags.accept_older => "ceremony restore --accept-older",
-                Some(_) => "ceremony restore",
-            };
-            Dta::new(words)?
+            let mut words = "ceremony restore".to_owned();
+            if log.is_none() {
+                words += " --log-is-lost";
+            }
+            if self.flags.accept_older {
+                words += " --accept-older";
+            }
+            Dta::new(&words)?
                 .with("--anchor-dir", [&self.anchor])
                 .with("--audit", log)
         };
@@ -523,7 +508,10 @@ impl DtaRestore<'_> {
             .with("--state-dir", [&self.staging.incoming])
             .with("--hsm-config", [self.hsm_site().config("hsm")])
             .run()
-            .map_err(|error| self.offer_other_hsms(error))
+            .map_err(|error| match self.offer_earlier_backup() {
+                Some(remedy) => error.remedy_is(remedy),
+                None => self.offer_other_hsms(error),
+            })
     }
 
     /// Does what is left after the ceremony. Returns how the log in force begins.

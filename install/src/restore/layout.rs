@@ -11,9 +11,9 @@ use std::path::Path;
 use base::Result;
 use site::console::{self, print_wrapped};
 use site::files::at;
-use site::{COPIER, Kind, Site};
+use site::{COPIER, COPY_COMMAND, Kind, Site};
 
-use crate::backup::{COPY_COMMAND, Configuration, Entry, Moves};
+use crate::backup::{Configuration, Entry, Moves};
 
 const ROOT: &str = "root";
 

@@ -11,6 +11,7 @@ mod dta;
 mod layout;
 mod login;
 mod old_log;
+mod older;
 mod recovery;
 mod source;
 mod stage;
@@ -87,7 +88,12 @@ struct Restore<'a> {
 }
 
 impl<'a> Restore<'a> {
-    fn new(args: &'a RestoreArgs, source: Source, configuration: Configuration) -> Result<Self> {
+    fn new(
+        args: &'a RestoreArgs,
+        source: Source,
+        mut configuration: Configuration,
+    ) -> Result<Self> {
+        configuration.spare_other_services(&args.site.root);
         let name = &configuration.name;
         if args.site.name.as_ref().is_some_and(|given| given != name) {
             return Err(usage(format!(

@@ -7,6 +7,7 @@ use base::error::failed;
 use base::{Error, Result};
 use ceremony::cli::SERVICE_USER;
 use hsm::PinSource;
+use quorum::Name;
 use site::Site;
 use site::console::{self, Needed};
 use site::files::{at, entries};
@@ -14,6 +15,7 @@ use site::settings::expect_copy;
 
 use super::dta::DtaRestore;
 use crate::backup::real;
+use crate::hsms::{CurrentHsm, HsmService};
 use crate::questions::{ask, existing, label, read_pin};
 use crate::setup::software_token;
 use crate::steps;
@@ -24,23 +26,37 @@ const NEW_HSM: Needed = Needed {
 };
 
 impl DtaRestore<'_> {
-    /// The site whose `hsm.toml` leads to the HSM. An authority that was switched to a second HSM uses another site's.
+    /// The instance whose `hsm.toml` leads to the HSM of this restore. That is the active HSM's, unless the flags name
+    /// another token. A token that no instance is configured for takes the place of the D-TA's own.
     pub(super) fn hsm_site(&self) -> Site {
-        let socket = self.site.setting("authority", "hsm_socket");
-        let mut all = Site::all(&self.site.root).into_iter();
-        let serving = all.find(|site| site.setting("hsm", "socket") == socket);
-        let serving = serving.filter(|_| !self.flags.new_hsm && !self.names_a_token());
-        serving.unwrap_or_else(|| self.site.clone())
+        let flags = &self.flags.token;
+        if !self.flags.new_hsm && flags.token_label.is_none() && flags.token_serial.is_none() {
+            return self.site.active_hsm_instance();
+        }
+
+        let is_named = |hsm: &CurrentHsm| {
+            let fits = |given: &Option<String>, own: &Name| {
+                given.as_ref().is_none_or(|it| it == own.as_str())
+            };
+            !self.flags.new_hsm
+                && fits(&flags.token_label, &hsm.key.token_label)
+                && fits(&flags.token_serial, &hsm.key.hsm)
+        };
+        let hsms = CurrentHsm::all(self.site, self.backup.chain().current(), None);
+        let mut named = hsms
+            .into_iter()
+            .filter(is_named)
+            .filter_map(|hsm| hsm.service);
+        match named.find(HsmService::has_unit) {
+            Some(service) => service.instance,
+            None if self.site.has("hsm") => self.site.clone(),
+            None => self.site.active_hsm_instance(),
+        }
     }
 
     /// Gets the token's name and PIN, and tries the HSM as its service will.
     pub(super) fn reach_the_hsm(&self) -> Result {
-        let site = self.site;
-        let other = self.hsm_site();
-        if other.name != site.name {
-            return steps::try_hsm(&other);
-        }
-
+        let site = &self.hsm_site();
         let has_own_token = site.etc("softhsm2.conf").exists() && site.is_trial();
         if has_own_token && site.tokens().exists() {
             site.give_all(&site.tokens(), SERVICE_USER)?;
@@ -48,13 +64,12 @@ impl DtaRestore<'_> {
         let is_own_token_meant = has_own_token && !self.names_a_token();
         let makes_a_token = is_own_token_meant && self.flags.new_hsm;
         if is_own_token_meant && !makes_a_token {
-            self.expect_tokens()
-                .map_err(|error| self.offer_other_hsms(error))?;
+            expect_tokens(site).map_err(|error| self.offer_other_hsms(error))?;
         }
-        let mut keys = self.token_settings(makes_a_token)?;
+        let mut keys = self.token_settings(site, makes_a_token)?;
 
         // The lost HSM's PIN must not cost the new one a try.
-        let mut file = self.pin_file()?;
+        let mut file = pin_file(site)?;
         let given = self.flags.token.pin_file.as_deref();
         let is_stale = !file.exists() || self.flags.new_hsm || self.names_a_token();
         let is_typed = given.is_none() && is_stale && !makes_a_token;
@@ -74,7 +89,7 @@ impl DtaRestore<'_> {
             // Root loads the vendor's library as this file's owner.
             site.put(&file, pin.as_bytes(), (SERVICE_USER, None), 0o600)?;
         }
-        self.configure(&keys)?;
+        self.configure(site, &keys)?;
         if makes_a_token {
             software_token(site)?;
         }
@@ -111,14 +126,15 @@ impl DtaRestore<'_> {
 
     /// Once the state is back: refuses each flag that names another token or PIN.
     pub(super) fn expect_token_in_force(&self) -> Result {
+        let site = self.site.active_hsm_instance();
         for (key, given) in self.named_token() {
             let flag = format!("--{}", key.replace('_', "-"));
-            self.site.expect_setting(&flag, given, ("hsm", key))?;
+            site.expect_setting(&flag, given, ("hsm", key))?;
         }
         expect_copy(
             "--pin-file",
             self.flags.token.pin_file.as_deref(),
-            &self.pin_file()?,
+            &pin_file(&site)?,
         )
     }
 
@@ -172,7 +188,11 @@ impl DtaRestore<'_> {
     }
 
     /// The keys of `hsm.toml` to set or to remove.
-    fn token_settings(&self, makes_a_token: bool) -> Result<Vec<(&'static str, Option<String>)>> {
+    fn token_settings(
+        &self,
+        site: &Site,
+        makes_a_token: bool,
+    ) -> Result<Vec<(&'static str, Option<String>)>> {
         let mut keys = Vec::from(self.named_token());
         keys.retain(|(_, given)| given.is_some());
         if keys.is_empty() && !self.flags.new_hsm {
@@ -186,22 +206,32 @@ impl DtaRestore<'_> {
             ));
         } else if keys.is_empty() && console::can_ask() && !self.restore.args.yes {
             let module = |text: &str| existing(text).map(|it| it.display().to_string());
-            keys.push(self.ask_setting("module", "PKCS#11 library of the new HSM", module)?);
-            keys.push(self.ask_setting("token_label", "label of its token", label)?);
+            keys.push(ask_setting(
+                site,
+                "module",
+                "PKCS#11 library of the new HSM",
+                module,
+            )?);
+            keys.push(ask_setting(
+                site,
+                "token_label",
+                "label of its token",
+                label,
+            )?);
         }
 
         // A vendor's backup stands in for its original only on the device for which that was set.
         let names_another = keys
             .iter()
-            .any(|(key, given)| *key != "module" && self.site.setting("hsm", key).pop() != *given);
+            .any(|(key, given)| *key != "module" && site.setting("hsm", key).pop() != *given);
         let leaves_replacement = (self.flags.new_hsm || names_another)
-            && !self.site.setting("hsm", "replaces_serial").is_empty();
+            && !site.setting("hsm", "replaces_serial").is_empty();
         if leaves_replacement {
             keys.push(("replaces_serial", None));
         }
 
         // The serial number of the earlier token would hide the one that is meant now.
-        let serial = self.site.setting("hsm", "token_serial");
+        let serial = site.setting("hsm", "token_serial");
         let mut earlier = self.backup.chain().current().hsm_keys.iter();
         if self.flags.token.token_serial.is_none()
             && (leaves_replacement || earlier.any(|key| serial == [key.hsm.as_str()]))
@@ -211,63 +241,31 @@ impl DtaRestore<'_> {
         Ok(keys)
     }
 
-    fn ask_setting(
-        &self,
-        key: &'static str,
-        what: &str,
-        parse: fn(&str) -> Result<String, String>,
-    ) -> Result<(&'static str, Option<String>)> {
-        let before = self.site.setting("hsm", key).pop().unwrap_or_default();
-        let or_as_before = |text: &str| parse(if text.is_empty() { &before } else { text });
-        Ok((
-            key,
-            Some(ask(
-                None,
-                &format!("{what} [{before}]: "),
-                NEW_HSM,
-                or_as_before,
-            )?),
-        ))
-    }
-
-    /// Changes `hsm.toml`, and has the authority use that HSM.
-    fn configure(&self, keys: &[(&str, Option<String>)]) -> Result {
-        let site = self.site;
+    /// Changes the `hsm.toml` of `instance`, and has the authority use that HSM.
+    fn configure(&self, instance: &Site, keys: &[(&str, Option<String>)]) -> Result {
         if !keys.is_empty() {
-            self.keep_old(&site.config("hsm"))?;
-            site.change("hsm", keys)?;
+            self.keep_old(&instance.config("hsm"))?;
+            instance.change("hsm", keys)?;
         }
 
-        let socket = site.setting("hsm", "socket").pop();
+        let site = self.site;
+        let socket = instance.setting("hsm", "socket").pop();
         let others = site.setting("authority", "other_hsm_sockets");
-        let is_switched = site.setting("authority", "hsm_socket").pop() != socket;
+        let is_switched = site.active_hsm_instance().name != instance.name
+            || HsmService::active(site).is_none_or(|active| !active.has_unit());
         if is_switched || self.flags.new_hsm && !others.is_empty() {
             self.keep_old(&site.config("authority"))?;
             site.change(
                 "authority",
                 &[("hsm_socket", socket), ("other_hsm_sockets", None)],
             )?;
-            console::print_wrapped(
-                "note: ",
-                "authority.toml now names only the HSM of this site's hsm.toml.",
+            let note = format!(
+                "authority.toml now names only the HSM of {}.",
+                instance.config("hsm").display()
             );
+            console::print_wrapped("note: ", &note);
         }
         Ok(())
-    }
-
-    fn expect_tokens(&self) -> Result {
-        let tokens = self.site.tokens();
-        if !entries(&tokens).is_empty() {
-            return Ok(());
-        }
-        fs::create_dir_all(tokens.with_file_name("")).map_err(at(&tokens))?;
-        let what = format!(
-            "this trial's HSM is the directory {}, which is missing or empty",
-            tokens.display()
-        );
-        Err(failed(what).remedy_is(
-            "copy that directory back from where you have kept it, and run the same command again",
-        ))
     }
 
     /// Whether this restore may write the PIN file.
@@ -276,13 +274,45 @@ impl DtaRestore<'_> {
         !self.restore.is_below_another_root
             || real(&file.with_file_name("")).starts_with(real(&self.site.root))
     }
+}
 
-    fn pin_file(&self) -> Result<PathBuf> {
-        Ok(
-            match hsm::Config::read(&self.site.config("hsm"))?.pin_file {
-                PinSource::File(file) => file,
-                PinSource::Credential(name) => self.site.etc(&name),
-            },
-        )
+fn ask_setting(
+    site: &Site,
+    key: &'static str,
+    what: &str,
+    parse: fn(&str) -> Result<String, String>,
+) -> Result<(&'static str, Option<String>)> {
+    let before = site.setting("hsm", key).pop().unwrap_or_default();
+    let or_as_before = |text: &str| parse(if text.is_empty() { &before } else { text });
+    Ok((
+        key,
+        Some(ask(
+            None,
+            &format!("{what} [{before}]: "),
+            NEW_HSM,
+            or_as_before,
+        )?),
+    ))
+}
+
+fn expect_tokens(site: &Site) -> Result {
+    let tokens = site.tokens();
+    if !entries(&tokens).is_empty() {
+        return Ok(());
     }
+    fs::create_dir_all(tokens.with_file_name("")).map_err(at(&tokens))?;
+    let what = format!(
+        "this trial's HSM is the directory {}, which is missing or empty",
+        tokens.display()
+    );
+    Err(failed(what).remedy_is(
+        "copy that directory back from where you have kept it, and run the same command again",
+    ))
+}
+
+fn pin_file(site: &Site) -> Result<PathBuf> {
+    Ok(match hsm::Config::read(&site.config("hsm"))?.pin_file {
+        PinSource::File(file) => file,
+        PinSource::Credential(name) => site.etc(&name),
+    })
 }

@@ -14,7 +14,7 @@ use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
 
 const DISK: &str = "--state-dir state --hsm-config hsm/hsm.toml";
 
-fn shell(rig: &Rig, script: &str) {
+pub(super) fn shell(rig: &Rig, script: &str) {
     let ran = rig
         .command("sh".as_ref(), "-ec")
         .arg(script)
@@ -198,6 +198,45 @@ fn a_token_without_data_objects_is_not_called_full() {
     let rig = Rig::unlocked("no-data-memory");
     rig.run(&["lock"]).ok();
     assert_eq!(checkpoint(&rig), ("unsupported".into(), false));
+}
+
+/// Asserts that the doctor finds a seal key that `lose` has taken from a token whose library still remembers it.
+fn the_doctor_looks_at_the_token(mut rig: Rig, lose: impl Fn(&Rig)) {
+    rig.plan("");
+    rig.run(&[FOUND, HOLDERS]).ok();
+    rig.serve();
+    rig.dta.start_authority();
+    rig.unlock("out");
+    let doctor = || rig.run(&["doctor --config-dir ."]).stdout;
+    assert!(!doctor().contains("FAIL hsm"), "{}", doctor());
+
+    lose(&rig);
+    assert!(doctor().contains("FAIL hsm"), "{}", doctor());
+    says(&rig.run(&["status"]), 5, &["holds no seal key"]);
+}
+
+#[test]
+fn the_doctor_sees_through_a_library_that_reads_its_token_only_once() {
+    the_doctor_looks_at_the_token(Rig::deviant(""), |rig| {
+        rig.write("hsm/blind", "1");
+        rig.run(&["status"]).ok();
+    });
+}
+
+#[test]
+#[ignore]
+fn the_doctor_finds_the_lost_seal_key_of_a_tpm() {
+    the_doctor_looks_at_the_token(Rig::module("tpm2"), |rig| {
+        let label = rig.client().list_keys("dta-seal-").unwrap().remove(0);
+        let module = "$(grep ^module hsm/hsm.toml | cut -d'\"' -f2)";
+        let login = "--token-label dta-suite --login --pin \"$(cat hsm/pin)\"";
+        shell(
+            rig,
+            &format!(
+                "pkcs11-tool --module {module} {login} --delete-object --type privkey --label {label}"
+            ),
+        );
+    });
 }
 
 #[test]

@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
+use super::losses::shell;
 use super::rig::{FOUND, HOLDERS, Rig, on_each_kind_of_token, says};
 use super::whole_path::issued;
 use crate::common::customer::Customer;
@@ -17,7 +19,7 @@ const TAKEN: [&str; 3] = [
     "dta hsm reclaim",
 ];
 
-/// A second machine in the folder `copy`, which is restored from the first one's backup.
+/// A second machine in the folder `copy`, which is a clone of the first one or is restored from its backup.
 struct Restored {
     authority: Server,
 }
@@ -39,6 +41,11 @@ impl Restored {
 
         rig.run(&["ceremony restore --backup copy/backup --state-dir copy/state --hsm-config hsm/hsm.toml", log]).ok();
 
+        Self::boot(rig)
+    }
+
+    /// Starts an authority on the disks in `copy`.
+    fn boot(rig: &Rig) -> Self {
         let mut config = rig.read("authority.toml");
         for name in ["state", "anchor", "operator.sock", "proxy.sock"] {
             config = config.replace(&format!("/{name}\""), &format!("/copy/{name}\""));
@@ -172,11 +179,7 @@ fn a_sealed_practice_copy_changes_nothing(habits: &str) {
     let before = contents(&rig);
 
     let mut copy = Restored::start(&rig, "--log-is-lost");
-    try_every_change(
-        &rig,
-        |line| copy.run(&rig, line),
-        &["sealed", "before its first unlock"],
-    );
+    try_every_change(&rig, |line| copy.run(&rig, line), &["sealed"]);
     says(&copy.run(&rig, "status"), 3, &["an unlock takes the HSM"]);
     says(&copy.run(&rig, "hsm reclaim --yes"), 3, &["sealed"]);
 
@@ -198,6 +201,28 @@ fn a_sealed_practice_copy_changes_nothing(habits: &str) {
     rig.dta.authority.take().unwrap().kill();
     rig.dta.start_authority();
     rig.unlock("next");
+    assert_eq!(issued(&rig, &customer), share);
+}
+
+on_each_kind_of_token!(a_clone_that_only_boots_changes_nothing);
+fn a_clone_that_only_boots_changes_nothing(habits: &str) {
+    let (mut rig, customer, share) = production(habits);
+    rig.run(&["ceremony reshare plan.toml --open"]).ok();
+    let authority = rig.dta.authority.as_ref().unwrap();
+    authority.signal(Signal::STOP);
+    shell(&rig, "mkdir copy; cp -a state anchor copy");
+    authority.signal(Signal::CONT);
+    let before = contents(&rig);
+
+    let mut clone = Restored::boot(&rig);
+    try_every_change(&rig, |line| clone.run(&rig, line), &["sealed"]);
+    clone.run(&rig, "session open").ok();
+    clone.run(&rig, "lock").ok();
+    assert_eq!(clone.authority.terminate(), 0);
+    assert_eq!(contents(&rig), before);
+
+    rig.run(&[&reshare(&rig, "next")]).ok();
+    rig.restart("next");
     assert_eq!(issued(&rig, &customer), share);
 }
 

@@ -120,8 +120,9 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
         assert!(dta.status()["owed"].is_null());
         assert!(back || doctor_warns(&dta));
     }
-    wait_until("cleared", || seal_keys(&second) == 0);
+    assert_eq!(seal_keys(&second), 1);
     dta.unlock(&[1, 2]);
+    wait_until("cleared", || seal_keys(&second) == 0);
     wait_until("logged", || count(&dta, "seal-key-destroyed") == 1);
     wait_until("forgotten", || !doctor_warns(&dta));
     dta.audit_verify().ok();

@@ -624,11 +624,12 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         second.start_with(process::dta()).unwrap();
         assert_eq!(seal_keys(&second), 1);
         if by_the_clock {
-            // It is found without being named, after a restart, and while the D-TA is sealed.
+            // It is found without being named, after a restart, once the D-TA is unlocked.
             reaches(&dta, &[&socket]);
             dta.authority.as_mut().unwrap().kill();
             dta.start_authority();
-            wait_until("destroyed", || dta.status()["owed"].is_null());
+            assert!(finish(&dta).failed(3).contains("sealed"));
+            assert_eq!(seal_keys(&second), 1);
             dta.unlock(&[1, 2]);
         } else {
             let path = socket.display().to_string();

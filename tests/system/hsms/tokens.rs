@@ -57,12 +57,12 @@ fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
         .unwrap();
     dta.authority.as_mut().unwrap().kill();
     dta.start_authority();
+    dta.unlock(&[1, 2]);
     wait_until("said", || {
         dta.authority_log()
             .contains("that is not a seal key's label")
     });
     client.find_node_key(&node).unwrap();
-    dta.unlock(&[1, 2]);
     assert_eq!(count(&dta, "seal-key-destroyed"), 0);
     // A reshare does not start alongside it either.
     let said = flat(&Reshare::new(&dta, 2, 3).run().failed(5));

@@ -340,22 +340,14 @@ fn kill_at(name: &str, step: &str) -> (usize, Option<String>) {
     let new_key = pending();
 
     dta.start_authority();
-    wait_until("cleared up", || pending().is_none());
     let epoch = usize::try_from(dta.status()["set"]["epoch"].as_u64().unwrap()).unwrap();
-    let exists = |label: &str| client.seal_key_exists(label).unwrap();
-    assert_eq!(exists(&old_key), epoch == 1, "{step}");
-    if let Some(new_key) = new_key {
-        assert_eq!(exists(new_key.as_str()), epoch == 2, "{step}");
-    }
+    assert_eq!(
+        pending(),
+        new_key,
+        "{step}: a sealed authority clears nothing up"
+    );
     if epoch == 1 {
         dta.unlock(&[1, 2]);
-        // Nothing stands in the way of another attempt.
-        let again = Reshare {
-            old: vec![2, 3],
-            directory: "second".to_owned(),
-            ..Reshare::again(&dta, m, n)
-        };
-        again.run().ok();
     } else {
         let plan = Reshare {
             old: vec![1, 2],
@@ -363,6 +355,22 @@ fn kill_at(name: &str, step: &str) -> (usize, Option<String>) {
             ..Reshare::again(&dta, m, n)
         };
         plan.unlock(&[2, 3]);
+    }
+
+    assert_eq!(pending(), None, "{step}");
+    let exists = |label: &str| client.seal_key_exists(label).unwrap();
+    assert_eq!(exists(&old_key), epoch == 1, "{step}");
+    if let Some(new_key) = new_key {
+        assert_eq!(exists(new_key.as_str()), epoch == 2, "{step}");
+    }
+    if epoch == 1 {
+        // Nothing stands in the way of another attempt.
+        let again = Reshare {
+            old: vec![2, 3],
+            directory: "second".to_owned(),
+            ..Reshare::again(&dta, m, n)
+        };
+        again.run().ok();
     }
     let after = customer.client_share(&dta, &identity).json()["share"].clone();
     assert_eq!(before, after, "{step}");

@@ -1,6 +1,7 @@
 //! What a D-TA's backup takes, when one is made, and what becomes of the copy.
 
 use super::*;
+use crate::common::pty::{Place, Pty};
 
 const FOLDER: &str = "var/backups/dta/east";
 
@@ -207,6 +208,116 @@ fn nothing_is_copied_into_a_missing_mount_or_over_a_later_backup() {
         "which this machine lacks",
     );
     east.sh("diff -r before ../away/east").ok();
+}
+
+#[test]
+fn memory_is_no_place_for_a_copy_and_a_disk_of_the_machine_is_not_off_site() {
+    let world = World::new();
+    let east = world.machine("east", "east");
+    east.sh("dta setup east --root . --public-authority localhost:8444 --softhsm --self-signed")
+        .ok();
+    let check = |destination: &str| {
+        east.sh(&format!(
+            "dta backup copied east --root . --json --check {destination}"
+        ))
+    };
+
+    // The machine's directory is either in /dev/shm or on a disk, and the other of the two is a further file system.
+    if east.root.starts_with("/dev/shm") {
+        says(check("/dev/copies").failed(4), "in this machine's memory");
+        let on_a_disk = check("/var/tmp/copies");
+        says(
+            &on_a_disk.stderr,
+            "is a disk of this machine, which is not off-site",
+        );
+        assert_eq!(json(on_a_disk)["local_disk"], true);
+    } else {
+        says(
+            check("/dev/shm/copies").failed(4),
+            "in this machine's memory",
+        );
+    }
+}
+
+#[test]
+fn a_person_is_asked_before_a_reshare_while_the_copy_is_failing() {
+    let world = World::new();
+    let east = world.dta("east");
+    east.sh(
+        "dta ceremony plan --authority east --m 1 --root . --holder-pub ../east.holder.pub \
+               --succeeds ../east-shares/manifest.json >reshare.toml",
+    )
+    .ok();
+    let open = "ceremony reshare reshare.toml --root . --open";
+    let by_script = || {
+        east.sh(&format!("dta {open} 2>&1; dta ceremony reshare --abort"))
+            .ok()
+    };
+
+    east.copy();
+    assert!(!by_script().contains("all the same"));
+    east.sh(&format!("touch -d '3 days ago' {FOLDER}/last-copy"))
+        .ok();
+    says(
+        by_script(),
+        "warning: No backup has left this machine for two days",
+    );
+
+    east.copy();
+    add_customer(&east, "acme").ok();
+    for line in [open, "ceremony reshare reshare.toml --root . --out new"] {
+        let place = Place {
+            directory: &east.root,
+            environment: &[],
+            term: "dumb",
+        };
+        let mut terminal = Pty::start(place, &Vec::from_iter(line.split(' ')));
+        terminal.expect("The off-site backup lacks the latest change");
+        terminal.answer("Reshare all the same?", "no");
+        assert_eq!(terminal.end().code, 4);
+        says(
+            east.sh("dta ceremony reshare --show").failed(4),
+            "no reshare is open",
+        );
+    }
+
+    let reshared = east
+        .sh(&format!(
+            "dta ceremony reshare reshare.toml --out new --share ../east-shares/*.share {}",
+            east.holder()
+        ))
+        .ok();
+    let (before, _) = reshared.split_once("From now on").unwrap();
+    says(
+        before,
+        "Until a new backup is off-site, losing its disk can cost every master secret",
+    );
+}
+
+#[test]
+fn an_hsm_that_cannot_be_backed_up_needs_a_domain_set_or_a_second_hsm() {
+    let world = World::new();
+    let east = world.dta("east");
+    let label = json(east.sh("dta hsm list --json"))["hsms"][0]["key"].take();
+
+    for library in ["libtpm2_pkcs11.so", "yubihsm_pkcs11.so"] {
+        east.sh(&format!(
+            r#"module=$(sed -n 's/^module = "\(.*\)"/\1/p' etc/dta/east/hsm.toml)
+               ln -s $module {library}; sed -i "s,$module,$PWD/{library}," etc/dta/east/hsm.toml"#
+        ))
+        .ok();
+        let findings = east.findings("kept");
+        says(
+            &findings,
+            "cannot be backed up, and with it you would lose every master secret; add a domain set",
+        );
+        says(&findings, "--kept pin");
+        assert!(!findings.contains("seal key"), "{findings}");
+    }
+
+    // A script of release 0.7.0 may still record that item.
+    east.sh(&format!("dta backup copied --root . --kept {label}"))
+        .ok();
 }
 
 /// Runs each command by which the doctor wants something recorded as kept, and returns the items.

@@ -49,12 +49,24 @@ impl World {
         write_private(&directory.path().join("pin"), "904711");
 
         let device = |it: &tempfile::TempDir| it.path().metadata().unwrap().dev();
-        let away = ["/dev/shm", "/tmp", "/var/tmp"]
+        let away = ["/tmp", "/var/tmp", "/dev/shm"]
             .into_iter()
             .flat_map(tempfile::tempdir_in)
             .find(|it| device(it) != device(&directory))
             .expect("/dev/shm and /tmp are two file systems");
         symlink(away.path(), directory.path().join("away")).unwrap();
+
+        // On a computer with one disk, only memory is left to play the other machine. Its refusal is the last check.
+        let excuse = if away.path().starts_with("/dev/shm") {
+            r#"! echo $said | grep -q "machine's memory" || exit 0"#
+        } else {
+            ""
+        };
+        let check = format!(
+            "said=$({:?} \"$@\" 2>&1); code=$?\n{excuse}\necho \"$said\" >&2; exit $code",
+            dta()
+        );
+        fs::write(directory.path().join("dta.sh"), check).unwrap();
 
         Self {
             directory,
@@ -218,7 +230,7 @@ impl Machine {
             .replace("/mnt/backups", "../away")
             .replace(
                 "dta backup copied east",
-                &format!("{:?} backup copied {name} --root .", dta()),
+                &format!("sh ../dta.sh backup copied {name} --root ."),
             )
             .replace("/etc/dta/east", &format!("etc/dta/{name}"));
         self.sh(&format!(

@@ -48,7 +48,8 @@ fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
     let second = started_hsm();
     let said = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-    let wanted = "run `dta backup --out FILE` now; earlier backups can no longer be restored";
+    let wanted =
+        "run `dta backup --out FILE` now; restoring an earlier backup would undo this change";
     assert!(said.contains(wanted), "{said}");
     // The node key of the first HSM signs the backup and every checkpoint so far.
     backup(&dta);

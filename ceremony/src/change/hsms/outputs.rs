@@ -13,7 +13,7 @@ use site::output::{is_json, print_json};
 use super::command::{ChangeArgs, HsmChange};
 use crate::change::completion::Completion;
 use crate::change::outputs::remember;
-use crate::cli::backup::say_that_backups_are_void;
+use crate::cli::backup::say_to_back_up;
 use crate::terminal::screens;
 
 /// Checks that the papers can be written, has the authority commit, verifies its reply, and writes the papers. Records
@@ -45,7 +45,7 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
     if let Some(why) = &done.unfinished {
         print_wrapped("note: ", &format!("not everything is done: {why}."));
     }
-    say_that_backups_are_void();
+    say_to_back_up("restoring an earlier backup would undo this change.");
     screens::read_out([
         ("manifest  ", hash.as_bytes()),
         ("transcript", transcript.hash().as_bytes()),

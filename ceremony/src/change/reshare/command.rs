@@ -13,7 +13,7 @@ use site::output::is_json;
 use site::socket::SocketArgs;
 
 use super::progress::say_progress;
-use super::{ResharePapers, submit, verify_reshare};
+use super::{ResharePapers, off_site, submit, verify_reshare};
 use crate::change::completion::Completion;
 use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
 use crate::change::outputs::PaperKind;
@@ -174,6 +174,7 @@ impl Change for ReshareArgs {
     fn opening(&self) -> Result<(Op, Vec<String>)> {
         let file = PlanFile::approved(self.plan()?, &self.approvals)?;
         let plan = file.plan(is_json())?;
+        off_site::confirm_while_failing(&self.socket, is_json())?;
         Ok((
             self.operation(&plan, &file.text, self.minutes)?,
             plan.notices(),

@@ -27,7 +27,7 @@ use super::hearing::hear;
 use super::new_share::{choose_pins, keep_it, take_shares};
 use super::people::has_confirmed;
 use super::progress::say_progress;
-use super::{examine, steps, submit};
+use super::{examine, off_site, steps, submit};
 use crate::change::board::StepPrinter;
 use crate::change::completion::Completion;
 use crate::change::driver::{A_DAY, Change, Open, Start, say_still_open};
@@ -59,6 +59,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     if before.is_none() {
         // Everybody takes their share on this machine.
         plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
+        off_site::confirm_while_failing(&args.socket, !args.asks())?;
     }
     if args.shows() {
         print_notices(&plan.notices());

@@ -11,6 +11,7 @@ mod in_person;
 #[cfg(test)]
 mod model_tests;
 mod new_share;
+mod off_site;
 #[cfg(test)]
 mod one_time_key_tests;
 mod people;

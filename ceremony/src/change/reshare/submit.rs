@@ -8,7 +8,7 @@ use base::files::{self, FileError, Privacy};
 use control::change::ChangeRequest;
 use control::change::reshare::{ReshareAnswer, ReshareTranscript};
 use control::operator::{Op, ReshareProgress};
-use quorum::{Holder, Manifest, SetKind};
+use quorum::{Holder, Manifest, ManifestChain, SetKind};
 use serde_json::json;
 use site::console::print_wrapped;
 use site::output::{is_json, print_json};
@@ -16,7 +16,7 @@ use site::socket::SocketArgs;
 
 use crate::change::completion::Done;
 use crate::change::outputs;
-use crate::cli::backup::{DRILL_NEXT, say_that_backups_are_void};
+use crate::cli::backup::{DRILL_NEXT, say_to_back_up};
 use crate::cli::dealt_shares::say_when_to_delete;
 use crate::keys::paper;
 use crate::terminal::screens;
@@ -121,8 +121,10 @@ pub(super) fn announce(
             "files": files,
         }));
     }
+    println!();
+    warn_of_the_only_copy(&request.chain, chain);
     println!(
-        "\nFrom now on {} holders unlock it; the old shares no longer work.",
+        "From now on {} holders unlock it; the old shares no longer work.",
         set.threshold()
     );
     println!("Files:");
@@ -143,7 +145,9 @@ pub(super) fn announce(
         );
         print_wrapped("note: ", &text);
     }
-    say_that_backups_are_void();
+    say_to_back_up(
+        "earlier backups open only with an earlier backup of the HSM, and the old shares.",
+    );
     print_wrapped(
         "Next: ",
         "the HSM has a new seal key, which its earlier backups lack. Back up the HSM again before you destroy those.",
@@ -159,6 +163,21 @@ pub(super) fn announce(
         ("transcript", transcript.as_bytes()),
     ]);
     Ok(())
+}
+
+/// The reshare has destroyed the old seal key, so no backup off this machine opens with today's HSM.
+fn warn_of_the_only_copy(before: &ManifestChain, after: &ManifestChain) {
+    let loss = if before.current().domain.is_some() {
+        "leaves only a recovery by the domain set, from an earlier backup"
+    } else {
+        "can cost every master secret"
+    };
+    let epoch = after.current().unlock.epoch();
+    let warning = format!(
+        "only this machine has the state of epoch {epoch}. Until a new backup is off-site, losing its disk {loss}. Do not \
+         leave before `dta doctor` passes."
+    );
+    print_wrapped("warning: ", &warning);
 }
 
 /// A label such as "unlock share 2 of bob", if the file is a copy of a dealt share.

@@ -442,10 +442,7 @@ fn an_anchor_directory_is_said_once_and_missed_when_it_is_empty() {
             .ends_with("is missing, although it was stored there earlier"),
         "{error}"
     );
-    assert_eq!(
-        error.remedy(),
-        Some("mount the disk that holds `anchor_dir`")
-    );
+    assert_eq!(error.remedy(), Some(audit::MOUNT_THE_ANCHOR));
 }
 
 #[test]

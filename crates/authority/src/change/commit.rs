@@ -2,7 +2,7 @@
 //!
 //! The disk is updated before the token, because a disk that is behind the token would be refused as rolled back. Until
 //! the transaction, the old manifest stays in force whatever happens. After it, any remaining steps run at the next
-//! start or unlock, or within a minute.
+//! unlock, or within a minute.
 
 use audit::{Event, Roots};
 use base::Hex;
@@ -73,7 +73,7 @@ impl Controller {
             self.close_drill(controller, "superseded");
             controller.phase = Phase::Unlocked(Unlocked { key });
         }
-        self.shared.status.go_over(chain.clone());
+        self.shared.status.go_over(&controller.state);
         self.note(&controller.phase);
 
         let mut event = K::event(

@@ -104,7 +104,7 @@ impl Checkpointer {
         self.cover_and_keep_in_haste();
     }
 
-    /// Call after a change of the state's fingerprint, after `dta lock`, and when this machine takes the token. A failure
+    /// Call after a change of the state's fingerprint, at an unlock, and as a lock ends. A failure
     /// refuses nothing, and shows in the status.
     pub(crate) fn keep_at_once(&self) {
         self.make_keeping_due();
@@ -129,8 +129,7 @@ impl Checkpointer {
     /// Whether [`Checkpointer::keep`] has something to do. Does not block.
     pub(crate) fn is_keeping_due(&self) -> bool {
         let signed = self.log.last_checkpoint().head().size;
-        self.status.owner.pending_restore().is_none()
-            && lock(&self.schedule).is_due(signed, Instant::now())
+        self.status.owner.may_write() && lock(&self.schedule).is_due(signed, Instant::now())
     }
 
     /// Stops the checkpointer from writing to the token until the guard is dropped.
@@ -138,7 +137,7 @@ impl Checkpointer {
         lock(&self.keeping)
     }
 
-    /// Writes the last checkpoint to the token, if that is due and this machine owns the token.
+    /// Writes the last checkpoint to the token, if that is due, the authority is unlocked, and this machine owns the token.
     pub(crate) fn keep(&self) {
         let _alone = lock(&self.keeping);
         if !self.is_keeping_due() {

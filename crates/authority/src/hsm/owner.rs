@@ -3,11 +3,15 @@
 //! Several machines can reach one network HSM: the one that serves, one that it has replaced, or a copy that was restored
 //! for practice. A machine owns a token while it has the manifest in the token's anchor, and the entries under the token's
 //! checkpoint. So the machine that writes either of them takes the token from all others.
+//!
+//! Any copy of the disk can start an authority, but only M holders can unlock one. So a sealed authority writes nothing to
+//! a token, and destroys nothing there.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use audit::{Log, PendingRestore};
+use audit::Log;
 use base::sync::lock;
 use hsm_client::{HsmClient, Timeouts};
 use quorum::{HsmKey, ManifestChain};
@@ -24,35 +28,35 @@ pub(crate) struct Owner {
     socket: PathBuf,
     node: ThisNode,
     pub(super) log: Arc<Log>,
-    /// A restored machine owns nothing until its first unlock.
-    restore: Mutex<Option<PendingRestore>>,
+    may_write: AtomicBool,
     /// Seal keys of a later epoch that are no sign of another owner: our own reshare's, and those that a reclaim found.
     overlooked: Mutex<Vec<String>>,
 }
 
 impl Owner {
-    pub(crate) fn new(
-        socket: &Path,
-        node: &ThisNode,
-        log: &Arc<Log>,
-        restore: Option<PendingRestore>,
-    ) -> Self {
+    /// An owner that may not write yet.
+    pub(crate) fn new(socket: &Path, node: &ThisNode, log: &Arc<Log>) -> Self {
         Self {
             socket: socket.to_owned(),
             node: node.clone(),
             log: Arc::clone(log),
-            restore: Mutex::new(restore),
+            may_write: AtomicBool::new(false),
             overlooked: Mutex::default(),
         }
     }
 
-    pub(crate) fn pending_restore(&self) -> Option<PendingRestore> {
-        *lock(&self.restore)
+    pub(crate) fn may_write(&self) -> bool {
+        self.may_write.load(Ordering::Acquire)
     }
 
-    /// Call after an unlock. Returns whether it was the first since a restore.
-    pub(crate) fn end_restore(&self) -> bool {
-        lock(&self.restore).take().is_some()
+    /// Call at an unlock, and for root's reclaim of a stopped authority.
+    pub(crate) fn allow_writes(&self) {
+        self.may_write.store(true, Ordering::Release);
+    }
+
+    /// Call as the last step of a lock.
+    pub(crate) fn forbid_writes(&self) {
+        self.may_write.store(false, Ordering::Release);
     }
 
     pub(crate) fn overlook(&self, seal_key: &str) {
@@ -78,7 +82,13 @@ impl Owner {
         compare().map_err(TokenError::or_taken)
     }
 
-    /// The HSM in use, if this machine owns it.
+    /// Checks that no other machine has taken the HSM in use. Unlike [`Owner::in_use`], this works while sealed.
+    pub(crate) fn ensure_not_taken(&self, chain: &ManifestChain) -> Result<(), TokenError> {
+        let token = self.identify_in_use(chain, Timeouts::default())?;
+        token.compare_afresh(self, chain).map(drop)
+    }
+
+    /// The HSM in use, if this machine owns it and may write to it.
     pub(crate) fn in_use(&self, chain: &ManifestChain) -> Result<Proven<'_>, TokenError> {
         self.identify_in_use(chain, Timeouts::default())?
             .owned_by(self, chain)

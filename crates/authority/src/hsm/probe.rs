@@ -1,22 +1,65 @@
-//! Checks an HSM's health with a short timeout. Concurrent callers share one probe.
+//! Checks the health of every HSM with a short timeout. Concurrent callers share one probe of each socket.
+//!
+//! A probe runs for every status and every scrape, so it does not restart the HSM's library. It sees what a library that
+//! caches has read at the last [`HsmClient::refresh`].
 
+use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::sync::lock;
-use quorum::ManifestChain;
-use state::seal_key;
+use control::change::hsms::node_on;
+use control::operator::{HsmHealth, HsmStatus};
+use hsm_client::HsmClient;
+use quorum::{HsmKey, ManifestChain, Name};
+use state::{StateDir, Wrap};
 
 use super::owner::Owner;
-use super::token::{Token, TokenError};
+use super::proven::decrypt_wrap;
+use super::token::{PATIENCE, TokenError};
 
 /// `dta status` gives up shortly after this timeout.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What an HSM must fit in order to unlock this machine.
+pub(crate) struct SealedState {
+    pub(crate) chain: ManifestChain,
+    /// One for each HSM of the current manifest.
+    wraps: Vec<Wrap>,
+}
+
+impl SealedState {
+    pub(crate) fn of(state: &StateDir) -> Arc<Self> {
+        Arc::new(Self {
+            chain: state.chain().clone(),
+            wraps: state.wraps().to_vec(),
+        })
+    }
+}
+
+/// The probe of one socket.
 pub(crate) struct Probe {
-    token: Token,
+    client: HsmClient,
     owner: Arc<Owner>,
-    last: Mutex<Option<Arc<Question>>>,
+    last: Mutex<Option<Arc<PendingProbe>>>,
+}
+
+/// A probe that may still be waiting for its HSM.
+pub(crate) struct PendingProbe {
+    socket: String,
+    asked: Instant,
+    outcome: Mutex<Option<ProbeOutcome>>,
+    answered: Condvar,
+}
+
+/// What is behind one socket.
+#[derive(Clone)]
+pub(crate) struct ProbeOutcome {
+    pub(crate) socket: String,
+    /// The serial number, if the token has answered as one of the manifest's.
+    serial: Option<Name>,
+    /// How long the HSM took, or why it is not ready.
+    pub(crate) result: Result<Duration, NotReady>,
 }
 
 /// Why an HSM is not ready, and what to do.
@@ -26,82 +69,164 @@ pub(crate) struct NotReady {
     pub(crate) remedy: Option<&'static str>,
     /// The remedy for an authority that is unlocked, and could not be unlocked again.
     pub(crate) rescue: Option<&'static str>,
+    health: HsmHealth,
 }
 
-pub(crate) struct Question {
-    asked: Instant,
-    answer: Mutex<Option<Result<Duration, NotReady>>>,
-    answered: Condvar,
+impl From<TokenError> for NotReady {
+    fn from(error: TokenError) -> Self {
+        Self {
+            reason: error.to_string(),
+            remedy: error.remedy(),
+            rescue: error.rescue(),
+            health: if error.is_conclusive() {
+                HsmHealth::Unusable
+            } else {
+                HsmHealth::Unreachable
+            },
+        }
+    }
 }
 
 impl Probe {
-    pub(crate) fn new(token: Token, owner: &Arc<Owner>) -> Self {
+    pub(crate) fn new(socket: &Path, owner: &Arc<Owner>) -> Self {
         Self {
-            token,
+            client: HsmClient::new(socket, PATIENCE),
             owner: Arc::clone(owner),
             last: Mutex::default(),
         }
     }
 
-    pub(crate) fn socket(&self) -> String {
-        self.token.client().socket().display().to_string()
-    }
-
-    /// Asks the HSM to use its seal key, and whether another machine has taken it. Does not block.
-    pub(crate) fn ask(&self, chain: ManifestChain) -> Arc<Question> {
+    /// Asks the HSM whether it could unlock this machine. Does not block.
+    pub(crate) fn ask(&self, state: &Arc<SealedState>) -> Arc<PendingProbe> {
         let mut last = lock(&self.last);
-        if let Some(open) = last.as_ref().filter(|last| lock(&last.answer).is_none()) {
+        if let Some(open) = last.as_ref().filter(|last| lock(&last.outcome).is_none()) {
             return Arc::clone(open);
         }
-        let question = Arc::new(Question {
+
+        let probe = Arc::new(PendingProbe {
+            socket: self.client.socket().display().to_string(),
             asked: Instant::now(),
-            answer: Mutex::default(),
+            outcome: Mutex::default(),
             answered: Condvar::new(),
         });
-        let token = self.token.clone();
+        let client = self.client.clone();
         let owner = Arc::clone(&self.owner);
-        let open = Arc::clone(&question);
+        let state = Arc::clone(state);
+        let open = Arc::clone(&probe);
         std::thread::spawn(move || {
-            let checked = check(&token, &owner, &chain).map_err(|error| NotReady {
-                reason: error.to_string(),
-                remedy: error.remedy(),
-                rescue: error.rescue(),
+            let wrap = wrap_of(&client, &state);
+            let serial = wrap.as_ref().ok().map(|wrap| wrap.key.hsm.clone());
+            let checked = wrap.and_then(|wrap| check(&client, &owner, &state.chain, wrap));
+
+            *lock(&open.outcome) = Some(ProbeOutcome {
+                socket: open.socket.clone(),
+                serial,
+                result: checked
+                    .map(|()| open.asked.elapsed())
+                    .map_err(NotReady::from),
             });
-            *lock(&open.answer) = Some(checked.map(|_| open.asked.elapsed()));
             open.answered.notify_all();
         });
-        Arc::clone(last.insert(question))
+        Arc::clone(last.insert(probe))
     }
 }
 
-fn check(token: &Token, owner: &Owner, chain: &ManifestChain) -> Result<(), TokenError> {
-    let key = token.listed(chain)?;
-    owner.compare(token.client(), chain, key)?;
-
-    let checked = seal_key(token.client(), key).check();
-    checked.map_err(|error| {
-        // No reshare rescues a token that has lost its node key too.
-        match token.client().find_node_key(token.node().node.as_str()) {
-            Ok(_) => TokenError::of_seal_key(error),
-            Err(_) => error.into(),
-        }
-    })
+fn wrap_of<'a>(client: &HsmClient, state: &'a SealedState) -> Result<&'a Wrap, TokenError> {
+    let token = client.token_info()?.id();
+    let mut wraps = state.wraps.iter();
+    wraps
+        .find(|wrap| wrap.key.hsm.as_str() == token.serial)
+        .ok_or(TokenError::NotListed(token))
 }
 
-impl Question {
-    /// How long the HSM took, or why it is not ready.
-    pub(crate) fn wait(&self) -> Result<Duration, NotReady> {
-        let left = PATIENCE.saturating_sub(self.asked.elapsed());
+/// Checks that no other machine has taken the token, that it decrypts its wrap, and that it has its node key.
+fn check(
+    client: &HsmClient,
+    owner: &Owner,
+    chain: &ManifestChain,
+    wrap: &Wrap,
+) -> Result<(), TokenError> {
+    owner.compare(client, chain, &wrap.key)?;
+    let decrypted = decrypt_wrap(client, wrap, chain).map(drop);
+
+    match decrypted {
+        Ok(()) => check_node_key(client, chain, &wrap.key),
+        // No reshare rescues a token that has lost its node key too.
+        Err(TokenError::SealKeyLost(state::OpenKHsmError::Hsm(error)))
+            if check_node_key(client, chain, &wrap.key).is_err() =>
+        {
+            Err(error.into())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn check_node_key(
+    client: &HsmClient,
+    chain: &ManifestChain,
+    key: &HsmKey,
+) -> Result<(), TokenError> {
+    match node_on(chain.current(), &key.hsm) {
+        Some(node) if client.find_node_key(node.node.as_str())?.public_key != node.public_key() => {
+            Err(TokenError::OtherNodeKey(node.node.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl PendingProbe {
+    /// Waits until [`PROBE_TIMEOUT`] after the probe began.
+    pub(crate) fn wait(&self) -> ProbeOutcome {
+        let left = PROBE_TIMEOUT.saturating_sub(self.asked.elapsed());
         let waited = self
             .answered
-            .wait_timeout_while(lock(&self.answer), left, |answer| answer.is_none());
-        let answer = waited.unwrap_or_else(PoisonError::into_inner).0.clone();
-        answer.unwrap_or_else(|| {
-            Err(NotReady {
-                reason: format!("the HSM did not answer within {} s", PATIENCE.as_secs()),
+            .wait_timeout_while(lock(&self.outcome), left, |outcome| outcome.is_none());
+        let outcome = waited.unwrap_or_else(PoisonError::into_inner).0.clone();
+
+        outcome.unwrap_or_else(|| ProbeOutcome {
+            socket: self.socket.clone(),
+            serial: None,
+            result: Err(NotReady {
+                reason: format!(
+                    "the HSM did not answer within {} s",
+                    PROBE_TIMEOUT.as_secs()
+                ),
                 remedy: None,
                 rescue: None,
-            })
+                health: HsmHealth::Unreachable,
+            }),
         })
     }
+}
+
+/// The state of each HSM in `keys`. The first of `outcomes` is that of `hsm_socket`.
+pub(crate) fn statuses(keys: &[HsmKey], outcomes: &[ProbeOutcome]) -> Vec<HsmStatus> {
+    // An HSM that has not answered may be behind any socket on which no other has.
+    let unexplained = outcomes.iter().filter(|outcome| outcome.serial.is_none());
+    let unexplained = Vec::from_iter(unexplained.filter_map(|outcome| {
+        let reason = &outcome.result.as_ref().err()?.reason;
+        Some(format!("{}: {reason}", outcome.socket))
+    }));
+
+    let status = |key: &HsmKey| {
+        let at = outcomes
+            .iter()
+            .position(|outcome| outcome.serial.as_ref() == Some(&key.hsm));
+        let outcome = at.map(|at| &outcomes[at]);
+        let (state, reason) = match outcome.map(|outcome| &outcome.result) {
+            Some(Ok(_)) => (HsmHealth::Ready, None),
+            Some(Err(not_ready)) => (not_ready.health, Some(not_ready.reason.clone())),
+            None if unexplained.is_empty() => (HsmHealth::NoSocket, None),
+            None => (HsmHealth::Unreachable, Some(unexplained.join("; "))),
+        };
+        HsmStatus {
+            serial: key.hsm.to_string(),
+            label: key.token_label.to_string(),
+            socket: outcome.map(|outcome| outcome.socket.clone()),
+            in_use: at == Some(0),
+            state,
+            reason,
+        }
+    };
+    keys.iter().map(status).collect()
 }

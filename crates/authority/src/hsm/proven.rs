@@ -61,8 +61,18 @@ impl Identified {
         owner: &'a Owner,
         chain: &ManifestChain,
     ) -> Result<Proven<'a>, TokenError> {
-        let anchor = owner.compare(self.client(), chain, &self.key)?;
+        let anchor = self.compare_afresh(owner, chain)?;
         Proven::new(self.connection, owner, self.key.hsm, anchor)
+    }
+
+    /// Compares this machine with what the token holds now, and not with a library's cache.
+    pub(super) fn compare_afresh(
+        &self,
+        owner: &Owner,
+        chain: &ManifestChain,
+    ) -> Result<AnchorCheck, TokenError> {
+        self.client().refresh()?;
+        owner.compare(self.client(), chain, &self.key)
     }
 
     /// Makes this machine the token's owner, whoever that was. It destroys no key. `keepsakes` are the checkpoints that
@@ -106,8 +116,8 @@ impl<'a> Proven<'a> {
         serial: Name,
         anchor: AnchorCheck,
     ) -> Result<Self, TokenError> {
-        if owner.pending_restore().is_some() {
-            return Err(TokenError::NotTakenYet);
+        if !owner.may_write() {
+            return Err(TokenError::Sealed);
         }
         Ok(Self {
             connection,
@@ -127,6 +137,7 @@ impl<'a> Proven<'a> {
         chain: &ManifestChain,
     ) -> Result<Self, TokenError> {
         let client = connection.client();
+        client.refresh()?;
         if let Some(member) = current_member(client, chain)? {
             return Err(TokenError::IsMember(member.key.hsm));
         }
@@ -266,17 +277,20 @@ pub(crate) fn open_wrap(
     serial: &Name,
     state: &StateDir,
 ) -> Result<KHsm, TokenError> {
-    let chain = state.chain();
     let wrap = state
         .wrap_for(serial.as_str())
         .expect("an open state directory has a wrap for each HSM of its manifest");
-    let opened = open_k_hsm(
-        client,
-        wrap,
-        &SealContext::of(chain),
-        &chain.current().check_value,
-    );
-    opened.map_err(TokenError::of_seal_key)
+    decrypt_wrap(client, wrap, state.chain())
+}
+
+/// Has the token decrypt one of the current manifest's wraps, and checks the result.
+pub(super) fn decrypt_wrap(
+    client: &HsmClient,
+    wrap: &Wrap,
+    chain: &ManifestChain,
+) -> Result<KHsm, TokenError> {
+    let check_value = &chain.current().check_value;
+    open_k_hsm(client, wrap, &SealContext::of(chain), check_value).map_err(TokenError::of_seal_key)
 }
 
 /// The first current HSM whose node key this token has, or may have.

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use audit::PendingRestore;
+use control::operator::{HsmHealth, Op, StatusReport};
 use control::plan::PlannedChange;
 use quorum::Name;
 
@@ -10,23 +10,90 @@ use super::node::ThisNode;
 use super::other_hsms::Member;
 use super::owner::Owner;
 use super::proven::Proven;
-use super::token::Token;
+use super::token::{Token, TokenError};
 use crate::testing::Flaw::{self, *};
 use crate::testing::{Rig, assert_refused};
 
 #[test]
 fn a_token_is_ours_if_it_signs_with_the_node_key_and_agrees_with_the_disk() {
-    let rig = Rig::sealed();
+    let rig = Rig::unlocked();
     let shared = &rig.controller().shared;
     let prove = || shared.owner.in_use(&rig.genesis);
 
     rig.assert_refuses(&rig.hsm, &Flaw::NOT_OURS, prove);
     rig.assert_refuses(&rig.hsm, &[NoNodeKey], prove);
     prove().unwrap();
+}
 
-    let restore = Some(PendingRestore { backup_made: 0 });
-    let restored = Owner::new(&rig.hsm.socket, &shared.node, &shared.log, restore);
-    assert_refused(restored.in_use(&rig.genesis), "before its first unlock");
+#[test]
+fn a_sealed_authority_changes_nothing_on_a_token() {
+    let mut rig = Rig::unlocked();
+    let authority = rig.genesis.authority_id();
+    let leftover: Name = "dta-seal-leftover".parse().unwrap();
+    let token = rig.controller().shared.owner.in_use(&rig.genesis).unwrap();
+    token
+        .note_pending(authority, Some(leftover.clone()))
+        .unwrap();
+    token.client().create_seal_key(leftover.as_str()).unwrap();
+    drop(token);
+
+    let try_everything = |rig: &Rig| {
+        let before = rig.hsm.token().clone();
+        let controller = rig.controller();
+        controller.tick();
+        controller.shared.checkpointer.keep_at_once();
+        rig.perform(Op::Lock {}).unwrap();
+        assert_refused(
+            rig.perform(Op::HsmFinish { socket: None }),
+            "is sealed, so it changes nothing",
+        );
+        controller.shared.checkpointer.after_stop().unwrap();
+        assert!(*rig.hsm.token() == before);
+    };
+
+    // The lock itself is the unlocked authority's last write.
+    let before = rig.hsm.token().data.clone();
+    rig.perform(Op::Lock {}).unwrap();
+    assert_ne!(rig.hsm.token().data, before);
+    try_everything(&rig);
+
+    rig.kill();
+    rig.parts = Some(rig.start().unwrap());
+    try_everything(&rig);
+
+    let before = rig.hsm.token().data.clone();
+    let session = rig.open_session();
+    for holder in [0, 1] {
+        rig.submit(&session, holder).unwrap();
+    }
+    assert_ne!(rig.hsm.token().data, before);
+    assert!(!rig.hsm.token().seal_keys.contains_key(leftover.as_str()));
+}
+
+#[test]
+fn ownership_is_checked_against_the_token_and_not_against_its_librarys_cache() {
+    let rig = Rig::unlocked();
+    let shared = &rig.controller().shared;
+    let sound = Box::new(rig.hsm.token().clone());
+    let behind_a_cache = |flaw, check: &dyn Fn() -> Result<(), TokenError>| {
+        rig.with_flaw(&rig.hsm, flaw, || {
+            rig.hsm.token().cache = Some(sound.clone());
+            check()
+        })
+    };
+
+    let before_a_write = || shared.owner.in_use(&rig.genesis).map(drop);
+    for flaw in [NewerAnchor, ForkedLog] {
+        assert_refused(
+            behind_a_cache(flaw, &before_a_write),
+            "another machine has taken",
+        );
+    }
+    let before_an_unlock = || shared.token.compare(&rig.genesis).map(drop);
+    assert_refused(
+        behind_a_cache(NewerAnchor, &before_an_unlock),
+        "an older copy was put back",
+    );
 }
 
 #[test]
@@ -34,12 +101,8 @@ fn a_node_key_counts_only_for_the_hsm_that_the_manifest_gives_it() {
     let rig = Rig::with_spare();
     let chain = rig.chain();
     let spare_node = ThisNode::known(chain.current().node_keys[1].clone());
-    let owner = Owner::new(
-        &rig.spare.socket,
-        &spare_node,
-        &rig.controller().shared.log,
-        None,
-    );
+    let owner = Owner::new(&rig.spare.socket, &spare_node, &rig.controller().shared.log);
+    owner.allow_writes();
     owner.in_use(&chain).unwrap();
 
     let unknown = ThisNode::of(&chain);
@@ -86,7 +149,7 @@ fn a_spare_is_found_by_its_serial_number_and_its_node_key() {
 
 #[test]
 fn a_newcomer_has_no_current_node_key_and_nothing_of_another_machine() {
-    let rig = Rig::sealed();
+    let rig = Rig::unlocked();
     let owner = &rig.controller().shared.owner;
     let prove =
         |connection| Proven::newcomer(connection, "spare".parse().unwrap(), owner, &rig.genesis);
@@ -129,7 +192,7 @@ fn a_key_is_destroyed_only_if_it_is_out_of_force_and_the_state_opens_without_it(
 
 #[test]
 fn the_anchor_advances_only_if_the_token_opens_this_state() {
-    let rig = Rig::sealed();
+    let rig = Rig::unlocked();
     rig.hsm.token().data.clear();
     let token = rig.controller().shared.owner.in_use(&rig.genesis).unwrap();
     let advance = || token.advance_anchor(&rig.controller().occupy().state);
@@ -144,6 +207,10 @@ fn the_anchor_advances_only_if_the_token_opens_this_state() {
 fn no_checkpoint_is_stored_on_a_token_that_is_not_ours() {
     let rig = Rig::unlocked();
     let keep = || rig.controller().shared.checkpointer.keep_at_once();
+    let operator = 0.into();
+    rig.controller()
+        .log(audit::Event::LogKeyExported { operator })
+        .unwrap();
     for flaw in Flaw::NOT_OURS {
         rig.without_a_write(&rig.hsm, flaw, keep);
     }
@@ -163,21 +230,63 @@ fn a_token_that_was_away_at_the_start_is_compared_before_it_signs_the_log() {
     sign().unwrap();
 }
 
+/// The status, however slow this machine is.
+fn status(rig: &Rig) -> StatusReport {
+    loop {
+        let status = rig.controller().shared.status.report();
+        if !format!("{status:?}").contains("did not answer within") {
+            return status;
+        }
+    }
+}
+
 #[test]
 fn the_probe_reports_a_token_that_would_not_unlock_again() {
     let rig = Rig::sealed();
-    let probe = &rig.controller().shared.status.hsm;
-    let ask = || loop {
-        match probe.ask(rig.chain()).wait() {
-            Err(slow) if slow.reason.contains("did not answer within") => {}
-            outcome => break outcome.map_err(|not_ready| not_ready.reason),
-        }
-    };
+    let ask = || status(&rig).hsm_reason.map_or(Ok(()), Err);
 
-    rig.assert_refuses(
-        &rig.hsm,
-        &[OtherSerial, NoSealKey, NewerAnchor, ForkedLog],
-        ask,
-    );
+    let flaws = [
+        OtherSerial,
+        NoSealKey,
+        OtherSealKey,
+        OtherNodeKey,
+        NewerAnchor,
+        ForkedLog,
+    ];
+    rig.assert_refuses(&rig.hsm, &flaws, ask);
     ask().unwrap();
+}
+
+#[test]
+fn the_status_says_of_each_hsm_whether_it_could_unlock() {
+    let mut rig = Rig::with_spare();
+    let health =
+        |rig: &Rig| Vec::from_iter(status(rig).hsms.iter().map(|hsm| (hsm.in_use, hsm.state)));
+    let with_spare = |state| [(true, HsmHealth::Ready), (false, state)];
+    assert_eq!(health(&rig), with_spare(HsmHealth::Ready));
+
+    for (flaws, state) in [
+        (
+            &[
+                NoSealKey,
+                OtherSealKey,
+                NoNodeKey,
+                OtherNodeKey,
+                NewerAnchor,
+                ForkedLog,
+            ][..],
+            HsmHealth::Unusable,
+        ),
+        (&[Unplugged, Busy, OtherSerial][..], HsmHealth::Unreachable),
+    ] {
+        for &flaw in flaws {
+            let found = rig.with_flaw(&rig.spare, flaw, || health(&rig));
+            assert_eq!(found, with_spare(state), "{flaw:?}");
+        }
+    }
+
+    rig.kill();
+    rig.config.other_hsm_sockets.clear();
+    rig.parts = Some(rig.start().unwrap());
+    assert_eq!(health(&rig), with_spare(HsmHealth::NoSocket));
 }

@@ -105,6 +105,7 @@ impl Token {
     /// holds the manifest's seal key and node key.
     pub(crate) fn compare<'a>(&self, chain: &'a ManifestChain) -> Result<&'a HsmKey, TokenError> {
         let key = self.listed(chain)?;
+        self.client.refresh()?;
         // The anchor comes first, because the likeliest reason for a missing key is a disk from before a reshare.
         self.refuse_older(chain, key)?;
         seal_key(&self.client, key).check()?;
@@ -152,8 +153,8 @@ pub(crate) enum TokenError {
     /// A running authority has found an anchor or a checkpoint that contradicts it.
     #[error("another machine has taken the HSM, or this one is an older snapshot ({0})")]
     Taken(Box<TokenError>),
-    #[error("this machine was restored, and changes nothing on an HSM before its first unlock")]
-    NotTakenYet,
+    #[error("the authority is sealed, so it changes nothing on an HSM")]
+    Sealed,
     /// The token answers, and its seal key is missing or is not the one that wrapped `k_hsm`.
     #[error(transparent)]
     SealKeyLost(OpenKHsmError),
@@ -199,6 +200,17 @@ impl TokenError {
         }
     }
 
+    /// Whether the token has shown that it cannot unlock this machine. Any other error leaves that open.
+    pub(super) fn is_conclusive(&self) -> bool {
+        matches!(
+            self,
+            Self::Taken(_)
+                | Self::SealKeyLost(_)
+                | Self::OtherNodeKey(_)
+                | Self::Hsm(HsmError::KeyMissing { .. } | HsmError::DoesNotOpen { .. })
+        )
+    }
+
     /// What saves an authority that is still unlocked, if this error would keep it from being unlocked again.
     pub(crate) fn rescue(&self) -> Option<&'static str> {
         match self {
@@ -216,9 +228,7 @@ impl TokenError {
             Self::Log(error) => error.remedy(),
             Self::Anchor(error) => error.remedy(),
             Self::Taken(error) => error.remedy(),
-            Self::NotTakenYet => Some(
-                "if every other machine of this D-TA is off for good, have the holders unlock this one",
-            ),
+            Self::Sealed => Some("have the holders unlock it"),
             Self::SealKeyLost(error) => error.remedy(),
             Self::IsMember(_) => Some(
                 "name another token in that HSM's hsm.toml and hsm.env. Another `token_serial` does not make it another \
@@ -244,11 +254,10 @@ impl TokenError {
     /// The error as a problem for the operator socket.
     pub(crate) fn problem(&self) -> Problem {
         let kind = match self {
-            Self::Anchor(_)
-            | Self::Log(_)
-            | Self::Taken(_)
-            | Self::NotTakenYet
-            | Self::IsMember(_) => ProblemType::Conflict,
+            Self::Sealed => ProblemType::Sealed,
+            Self::Anchor(_) | Self::Log(_) | Self::Taken(_) | Self::IsMember(_) => {
+                ProblemType::Conflict
+            }
             Self::Hsm(_)
             | Self::SealKeyLost(_)
             | Self::NotListed(_)

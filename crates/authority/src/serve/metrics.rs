@@ -17,9 +17,6 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::Config;
-use crate::hsm::node::ThisNode;
-use crate::hsm::probe::Probe;
-use crate::hsm::token::Token;
 use crate::issue::issuer::Issuer;
 use crate::unlock::keyring::Keyring;
 
@@ -32,7 +29,6 @@ const DISK_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Metrics {
     issuer: Arc<Issuer>,
-    other_hsms: Vec<Probe>,
     /// Each disk has one permit, so that a hanging disk blocks one thread and not one per scrape.
     disks: [(&'static str, PathBuf, Arc<Semaphore>); 3],
     link: Option<Arc<Renewed<TlsAcceptor>>>,
@@ -45,7 +41,6 @@ impl Metrics {
     pub(crate) fn new(
         config: &Config,
         issuer: Arc<Issuer>,
-        node: &ThisNode,
         link: Option<Arc<Renewed<TlsAcceptor>>>,
         file: Arc<ConfigFile<Config>>,
     ) -> Self {
@@ -60,14 +55,8 @@ impl Metrics {
             ("log", config.state_dir.join(AUDIT_DIR)),
             ("anchor", config.anchor_dir.clone()),
         ];
-        let owner = Arc::clone(&issuer.status().owner);
         Self {
             issuer,
-            other_hsms: config
-                .other_hsm_sockets
-                .iter()
-                .map(|socket| Probe::new(Token::impatient(socket, node), &owner))
-                .collect(),
             disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
             link,
             backups: FolderMetrics::of(&config.state_dir),
@@ -77,18 +66,13 @@ impl Metrics {
     }
 
     async fn measure_hsms(&self, scrape: &mut Scrape) {
-        let status = self.issuer.status();
-        let all = std::iter::once(("active", &status.hsm))
-            .chain(self.other_hsms.iter().map(|hsm| ("spare", hsm)));
-        let asked: Vec<_> = all
-            .map(|(duty, hsm)| (duty, hsm.socket(), hsm.ask(status.manifests())))
-            .collect();
-        for (duty, socket, question) in asked {
-            let took = tokio::task::spawn_blocking(move || question.wait().ok())
-                .await
-                .ok()
-                .flatten();
-            let labels = [("duty", duty), ("socket", &socket)];
+        let issuer = Arc::clone(&self.issuer);
+        let probed = tokio::task::spawn_blocking(move || issuer.status().probe_hsms());
+        let duties = std::iter::once("active").chain(std::iter::repeat("spare"));
+
+        for (duty, outcome) in duties.zip(probed.await.unwrap_or_default()) {
+            let took = outcome.result.ok();
+            let labels = [("duty", duty), ("socket", &outcome.socket)];
             scrape.labelled(
                 "dta_hsm_up",
                 "Whether the HSM answers with its seal key.",
@@ -159,7 +143,7 @@ impl Monitored for Metrics {
             "Time since the last checkpoint.",
             log.checkpoint_age.as_secs_f64(),
         );
-        let report = status.with_hsm(None);
+        let report = status.with_hsms(&[]);
         measure_duties(scrape, &report);
         // A sealed authority has not checked its registry.
         if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_part) {

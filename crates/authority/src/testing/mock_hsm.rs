@@ -35,6 +35,8 @@ pub(crate) struct MockToken {
     pub(crate) misseals: bool,
     /// It reports that it has destroyed a key, and keeps the key.
     pub(crate) keeps_keys: bool,
+    /// What its library has read at its last start. Requests see only this, until a listing of keys restarts the library.
+    pub(crate) cache: Option<Box<MockToken>>,
 }
 
 impl MockHsm {
@@ -100,6 +102,12 @@ impl MockToken {
     ) -> Result<(Reply, Vec<u8>), HsmError> {
         if let Some(error) = &self.failure {
             return Err(error.clone());
+        }
+        if matches!(request, Request::ListKeys { .. }) {
+            self.cache = None;
+        }
+        if let Some(cache) = &mut self.cache {
+            return cache.answer(request, body);
         }
 
         let bare = |reply| Ok((reply, Vec::new()));

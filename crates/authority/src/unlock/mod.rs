@@ -178,15 +178,21 @@ impl Controller {
             let _ = self.log(Event::UnlockFailed { session, reason });
             return Err(problem);
         }
-        if self.shared.owner.end_restore() {
-            self.shared.checkpointer.keep_at_once();
-        }
+
+        // This checkpoint takes the token from every other machine.
+        self.shared.owner.allow_writes();
+        self.shared.checkpointer.keep_at_once();
 
         self.shared.vault.unseal(keyring);
         controller.phase = Phase::Unlocked(Unlocked { key });
         self.note(&controller.phase);
         self.publish();
         tracing::info!("unlocked");
+
+        // The keys that an interrupted change has left could not be destroyed while sealed.
+        if controller.retire_again.is_some() {
+            self.retire_keys(controller);
+        }
         Ok(())
     }
 

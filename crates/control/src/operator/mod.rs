@@ -39,8 +39,9 @@ pub use op::{Op, OrderApproval};
 pub use reshare::{ReshareDone, ResharePapersReply, ReshareProgress, ReshareReply, WaiverReport};
 pub use splits::{ConsentReport, JoinedSplit, SplitReport};
 pub use status::{
-    AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmCheckpoint, HsmState,
-    OpenDrill, OwedKey, SessionReply, SessionReport, SetReport, ShareReply, StatusReport,
+    AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmCheckpoint, HsmHealth,
+    HsmState, HsmStatus, OpenDrill, OwedKey, SessionReply, SessionReport, SetReport, ShareReply,
+    StatusReport,
 };
 
 /// The version of this protocol.

@@ -30,6 +30,9 @@ pub struct StatusReport {
     /// Whether the HSM stores the log's checkpoint. Releases up to 0.6.0 do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hsm_checkpoint: Option<HsmCheckpoint>,
+    /// Every HSM of the manifest, in its order. Releases up to 0.7.0 do not say.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hsms: Vec<HsmStatus>,
     /// Whether the unlocked authority could not be unlocked again, because its HSM is taken or has lost the seal key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub must_keep_running: bool,
@@ -72,6 +75,14 @@ impl StatusReport {
     pub fn unless_practice(&self) -> &'static str {
         self.restored_from
             .map_or("", |_| ", unless this restore is a practice")
+    }
+
+    /// The HSMs other than the active one. While the active one does not answer, it counts among them.
+    pub fn spares(&self) -> impl Iterator<Item = &HsmStatus> {
+        let has_several = self.hsms.len() > 1;
+        self.hsms
+            .iter()
+            .filter(move |hsm| has_several && !hsm.in_use)
     }
 
     /// Why the authority is not issuing.
@@ -180,6 +191,74 @@ pub enum HsmState {
     Ready,
     /// The HSM does not answer, or not with the right key.
     Unavailable,
+}
+
+/// One HSM of the manifest, as the authority finds it behind `hsm_socket` and `other_hsm_sockets`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HsmStatus {
+    pub serial: String,
+    /// The label of its token.
+    pub label: String,
+    /// The socket on which it has answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub socket: Option<String>,
+    /// Whether that socket is `hsm_socket`.
+    pub in_use: bool,
+    pub state: HsmHealth,
+    /// Why it is not ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl HsmStatus {
+    /// A clause about the HSM's state, such as `is unreachable: ...`.
+    pub fn describe(&self) -> String {
+        let state = match self.state {
+            HsmHealth::Ready => "is ready",
+            HsmHealth::NoSocket => "has no socket in authority.toml",
+            HsmHealth::Unreachable => "is unreachable",
+            HsmHealth::Unusable => "cannot unlock this D-TA",
+        };
+        let reason = self.reason.iter().map(|reason| format!(": {reason}"));
+        let Self { label, serial, .. } = self;
+        format!(
+            "{label}, serial {serial}, {state}{}",
+            String::from_iter(reason)
+        )
+    }
+
+    /// What to do about a spare HSM that is not ready.
+    pub fn remedy_for_a_spare(&self) -> &'static str {
+        match self.state {
+            HsmHealth::Ready => "",
+            HsmHealth::NoSocket => {
+                "add the socket of its `dta hsm` to `other_hsm_sockets` in authority.toml, and restart the authority \
+                 when M holders can unlock it (docs/reference/ceremonies/hsms.md)"
+            }
+            HsmHealth::Unreachable => {
+                "check its token and its PIN file, and start its `dta hsm`. If it is lost, remove it with \
+                 `dta hsm remove` (docs/reference/ceremonies/hsms.md)"
+            }
+            HsmHealth::Unusable => {
+                "if another machine has taken it, run `dta hsm reclaim`. If it has lost its keys, remove it with \
+                 `dta hsm remove`, and add an HSM in its place (docs/reference/ceremonies/hsms.md)"
+            }
+        }
+    }
+}
+
+/// Whether one HSM could unlock the D-TA.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HsmHealth {
+    /// It has its node key, and decrypts its copy of `k_hsm`.
+    Ready,
+    /// Every configured socket leads to another of the manifest's HSMs.
+    NoSocket,
+    /// It does not answer, or could not be checked.
+    Unreachable,
+    /// It answers, but has lost a key or belongs to another machine.
+    Unusable,
 }
 
 /// The outcome of the last attempt to store a checkpoint on the HSM. That checkpoint reveals an older snapshot of the machine.

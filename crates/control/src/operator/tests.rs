@@ -174,6 +174,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         must_keep_running: false,
         restored_from: None,
         removed_with_keys: Vec::new(),
+        hsms: Vec::new(),
         audit: AuditReport {
             size: 12,
             state: AuditState::Ready,
@@ -237,6 +238,7 @@ fn the_status_report_has_the_documented_members() {
         must_keep_running: false,
         restored_from: None,
         removed_with_keys: Vec::new(),
+        hsms: Vec::new(),
         audit: AuditReport {
             size: 0,
             state: AuditState::Blocked,

@@ -179,6 +179,8 @@ impl Story {
             "dta setup spare --root . --public-authority localhost:8444 --softhsm --self-signed";
         self.spare.sh(setup).ok();
         self.spare.servers = vec![serve(&self.spare, "hsm")];
+        let socket = self.spare.root.join("run/dta/spare/hsm.sock");
+        self.life.spare_socket = Some(socket.display().to_string());
     }
 
     fn join_split(&self, name: &str) {

@@ -3,7 +3,7 @@
 use super::*;
 
 /// How many findings an operator is willing to follow in a row.
-const PATIENCE: usize = 10;
+const PATIENCE: usize = 14;
 
 impl Life {
     pub(super) fn follow_the_doctor(&mut self) {
@@ -24,7 +24,7 @@ impl Life {
         let report: Value =
             serde_json::from_str(&self.east.sh("dta doctor --root . --json").stdout).unwrap();
         let is_open = |one: &&Value| {
-            let is_about_keeping = ["backup", "copy", "kept"]
+            let is_about_keeping = ["backup", "copy", "hsm", "kept"]
                 .iter()
                 .any(|topic| one["topic"] == *topic);
             one["level"] == "fail" || is_about_keeping && one["level"] != "ok"
@@ -48,7 +48,14 @@ impl Life {
             self.drill_domain_set();
         } else if asks("`dta ceremony drill") {
             self.drill_unlock_set();
-        } else if asks("Reshare now") || asks("reshare to more holders") {
+        } else if asks("to `other_hsm_sockets`") {
+            self.attach_spare();
+        } else if what.starts_with("the spare HSM") && asks("If it has lost its keys, remove it") {
+            self.remove_spare();
+        } else if asks("Reshare now")
+            || asks("reshare to more holders")
+            || asks("if that HSM is lost, reshare")
+        {
             self.reshare(2);
         } else if asks("`dta hsm reclaim`") {
             // The holders have answered the other machine (docs/guide/site/practice.md).

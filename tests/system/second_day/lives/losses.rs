@@ -5,6 +5,9 @@ use hsm::HsmClient;
 use super::keeping::quoted;
 use super::*;
 
+pub(super) const RESTORE_FROM_COPY: &str =
+    "dta restore ../away/east --tls-key ../tls.key --tls-cert ../tls.pem --ca-file ../ca.pem";
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Loss {
     /// The token's files and the PIN go with the machine.
@@ -49,14 +52,18 @@ impl Life {
         assert_eq!(self.customers(), before);
     }
 
-    /// Destroys the machine, and brings the D-TA back on an empty one in this directory.
-    pub(super) fn replace_machine(&mut self, directory: &str) {
+    /// Destroys the machine, and puts what was kept onto an empty one in this directory.
+    pub(super) fn lose_machine(&mut self, directory: &str) {
         self.east.servers.clear();
         fs::remove_dir_all(&self.east.root).unwrap();
         self.east = self.world.machine(directory, "east");
-
         self.run("dta restore ../away/east --check; cp -a ../safe/. .");
-        let restore = "dta restore ../away/east --tls-key ../tls.key --tls-cert ../tls.pem --ca-file ../ca.pem";
+    }
+
+    /// Destroys the machine, and brings the D-TA back on an empty one in this directory.
+    pub(super) fn replace_machine(&mut self, directory: &str) {
+        self.lose_machine(directory);
+        let restore = RESTORE_FROM_COPY;
 
         // With a domain set, nobody was asked to keep the token.
         if self.sets == Sets::UnlockAndDomain {
@@ -156,9 +163,9 @@ impl Life {
         self.restore(&Vec::from_iter(plain).join(" "));
     }
 
-    fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.east.servers.clear();
-        self.east.start();
+        self.start_services();
         self.unlock();
     }
 
@@ -170,7 +177,7 @@ impl Life {
     }
 
     /// Runs a `dta restore` to its end, with the holders and their own copies.
-    fn restore(&mut self, command: &str) {
+    pub(super) fn restore(&mut self, command: &str) {
         let root = if command.contains("--root") {
             ""
         } else {
@@ -182,9 +189,7 @@ impl Life {
         );
 
         says(self.east.sh(&command).failed(WAITING), "not running yet");
-        self.east.servers = ["hsm", "authority", "proxy"]
-            .map(|role| serve(&self.east, role))
-            .into();
+        self.start_services();
         says(self.run(&command), "is back, and unlocked");
     }
 }

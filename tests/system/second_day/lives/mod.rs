@@ -5,6 +5,7 @@
 //! names it, and a loss saves nothing. The lives trust that the operator has really made each copy that he records.
 
 mod changes;
+mod hsms;
 mod keeping;
 mod losses;
 mod slips;
@@ -93,6 +94,8 @@ struct Life {
     /// The last ceremony has dealt its shares into `dealt-EPOCH` on the machine.
     epoch: u32,
     customers: u32,
+    /// The socket of the HSM that was added last.
+    spare_socket: Option<String>,
     world: World,
 }
 
@@ -108,6 +111,7 @@ impl Life {
             m: 2,
             epoch: 1,
             customers: 0,
+            spare_socket: None,
             world,
         };
 
@@ -195,7 +199,7 @@ impl Life {
 
     fn plan_reshare(&self, m: usize) {
         self.run(&format!(
-            "dta ceremony plan --authority east --m {m} --hsm-config etc/dta/east/hsm.toml {} \
+            "dta ceremony plan --authority east --m {m} --root . {} \
                --succeeds $(dta ceremony reshare --hash) >reshare.toml",
             self.roster()
         ));
@@ -240,15 +244,19 @@ fn serve(machine: &Machine, role: &str) -> Server {
     serve_with(machine, role, &format!("{role}.toml"), "")
 }
 
-/// Starts one process with this file of the site's directory, and with more variables than `hsm.env` has.
+/// Starts one process with this file, whose path counts from the site's directory. It gets the variables of the `hsm.env`
+/// beside that file, and these too.
 fn serve_with(machine: &Machine, role: &str, config: &str, variables: &str) -> Server {
-    let etc = format!("etc/dta/{}", machine.name);
-    let line = format!("{role} --config {etc}/{config}");
+    let file = format!("etc/dta/{}/{config}", machine.name);
+    let line = format!("{role} --config {file}");
     let start = machine.script(&format!(
-        "set -a; . {etc}/hsm.env; exec env {variables} \"$0\" {line}"
+        "set -a; file=$(dirname {file})/hsm.env; [ ! -e $file ] || . $file; exec env {variables} \"$0\" {line}"
     ));
 
-    let mut server = Server::start(start, &machine.root.join(format!("{role}.log")));
+    let log = machine
+        .root
+        .join(format!("{}.log", config.replace(['.', '/'], "-")));
+    let mut server = Server::start(start, &log);
     server.wait_until("answering", || {
         machine.sh(&format!("dta ping {line}")).code == 0
     });

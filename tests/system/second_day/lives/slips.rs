@@ -106,6 +106,8 @@ impl Life {
         );
         let mut terminal = Pty::start(place, &Vec::from_iter(line.split(' ')));
 
+        // The last customer is in no copy yet.
+        terminal.answer("Reshare all the same?", "y");
         for (prompt, answer) in &dialogue[..last] {
             terminal.answer(prompt, answer);
         }

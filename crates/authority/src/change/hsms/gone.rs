@@ -51,7 +51,7 @@ impl Controller {
             return Err(with_remedy(problem, Some(remedy)));
         }
         // The HSM in use must agree with the disk, so that a rolled-back disk can neither destroy nor give up keys.
-        self.shared.owner.in_use(chain)?;
+        self.shared.owner.ensure_not_taken(chain)?;
         let hsms = self.shared.other_hsms.with(socket);
         let mut retired = Retired::default();
         self.retire_removed(&hsms, &controller.state, &mut retired);

@@ -1,0 +1,49 @@
+//! Asks before a reshare begins while the off-site backup is failing.
+//!
+//! A reshare destroys the old seal key at once. From then on, the D-TA outlives its disk only if the next backup leaves
+//! the machine.
+
+use base::Result;
+use service::backups::{OVERDUE, Stamp};
+use site::consent::confirm_or_warn;
+use site::socket::SocketArgs;
+use site::{COPY_COMMAND, Kind, Site};
+
+/// A script, for which consent `is_given`, gets a warning.
+pub(super) fn confirm_while_failing(socket: &SocketArgs, is_given: bool) -> Result {
+    let Some(failure) = failure(socket) else {
+        return Ok(());
+    };
+    confirm_or_warn(
+        is_given,
+        &format!("{failure} After a reshare, no earlier backup opens with this HSM."),
+        "Reshare all the same?",
+        "nothing was changed; fix what `dta doctor` says about the copy, and run the same command again",
+    )
+}
+
+/// `None` if the copy works, if nothing is set up to make one, or if this user cannot tell.
+fn failure(socket: &SocketArgs) -> Option<&'static str> {
+    let site = Site::behind(&socket.path().ok()?)?;
+    let folder = site.folder(Kind::Dta);
+    folder.read_dir().ok()?;
+
+    // A D-TA that has lost its seal key must reshare, whatever becomes of its backups.
+    let status = socket.status().ok().filter(|it| !it.must_keep_running)?;
+    let Some(age) = Stamp::Copied.age(&folder) else {
+        let is_set_up = site.etc(COPY_COMMAND).exists();
+        return is_set_up.then_some("No backup has left this machine yet.");
+    };
+
+    let copied = Stamp::Copied
+        .read(&folder)
+        .map(|stamped| stamped.fingerprint);
+    if copied
+        .zip(status.fingerprint)
+        .is_some_and(|(copied, present)| copied != present)
+    {
+        Some("The off-site backup lacks the latest change.")
+    } else {
+        (age >= OVERDUE).then_some("No backup has left this machine for two days.")
+    }
+}

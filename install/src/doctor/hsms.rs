@@ -1,0 +1,130 @@
+//! Whether each of a D-TA's HSMs could unlock it.
+
+use std::path::Path;
+
+use ceremony::cli::LACKS_A_GROUP;
+use control::operator::{HsmCheckpoint, HsmHealth, StatusReport};
+use hsm::{HsmChild, HsmClient, HsmError};
+
+use super::{Level, Visit, in_time};
+use crate::hsms::HsmService;
+
+const TOPIC: &str = "hsm";
+
+impl Visit<'_> {
+    /// Whether `hsm_socket` leads to another configuration than this directory's `hsm.toml`. That file is then a spare's,
+    /// which the authority checks, or a removed HSM's.
+    pub(super) fn uses_another_hsm_config(&self) -> bool {
+        let Some(site) = self.site() else {
+            return false;
+        };
+        HsmService::active(&site).is_some_and(|active| active.file != site.config("hsm"))
+    }
+
+    /// Logs in to the token of this directory's `hsm.toml`.
+    pub(super) fn hsm(&mut self, config: &hsm::Config) {
+        self.secret_file(Path::new(&config.pin_file.to_string()), Level::Warn);
+        let ask = |client: HsmClient| client.random(16).and_then(|_| client.token_info());
+        let token = match HsmClient::connect(&config.socket) {
+            Err(HsmError::NotRunning { .. }) => {
+                let program = std::env::current_exe().unwrap_or_else(|_| "dta".into());
+                HsmChild::spawn_with(
+                    &program,
+                    &self.directory.join("hsm.toml"),
+                    &[("DTA_LOG".into(), "off".into())],
+                )
+                .and_then(|child| ask(child.client()))
+            }
+            running => running.and_then(ask),
+        };
+        let explained = |error: HsmError| {
+            let is_the_pin = matches!(
+                error,
+                HsmError::PinFile { .. }
+                    | HsmError::WrongPin { .. }
+                    | HsmError::PinLocked { .. }
+                    | HsmError::PinUnusable { .. }
+            );
+            let error = base::Error::from(error);
+            let remedy = match error.remedy() {
+                _ if is_the_pin || self.user("hsm").is_none() => return error,
+                Some(remedy) => format!("{remedy}; {LACKS_A_GROUP}"),
+                None => LACKS_A_GROUP.to_owned(),
+            };
+            error.remedy_is(remedy)
+        };
+        let token = token.map_err(explained);
+        if let Some(token) = self.attempt(TOPIC, token) {
+            self.ok(TOPIC, format!("logged in to token {}", token.id()));
+        }
+    }
+
+    /// Reports on every HSM of a running authority.
+    pub(super) fn hsms_of_the_authority(&mut self, status: &StatusReport) {
+        if let Some(reason) = &status.hsm_reason {
+            let remedy = status.hsm_remedy.as_deref();
+            self.say(
+                Level::Fail,
+                TOPIC,
+                reason,
+                remedy.unwrap_or("start `dta hsm`, or check its log"),
+            );
+        } else {
+            self.hsm_checkpoint(status);
+        }
+
+        for spare in status.spares() {
+            let level = match spare.state {
+                HsmHealth::Ready => Level::Ok,
+                HsmHealth::NoSocket | HsmHealth::Unreachable => Level::Warn,
+                HsmHealth::Unusable => Level::Fail,
+            };
+            let what = format!("the spare HSM {}", spare.describe());
+            self.say(level, TOPIC, what, spare.remedy_for_a_spare());
+        }
+
+        for serial in &status.removed_with_keys {
+            self.say(
+                Level::Warn,
+                TOPIC,
+                format!("the removed HSM {serial} may still have its keys, so whoever has it can ask for today's shares"),
+                "destroy them with `dta hsm remove --finish`; if that HSM is lost, reshare (docs/guide/ceremonies/reshare.md)",
+            );
+        }
+    }
+
+    /// Whether the HSM would reveal an older snapshot of this machine.
+    fn hsm_checkpoint(&mut self, status: &StatusReport) {
+        match &status.hsm_checkpoint {
+            Some(HsmCheckpoint::Ready) => {}
+            Some(HsmCheckpoint::Unsupported) => self.ok(
+                TOPIC,
+                "the token has no data objects, so only the copy can reveal an older snapshot of this machine",
+            ),
+            Some(HsmCheckpoint::Failed { reason }) => self.say(
+                Level::Warn,
+                "kept",
+                format!(
+                    "the HSM did not store the last checkpoint, so an older snapshot of this machine could start \
+                     unnoticed: {reason}"
+                ),
+                "make room on the token, or fix what else the HSM reports; the authority tries again every minute",
+            ),
+            None => self.say(
+                Level::Warn,
+                "kept",
+                "cannot tell whether the HSM would reveal an older snapshot, because the authority runs an earlier release",
+                "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
+            ),
+        }
+    }
+}
+
+/// Has each running `dta hsm` read its token again, so that the authority's next status shows what the token holds now.
+pub(super) fn refresh_tokens(config: &authority::Config) {
+    for socket in std::iter::once(&config.hsm_socket).chain(&config.other_hsm_sockets) {
+        let socket = socket.clone();
+        // The status says what is wrong with an HSM that does not answer.
+        let _ = in_time(move || HsmClient::connect(&socket)?.refresh());
+    }
+}

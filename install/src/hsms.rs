@@ -1,0 +1,178 @@
+//! The HSMs of a D-TA, and where this machine has the configuration of each.
+//!
+//! The manifest says which HSMs there are. `hsm_socket` and `other_hsm_sockets` lead from those to their `dta hsm`
+//! processes. The doctor, the backup and the restore all go by this list, and never by the instance's own `hsm.toml`,
+//! which may be that of an HSM that has been removed.
+
+use std::path::{Path, PathBuf};
+
+use control::operator::StatusReport;
+use quorum::{HsmKey, Manifest};
+use site::Site;
+use site::files::entries;
+use site::settings::is_same_socket;
+
+/// The modules whose devices never export a key, by a part of their file's name.
+const MODULES_WITHOUT_BACKUPS: [&str; 2] = ["tpm2_pkcs11", "yubihsm_pkcs11"];
+/// Every YubiHSM 2 has this label, also behind p11-kit.
+const YUBIHSM_LABEL: &str = "YubiHSM";
+
+/// One HSM of the current manifest.
+pub(crate) struct CurrentHsm {
+    pub(crate) key: HsmKey,
+    /// `None` if no configuration on this machine leads to it.
+    pub(crate) service: Option<HsmService>,
+}
+
+/// The configuration of one `dta hsm` process.
+#[derive(Clone)]
+pub(crate) struct HsmService {
+    /// The instance whose directory has the file. That of a second HSM usually has nothing else.
+    pub(crate) instance: Site,
+    pub(crate) file: PathBuf,
+    config: hsm::Config,
+}
+
+impl CurrentHsm {
+    /// The HSMs of `manifest`, the active one first. `status` is that of the running authority.
+    pub(crate) fn all(
+        site: &Site,
+        manifest: &Manifest,
+        status: Option<&StatusReport>,
+    ) -> Vec<Self> {
+        let services = HsmService::on_this_machine(site);
+        let behind = |socket: &Path| services.iter().find(|service| service.listens_on(socket));
+        let configured = Vec::from_iter(sockets(site).iter().filter_map(|socket| behind(socket)));
+        let active = active_socket(site).and_then(|socket| behind(&socket));
+
+        let service_of = |key: &HsmKey| {
+            let mut reported = status.iter().flat_map(|status| &status.hsms);
+            let answered_on = reported
+                .find(|hsm| hsm.serial == key.hsm.as_str())
+                .and_then(|hsm| hsm.socket.as_deref());
+            if let Some(socket) = answered_on {
+                return behind(&site.etc(socket));
+            }
+            if manifest.hsm_keys.len() == 1 {
+                return active;
+            }
+
+            // The HSM is down, or was added after the authority started. Another D-TA's token may have the same label.
+            let unattached = services
+                .iter()
+                .filter(|service| service.instance.kind().is_none());
+            let mut candidates = configured.iter().copied().chain(unattached);
+            candidates.find(|service| service.names(key))
+        };
+
+        let mut all = Vec::from_iter(manifest.hsm_keys.iter().map(|key| Self {
+            key: key.clone(),
+            service: service_of(key).cloned(),
+        }));
+        let active_file = active.map(|service| &service.file);
+        all.sort_by_key(|hsm| hsm.service.as_ref().map(|service| &service.file) != active_file);
+        all
+    }
+
+    /// Whether its maker offers any backup of the keys that a D-TA generates.
+    pub(crate) fn can_be_backed_up(&self) -> bool {
+        let has_no_backups = |service: &HsmService| {
+            let module = service.config.module.to_string_lossy();
+            MODULES_WITHOUT_BACKUPS
+                .iter()
+                .any(|name| module.contains(name))
+        };
+        self.key.token_label.as_str() != YUBIHSM_LABEL
+            && !self.service.as_ref().is_some_and(has_no_backups)
+    }
+
+    pub(crate) fn is_softhsm(&self) -> bool {
+        self.service.as_ref().is_some_and(HsmService::is_softhsm)
+    }
+}
+
+impl std::fmt::Display for CurrentHsm {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} (serial {})", self.key.token_label, self.key.hsm)
+    }
+}
+
+impl HsmService {
+    /// The process behind `hsm_socket`.
+    pub(crate) fn active(site: &Site) -> Option<Self> {
+        let socket = active_socket(site)?;
+        let mut services = Self::on_this_machine(site).into_iter();
+        services.find(|service| service.listens_on(&socket))
+    }
+
+    /// Every instance's `hsm.toml`, and any other such file in the directory of `site`. Those of `site` come first.
+    fn on_this_machine(site: &Site) -> Vec<Self> {
+        let own = entries(&site.directory()).into_iter();
+        let own = own.filter(|file| file.extension().is_some_and(|ending| ending == "toml"));
+        let others = Site::all(&site.root).into_iter();
+        let others = others.filter(|other| other.is_named() && other.name != site.name);
+
+        std::iter::once(site.config("hsm"))
+            .chain(own.filter(|file| *file != site.config("hsm")))
+            .map(|file| (site.clone(), file))
+            .chain(others.map(|other| (other.clone(), other.config("hsm"))))
+            .filter_map(|(instance, file)| {
+                let config = hsm::Config::read(&file).ok()?;
+                Some(Self {
+                    instance,
+                    file,
+                    config,
+                })
+            })
+            .collect()
+    }
+
+    fn listens_on(&self, socket: &Path) -> bool {
+        is_same_socket(&self.config.socket, socket)
+    }
+
+    /// Whether the file selects this HSM's token.
+    fn names(&self, key: &HsmKey) -> bool {
+        let config = &self.config;
+        match config
+            .replaces_serial
+            .as_ref()
+            .or(config.token_serial.as_ref())
+        {
+            Some(serial) => serial == key.hsm.as_str(),
+            None => config.token_label == key.token_label.as_str(),
+        }
+    }
+
+    /// Whether this is the instance's `hsm.toml`, which the unit `dta-hsm@NAME` reads.
+    pub(crate) fn has_unit(&self) -> bool {
+        self.file == self.instance.config("hsm")
+    }
+
+    /// `None` for a PIN that only systemd can hand out.
+    pub(crate) fn pin_file(&self) -> Option<PathBuf> {
+        Some(PathBuf::from(self.config.pin_file.to_string())).filter(|file| file.exists())
+    }
+
+    fn is_softhsm(&self) -> bool {
+        self.config.module.ends_with("libsofthsm2.so")
+    }
+
+    /// The directory of a SoftHSM2 token that `dta setup` has made.
+    pub(crate) fn token_directory(&self) -> Option<PathBuf> {
+        let has_own_token = self.is_softhsm() && self.instance.etc("softhsm2.conf").exists();
+        Some(self.instance.tokens()).filter(|tokens| has_own_token && tokens.exists())
+    }
+}
+
+fn active_socket(site: &Site) -> Option<PathBuf> {
+    let socket = site.setting("authority", "hsm_socket").pop()?;
+    Some(site.etc(&socket))
+}
+
+/// `hsm_socket`, and then `other_hsm_sockets`.
+fn sockets(site: &Site) -> Vec<PathBuf> {
+    let others = site.setting("authority", "other_hsm_sockets");
+    let others = others.iter().map(|socket| site.etc(socket));
+    active_socket(site).into_iter().chain(others).collect()
+}
