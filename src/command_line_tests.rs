@@ -93,6 +93,12 @@ fn words_of(example: &str) -> Result<Vec<String>, String> {
     Ok(words.map(str::to_owned).collect())
 }
 
+fn has_an_ignored_argument(words: &[String]) -> bool {
+    let mut program = Cli::command();
+    let parsed = program.try_get_matches_from_mut(words);
+    parsed.is_ok_and(|matches| !ignored_arguments::find(&program, &matches).is_empty())
+}
+
 #[test]
 fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
     let mut faults = Vec::new();
@@ -107,6 +113,7 @@ fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
             count += 1;
             let said = match words_of(&example) {
                 Err(said) => said,
+                Ok(words) if has_an_ignored_argument(&words) => "an argument is ignored".to_owned(),
                 Ok(words) => match Cli::try_parse_from(words) {
                     // Placeholder hashes are abbreviated.
                     Err(error)
@@ -271,6 +278,7 @@ fn no_help_hint_or_page_names_a_hidden_command() {
         "src/login_cli/user.rs",
         "src/manual.rs",
         "src/help.rs",
+        "src/ignored_arguments.rs",
         "ceremony/src/recover/command.rs",
         "ceremony/src/restore/command.rs",
         "ceremony/src/change/hsms/command.rs",

@@ -16,6 +16,7 @@ mod customer_keys;
 mod demo;
 pub mod device;
 mod help;
+mod ignored_arguments;
 mod login_cli;
 mod manual;
 mod operator_cli;
@@ -235,9 +236,10 @@ impl Command {
 }
 
 fn read_command_line() -> Cli {
+    let mut program = Cli::command();
     // Laying out the help of every command takes longer than most commands do, so only a reader of it waits for that.
-    let matches = Cli::command()
-        .try_get_matches()
+    let matches = program
+        .try_get_matches_from_mut(std::env::args_os())
         .inspect_err(request::print_usage_error)
         .unwrap_or_else(|_| command_for_a_reader().get_matches());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -246,6 +248,10 @@ fn read_command_line() -> Cli {
     if cli.json && !help::has_json(&name) {
         let what = format!("`{name}` has no --json\n");
         clap::Error::raw(clap::error::ErrorKind::UnknownArgument, what).exit();
+    }
+
+    for (argument, mode) in ignored_arguments::find(&program, &matches) {
+        site::ignored::warn(&argument, &mode);
     }
     cli
 }
@@ -313,6 +319,7 @@ fn run(command: Command) -> Result {
 }
 
 fn run_hsm(config: &Path, last_try: hsm::LastTry) -> Result {
+    hsm::adopt_environment(config)?;
     service::process::begin(service::reload::name_changes(config))?;
     Ok(hsm::run_process(config, last_try)?)
 }

@@ -138,14 +138,7 @@ pub(crate) fn like_the_service(
 
     // The caller's supervisor does not supervise the child.
     command.env_remove("NOTIFY_SOCKET");
-    let variables = fs::read_to_string(config.with_file_name("hsm.env")).unwrap_or_default();
-    let lines = variables
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.starts_with(['#', ';']));
-    for (name, value) in lines.filter_map(|line| line.split_once('=')) {
-        command.env(name.trim(), value.trim().trim_matches(['"', '\'']));
-    }
+    crate::environment::set_for(&mut command, config);
     Ok((command, directory))
 }
 

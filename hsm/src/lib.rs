@@ -22,6 +22,7 @@
 
 mod child;
 mod config;
+mod environment;
 #[cfg(feature = "harness")]
 pub mod harness;
 mod new_token;
@@ -32,6 +33,7 @@ mod token;
 
 pub use child::{HsmChild, LIFETIME_VARIABLE};
 pub use config::Config;
+pub use environment::adopt_environment;
 pub use hsm_client::{
     HsmClient, HsmError, KeyLabel, LastTry, NodeKey, NodeKeyAlg, OfficerInfo, PinState, SealKey,
     Sealed, Timeouts, TokenId, TokenInfo, fitness, plain_name, protocol,

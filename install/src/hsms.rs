@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use control::operator::StatusReport;
+use control::operator::{HsmStatus, StatusReport};
 use quorum::{HsmKey, Manifest};
 use site::Site;
 use site::files::entries;
@@ -45,30 +45,42 @@ impl CurrentHsm {
         let configured = Vec::from_iter(sockets(site).iter().filter_map(|socket| behind(socket)));
         let active = active_socket(site).and_then(|socket| behind(&socket));
 
-        let service_of = |key: &HsmKey| {
+        let answered_on = |key: &HsmKey| {
             let mut reported = status.iter().flat_map(|status| &status.hsms);
-            let answered_on = reported
-                .find(|hsm| hsm.serial == key.hsm.as_str())
-                .and_then(|hsm| hsm.socket.as_deref());
-            if let Some(socket) = answered_on {
-                return behind(&site.etc(socket));
+            match reported.find(|hsm| hsm.serial == key.hsm.as_str()) {
+                Some(HsmStatus {
+                    socket: Some(socket),
+                    ..
+                }) => Some(behind(&site.etc(socket))),
+                Some(HsmStatus { in_use: true, .. }) => Some(active),
+                _ => (manifest.hsm_keys.len() == 1).then_some(active),
             }
-            if manifest.hsm_keys.len() == 1 {
-                return active;
-            }
-
-            // The HSM is down, or was added after the authority started. Another D-TA's token may have the same label.
-            let unattached = services
-                .iter()
-                .filter(|service| service.instance.kind().is_none());
-            let mut candidates = configured.iter().copied().chain(unattached);
-            candidates.find(|service| service.names(key))
         };
 
-        let mut all = Vec::from_iter(manifest.hsm_keys.iter().map(|key| Self {
-            key: key.clone(),
-            service: service_of(key).cloned(),
-        }));
+        // The rest are down, or were added after the authority started. Tokens may have the same label, so a
+        // configuration that belongs to one HSM is no candidate for the next. Another D-TA's is none either.
+        let unattached = services
+            .iter()
+            .filter(|service| service.instance.kind().is_none());
+        let mut taken =
+            Vec::from_iter(manifest.hsm_keys.iter().filter_map(|key| answered_on(key)?));
+        let mut all = Vec::new();
+        for key in &manifest.hsm_keys {
+            let service = answered_on(key).unwrap_or_else(|| {
+                let is_free =
+                    |service: &&HsmService| taken.iter().all(|other| other.file != service.file);
+                let candidates = configured.iter().copied().chain(unattached.clone());
+                candidates
+                    .filter(is_free)
+                    .find(|service| service.names(key))
+            });
+            taken.extend(service);
+            all.push(Self {
+                key: key.clone(),
+                service: service.cloned(),
+            });
+        }
+
         let active_file = active.map(|service| &service.file);
         all.sort_by_key(|hsm| hsm.service.as_ref().map(|service| &service.file) != active_file);
         all

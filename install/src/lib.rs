@@ -25,7 +25,7 @@ mod units;
 mod unlock;
 mod which_login;
 
-pub use certificate::{CertificateCommand, run_certificate};
+pub use certificate::{CertificateCommand, ca_of_proxy, run_certificate};
 pub use dev::{DevArgs, dev};
 pub use doctor::{DoctorArgs, doctor};
 pub use guided::{

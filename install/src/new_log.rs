@@ -25,9 +25,9 @@ use crate::which_login::WhichLogin;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta request accept-log --config customer.toml --dta east")]
 pub struct CustomerLogArgs {
-    /// The customer's configuration.
-    #[arg(long, value_name = "FILE", default_value = "customer.toml")]
-    config: PathBuf,
+    /// The customer's configuration [default: customer.toml, or else $DTA_CUSTOMER_CONFIG].
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// The directory of a program that keeps what it has seen elsewhere than the configuration says.
     #[arg(long, value_name = "DIR")]
     seen_dir: Option<PathBuf>,
@@ -62,8 +62,9 @@ struct Decision {
 }
 
 pub fn accept_log(args: &CustomerLogArgs) -> Result {
-    let mut config = Config::load(&args.config).map_err(failure::config)?;
-    login_server::web::use_proxy_beside(&args.config);
+    let path = site::customer_config(args.config.as_deref());
+    let mut config = Config::load(path).map_err(failure::config)?;
+    login_server::web::use_proxy_beside(path);
     config.seen_dir = args.seen_dir.clone().unwrap_or(config.seen_dir);
     // Root may do this for a service.
     let _owner = GiveBack::part(&config.seen_dir, &config.seen_dir);

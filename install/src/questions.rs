@@ -274,6 +274,17 @@ impl CertificateArgs {
         self.self_signed || self.tls_cert.is_some() || self.tls_key.is_some()
     }
 
+    /// For `dta setup`, which has always accepted these flags for a portal without TLS.
+    pub(crate) fn warn_of_any(&self) {
+        let flags = [
+            ("--self-signed", self.self_signed),
+            ("--tls-cert", self.tls_cert.is_some()),
+            ("--tls-key", self.tls_key.is_some()),
+            ("--ca-file", self.ca_file.is_some()),
+        ];
+        site::ignored::warn_of_given(&flags, "for a portal that does not speak TLS");
+    }
+
     /// For a service that has no certificate of its own.
     pub(crate) fn expect_none(&self, role: &str) -> Result {
         match self.names_a_certificate() {

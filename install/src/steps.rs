@@ -287,16 +287,8 @@ pub(crate) fn start(
         console::say("systemd does not run these services here. Start them in this order:");
         for role in roles {
             let site = instance_of(role);
-            let variables = site.etc(&format!("{role}.env"));
-            let before = match variables.exists() {
-                true => format!("set -a; . {}; set +a; ", variables.display()),
-                false => String::new(),
-            };
             let config = site.config(role);
-            console::say(&format!(
-                "  {before}dta {role} --config {} &",
-                config.display()
-            ));
+            console::say(&format!("  dta {role} --config {} &", config.display()));
         }
         return Err(conflict("the services are not running yet")
             .remedy_is("start them, and run the same command again"));

@@ -30,7 +30,9 @@ CGO_ENABLED=0 GOPATH=$PWD/target/go GOCACHE=$PWD/target/go/cache \
   target/go-compiler/bin/go build -C tests/outside -buildvcs=false -modcacherw -o "$PWD/target/go/terminal"
 CGO_ENABLED=0 GOPATH=$PWD/target/go GOCACHE=$PWD/target/go/cache \
   target/go-compiler/bin/go build -C docs/examples/go -buildvcs=false -modcacherw -o "$PWD/target/go/client-share"
-mvn --batch-mode --quiet --file tests/outside/pom.xml -Dmaven.repo.local="$PWD/target/maven" package
+for pom in tests/outside/spring-boot-{3,4}/pom.xml; do
+  mvn --batch-mode --quiet --file "$pom" -Dmaven.repo.local="$PWD/target/maven" package
+done
 python3 -m venv target/mcp
 target/mcp/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/outside/requirements.txt
 packaging/scripts/last-release.sh 0.5.0

@@ -1,7 +1,7 @@
 //! Finds the evidence in a customer's or a follower's directory. `docs/specification/customers.md` lists the files.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use audit::{Origin, TreeHead};
 use base::Result;
@@ -25,13 +25,17 @@ pub(super) fn files(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf
     }
 
     // An old log has its evidence in `evidence-1`, and in further folders if its acceptance was interrupted.
-    let mut folders = list(directory)?;
+    let mut folders = base::files::raw::entries(directory)?;
     folders.retain(|folder| name(folder).starts_with("evidence-") && folder.is_dir());
     if directory.join(FORK).exists() || directory.join("latest.checkpoint").exists() {
         folders.push(directory.to_owned());
     }
     for folder in folders {
-        files.extend(list(&folder)?.into_iter().filter(|file| is_evidence(file)));
+        files.extend(
+            base::files::raw::entries(&folder)?
+                .into_iter()
+                .filter(|file| is_evidence(file)),
+        );
     }
     Ok(files)
 }
@@ -39,7 +43,7 @@ pub(super) fn files(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf
 /// The folders of the logs with this origin that have ended, oldest first.
 pub(super) fn old_logs(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf>> {
     let prefix = format!("{}.", stem(origin));
-    let mut folders = list(&directory.join("old-logs"))?;
+    let mut folders = base::files::raw::entries(&directory.join("old-logs"))?;
 
     // An interrupted acceptance leaves the evidence in a folder whose name begins with a dot.
     folders.retain(|folder| name(folder).trim_start_matches('.').starts_with(&prefix));
@@ -101,20 +105,4 @@ fn name(path: &Path) -> &str {
 
 fn is_evidence(file: &Path) -> bool {
     is_fork(file) || name(file).ends_with(".checkpoint") || name(file).ends_with(".cosigned")
-}
-
-/// The contents of a directory, by name. A missing directory is empty.
-fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut paths = Vec::new();
-    match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        listing => {
-            for item in listing? {
-                paths.push(item?.path());
-            }
-        }
-    }
-
-    paths.sort();
-    Ok(paths)
 }

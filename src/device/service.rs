@@ -59,6 +59,12 @@ pub(super) fn enrol(
         agent: Agent::new(ca_file)?,
     };
     let invited: Invited = portal.call("invitation", &Code { code: code.clone() })?;
+    if invited.no_shares {
+        return Err(
+            failed("no device can enrol right now, because a D-TA is not available")
+                .remedy_is("again later, with the same invitation"),
+        );
+    }
     if pin_file.is_none() {
         // The file may be a mail with somebody else's link in it.
         eprintln!(
@@ -220,6 +226,10 @@ impl Portal {
         let moving: Moving = self.call("key", &stored.device).unwrap_or_default();
         let mut pin = pins.present()?;
         let mut wrong = 0;
+        if moving.no_shares {
+            eprintln!("warning: it moves to the new key another time: a D-TA is not available");
+            return self.prove(&stored, &pin, purpose);
+        }
         if moving.new_pin && !pins.can_choose() {
             eprintln!(
                 "warning: the site has new keys, and this device moves only with a new PIN; pass --new-pin-file"

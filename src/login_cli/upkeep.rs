@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
+use base::time::{Timestamp, parse_since, parse_until};
 use base::{Error, Exit, Result};
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use login::Seconds;
@@ -16,8 +17,6 @@ use serde_json::json;
 use site::consent::CONSENT;
 use site::console::{self};
 use site::output;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::link::{Common, ask};
 use super::report;
@@ -42,10 +41,10 @@ pub(crate) enum Upkeep {
     )]
     Clean {
         /// When the break-in began.
-        #[arg(long, value_name = "TIME", value_parser = time)]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| now_or(parse_since, text))]
         from: Seconds,
         /// When the break-in ended.
-        #[arg(long, value_name = "TIME", value_parser = time)]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| now_or(parse_until, text))]
         to: Seconds,
         /// Show what would happen, without changing anything.
         #[arg(long)]
@@ -219,12 +218,13 @@ fn check_page(origin: &Origin, mut agent: Agent) -> Result {
     ))
 }
 
-fn time(text: &str) -> Result<Seconds, &'static str> {
+fn now_or(
+    parse: fn(&str) -> Result<Timestamp, &'static str>,
+    text: &str,
+) -> Result<Seconds, &'static str> {
     match text {
         "now" => Ok(login_server::verifier::now()),
-        _ => OffsetDateTime::parse(text, &Rfc3339)
-            .map(OffsetDateTime::unix_timestamp)
-            .map_err(|_| "expected now, or a time such as 2030-01-31T06:00:00Z"),
+        _ => Ok(parse(text)?.unix_seconds().cast_signed()),
     }
 }
 

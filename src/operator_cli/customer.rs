@@ -85,7 +85,8 @@ pub(crate) struct AddArgs {
     /// Print a complete customer.toml that names this file as the customer's private key. The file is not read.
     #[arg(long, value_name = "FILE")]
     key_file: Option<String>,
-    /// Name this CA file in the output, for a certificate that is not from a public CA.
+    /// Name this CA file in the output, for a certificate that is not from a public CA [default: the D-TA's ca.pem, if
+    /// it has one].
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
     #[command(flatten)]
@@ -197,6 +198,7 @@ fn add(args: AddArgs) -> Result {
         lift_key_pem: args.lift_key.as_deref().map(read_key).transpose()?,
     };
     let mut report: CustomerReport = args.socket.call(op)?;
+    let ca_file = args.ca_file.or_else(|| own_ca_file(&args.socket));
     let line = |key, file: Option<String>| {
         file.map(|file| format!("{key} = {}\n", toml::Value::from(file)))
             .unwrap_or_default()
@@ -204,10 +206,18 @@ fn add(args: AddArgs) -> Result {
     let head = format!(
         "{}[[dta]]\n{}",
         line("key_file", args.key_file),
-        line("ca_file", args.ca_file)
+        line("ca_file", ca_file)
     );
     report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
     hand_out(&report)
+}
+
+/// The private CA of this D-TA's certificate, without which the customer's first request would fail.
+fn own_ca_file(socket: &SocketArgs) -> Option<String> {
+    let file = install::ca_of_proxy(&socket.laid_out().ok()??)?;
+    let file = std::path::absolute(file).ok()?.display().to_string();
+    eprintln!("send the customer {file} too; its `ca_file` must name that copy");
+    Some(file)
 }
 
 const NU_IS_FOR: &str =

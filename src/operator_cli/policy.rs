@@ -63,6 +63,16 @@ pub(super) fn run(command: PolicyCommand) -> Result {
                 };
                 eprintln!("loosened `{key}`: {how}{why}");
             }
+            if let Some((old, new)) = both
+                && new.permit_window_days < old.permit_window_days
+                && !sets(&written, "permit_window_days")
+            {
+                eprintln!(
+                    "shortened `permit_window_days`: from {} to {} (because the file omits it)",
+                    old.permit_window_days.days(),
+                    new.permit_window_days.days()
+                );
+            }
             print(&report)
         }
     }
@@ -81,7 +91,7 @@ fn read(file: &Path, customer: &str) -> Result<(Policy, toml::Table)> {
     );
     Err(Error::new(Exit::Usage, what).remedy_is(format!(
         "edit the output of `dta customer policy show {customer}`; to return to the defaults, write only \
-         `permit_window_days = 2`"
+         `permit_window_days = 7`"
     )))
 }
 

@@ -27,14 +27,14 @@ pub(crate) struct KeyArgs {
 
 /// Reports on every D-TA, then fails with the first problem found, if any.
 pub(super) fn run(args: &KeyArgs) -> Result {
-    let config = Config::load(&args.target.config).map_err(failure::config)?;
+    let config = Config::load(args.target.config()).map_err(failure::config)?;
     let called = Vec::from_iter(
         config
             .dtas
             .iter()
             .map(|dta| (dta.name.clone(), dta.customer.clone(), dta.authority)),
     );
-    login_server::web::use_proxy_beside(&args.target.config);
+    login_server::web::use_proxy_beside(args.target.config());
     let client = &Client::new(config).map_err(failure::client)?;
     let (mut survey, mut proofs) = wait(async {
         let survey = client

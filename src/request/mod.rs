@@ -144,21 +144,26 @@ fn dispatch(command: RequestCommand) -> Result {
 /// Which D-TAs to ask.
 #[derive(Debug, clap::Args)]
 struct Target {
-    /// The customer's configuration: its signing key and its pins for each D-TA.
-    #[arg(long, value_name = "FILE", default_value = "customer.toml")]
-    config: PathBuf,
+    /// The customer's configuration: its signing key and its pins for each D-TA
+    /// [default: customer.toml, or else $DTA_CUSTOMER_CONFIG].
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Ask only this D-TA. The result is only its part, not the combined share.
     #[arg(long, value_name = "NAME")]
     dta: Option<String>,
 }
 
 impl Target {
+    fn config(&self) -> &std::path::Path {
+        site::customer_config(self.config.as_deref())
+    }
+
     fn source(&self) -> Source<'_> {
         self.dta.as_deref().map_or(Source::All, Source::One)
     }
 
     fn client(&self) -> Result<Client> {
-        connect::open(&self.config)
+        connect::open(self.config())
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct SignKeyArgs {
 }
 
 pub(super) fn run(args: &SignKeyArgs) -> Result {
-    let config = Config::load(&args.target.config).map_err(failure::config)?;
+    let config = Config::load(args.target.config()).map_err(failure::config)?;
     let signer = config.key.as_ref().ok_or_else(|| {
         let error = "customer.toml has no signing key";
         Error::new(Exit::Usage, error).remedy_is("set `key_file` to the signing key's file")
@@ -71,7 +71,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
         files::refuse_existing(path)?;
     }
     // A login takes a key that it has signed for without a note for a thief's.
-    if let Some(login) = connect::login_of(&args.target.config) {
+    if let Some(login) = connect::login_of(args.target.config()) {
         for (_, _, SignedKeyOrder { order, keyid, .. }) in &orders {
             let note = Note::of_key_order(order.authority, keyid, Hex(order.hash()));
             if let Err(why) = login.write(&note) {

@@ -409,3 +409,7 @@ pub(super) fn check_hardware_keys(prompter: &dyn Prompter, plan: &SetPlan) -> Re
     }
     Ok(try_plugins(plan)?)
 }
+
+#[cfg(test)]
+#[path = "deal_tests.rs"]
+mod tests;

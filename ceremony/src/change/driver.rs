@@ -3,10 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use base::{Error, Exit, Result};
+use base::{Error, Exit, Result, files};
 use control::armour::Armoured;
 use control::change::{ChangePlan, ChangeRequest};
 use control::operator::{Aborted, AcceptedShare, ChangeReply, Op, Papers};
+use control::plan::LONGEST_PLAN;
 use control::transcript::{Account, Signed};
 use quorum::ManifestChain;
 use serde::Serialize;
@@ -21,6 +22,7 @@ use super::outputs::{self, PaperKind, make_directory};
 use crate::cli::plan_file::print_notices;
 use crate::cli::signers;
 use crate::unlock::asking::{read_text, write_request_file};
+use crate::unlock::submitting::submit_several;
 
 /// How many minutes a change stays open while its holders take turns at one terminal: the longest that an authority allows.
 pub(super) const A_DAY: u16 = 1440;
@@ -86,9 +88,9 @@ pub(crate) struct ModeArgs {
     /// Answer the request in this file (`-`: standard input) with your own key, on any machine.
     #[arg(long, value_name = "FILE", hide = true)]
     remote: Option<PathBuf>,
-    /// Submit a remote holder's answer to the authority (`-`: standard input).
-    #[arg(long, value_name = "FILE")]
-    submit: Option<PathBuf>,
+    /// Submit a remote holder's answer to the authority (`-`: standard input), or several.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    submit: Vec<PathBuf>,
     /// Show who has answered and who is missing.
     #[arg(long)]
     show: bool,
@@ -110,12 +112,8 @@ pub(super) fn run<C: Change>(change: &C, mode: &ModeArgs) -> Result {
     let socket = change.socket();
     if let Some(file) = &mode.remote {
         change.answer(ChangeRequest::read(C::REQUEST, &read_text(file)?)?)
-    } else if let Some(file) = &mode.submit {
-        let progress = change.submit(&read_text(file)?)?;
-        match is_json() {
-            true => print_json(&progress),
-            false => show::<C>(&join(change)?.request, &progress),
-        }
+    } else if !mode.submit.is_empty() {
+        submit(change, &mode.submit)
     } else if mode.open {
         open(change)
     } else if mode.request {
@@ -136,6 +134,53 @@ pub(super) fn run<C: Change>(change: &C, mode: &ModeArgs) -> Result {
     } else {
         change.in_person()
     }
+}
+
+/// Submits the answers among the values of `--submit`, and shows who is still missing.
+fn submit<C: Change>(change: &C, values: &[PathBuf]) -> Result {
+    // Released scripts may name the plan after their answer, from when `--submit` took only one value.
+    let mut answers = Vec::new();
+    for file in values {
+        if !answers.is_empty() && looks_like_a_plan(file) {
+            site::ignored::warn(&format!("PLAN ({})", file.display()), "with --submit");
+        } else {
+            answers.push(file.clone());
+        }
+    }
+
+    let submit_one = |file: &Path| -> Result<C::Progress> { change.submit(&read_text(file)?) };
+    let show_progress =
+        |progress: &C::Progress| -> Result { show::<C>(&join(change)?.request, progress) };
+
+    let [answer] = answers.as_slice() else {
+        // Even after the last missing answer, a further holder may still sign.
+        return submit_several(
+            &answers,
+            submit_one,
+            |_| false,
+            |replies: &[C::Progress]| replies.last().map_or(Ok(()), show_progress),
+        );
+    };
+
+    let progress = submit_one(answer.as_path())?;
+    if is_json() {
+        return print_json(&progress);
+    }
+    show_progress(&progress)
+}
+
+/// Whether a file is TOML, by its name or its content. A missing, empty or damaged answer is not, so it still fails.
+fn looks_like_a_plan(file: &Path) -> bool {
+    if file.extension().is_some_and(|ending| ending == "toml") {
+        return true;
+    }
+
+    // A pipe can be read only once.
+    file.is_file()
+        && files::read_text(file, LONGEST_PLAN).is_ok_and(|text| {
+            let table = text.parse::<toml::Table>();
+            table.is_ok_and(|table| !table.is_empty())
+        })
 }
 
 /// The open change, as its holders see it.

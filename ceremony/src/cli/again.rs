@@ -74,10 +74,7 @@ fn command(in_the_way: &[&Path]) -> Vec<String> {
 
 /// An unused directory name: `path` itself if it is missing or empty.
 fn free(path: &Path) -> PathBuf {
-    let is_free = |path: &Path| match std::fs::read_dir(path) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
-    };
+    let is_free = |path: &Path| base::files::raw::entries(path).is_ok_and(|all| all.is_empty());
     if is_free(path) {
         return path.to_owned();
     }

@@ -230,6 +230,10 @@ fn try_plugins(plan: &Plan) -> Result<Vec<String>> {
 }
 
 fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
+    if args.socket.is_given() {
+        site::ignored::warn("--site, --root or --socket", "for a change of HSMs");
+    }
+
     if is_json() {
         return print_json(&json!({
             "plan": plan.hash.to_string(),

@@ -90,7 +90,12 @@ impl ScriptArgs {
                 Some(_) => Err(other_plan(path, "a change of HSMs")),
             },
             AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(ceremony_of(&plan)) {
-                Scripted::Run => Ok(Script::of_founding(&plan)?),
+                Scripted::Run => {
+                    if self.manifest.is_some() {
+                        site::ignored::warn("--manifest", "for a founding");
+                    }
+                    Ok(Script::of_founding(&plan)?)
+                }
                 Scripted::Reshare => Ok(Script::of_reshare(&plan, &self.manifest()?)?),
                 Scripted::Recover => Ok(Script::of_recovery(&plan, &self.manifest()?)?),
                 Scripted::ResetPin => of_admin(&plan, OfficerUse::ResetPin),

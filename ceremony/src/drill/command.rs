@@ -9,7 +9,6 @@ use base::error::{failed, refused, usage};
 use base::files::{self, Privacy};
 use base::words::counted;
 use base::{Error, Result};
-use control::armour::LONGEST_ARMOUR;
 use control::operator::{
     DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
 };
@@ -17,7 +16,8 @@ use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use serde_json::json;
 use site::console::{self, print_wrapped};
 use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, share_refused};
+use site::socket::{SocketArgs, problem_error, share_refused};
+use wire::Problem;
 
 use crate::cli::backup::read_backup;
 use crate::cli::share_args::{Arrival, Arrivals, Gathered, Given};
@@ -28,6 +28,7 @@ use crate::terminal::Echo;
 use crate::terminal::keyboard::Keyboard;
 use crate::unlock::answering::ShareHolder;
 use crate::unlock::command::refusal;
+use crate::unlock::submitting::submit_several;
 use crate::unlock::{SeenFile, asking};
 
 /// Prove that a set still opens a backup, without going live.
@@ -97,9 +98,9 @@ pub struct DrillArgs {
     /// Answer the request in this file; no authority is needed.
     #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"])]
     remote: Option<PathBuf>,
-    /// Submit a remote holder's answer to the authority.
-    #[arg(long, value_name = "FILE", group = "mode")]
-    submit: Option<PathBuf>,
+    /// Submit a remote holder's answer to the authority (`-`: standard input), or several.
+    #[arg(long, value_name = "FILE", group = "mode", num_args = 1..)]
+    submit: Vec<PathBuf>,
     /// Close the open drill and wipe its shares.
     #[arg(long, group = "mode")]
     close: bool,
@@ -129,8 +130,8 @@ pub(crate) fn run(args: DrillArgs) -> Result {
     if let Some(path) = &args.remote {
         return answer_elsewhere(&args, path);
     }
-    if let Some(path) = &args.submit {
-        return submit(&args, path);
+    if !args.submit.is_empty() {
+        return submit(&args);
     }
     if args.close {
         let report: StatusReport = args.socket.call(Op::DrillClose {})?;
@@ -202,7 +203,7 @@ fn give_all(
     {
         let Some((_, share)) = share else { continue };
         let envelope = answer(args, &request, &key_file, &key, &share)?;
-        let progress = give(args, &request, &envelope)?;
+        let progress = give(args, &request, &envelope)?.map_err(refusal)?;
         if !is_json() {
             report(&progress);
         }
@@ -279,12 +280,16 @@ fn answer(
     Ok(envelope)
 }
 
-fn give(args: &DrillArgs, request: &SessionRequest, envelope: &Envelope) -> Result<DrillProgress> {
-    let progress: Result<DrillProgress, _> = args.socket.ask(Op::DrillShare {
+/// Hands a share to the open drill. The inner error is the authority's refusal.
+fn give(
+    args: &DrillArgs,
+    request: &SessionRequest,
+    envelope: &Envelope,
+) -> Result<Result<DrillProgress, Problem>> {
+    args.socket.ask(Op::DrillShare {
         session: Box::new(request.session.clone()),
         envelope: envelope.clone(),
-    })?;
-    progress.map_err(refusal)
+    })
 }
 
 fn report(progress: &DrillProgress) {
@@ -354,16 +359,32 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
     Ok(())
 }
 
-fn submit(args: &DrillArgs, path: &Path) -> Result {
-    let envelope = Envelope::from_armour(&files::read(path, LONGEST_ARMOUR as u64)?)?;
-    let reply = join(&args.socket)?;
-    let request = read(args, reply)?;
-    let progress = give(args, &request, &envelope)?;
+fn submit(args: &DrillArgs) -> Result {
+    let [answer] = args.submit.as_slice() else {
+        return submit_several(
+            &args.submit,
+            |file| give_file(args, file)?.map_err(problem_error),
+            |progress: &DrillProgress| progress.outcome.is_some(),
+            |replies: &[DrillProgress]| {
+                replies.iter().for_each(report);
+                Ok(())
+            },
+        );
+    };
+
+    let progress = give_file(args, answer)?.map_err(refusal)?;
     if is_json() {
         return print_json(&progress);
     }
     report(&progress);
     Ok(())
+}
+
+/// Like [`give`], for a remote holder's answer in `file`.
+fn give_file(args: &DrillArgs, file: &Path) -> Result<Result<DrillProgress, Problem>> {
+    let envelope = Envelope::from_armour(&asking::read_text(file)?)?;
+    let request = read(args, join(&args.socket)?)?;
+    give(args, &request, &envelope)
 }
 
 pub(crate) fn say(status: &StatusReport, line: &str) -> Result {

@@ -101,6 +101,9 @@ pub(crate) fn run(args: RunArgs) -> Result {
 /// The token's current SO PIN, for a plan with an admin set.
 fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
     if plan.admin.is_none() {
+        if args.so_pin_file.is_some() {
+            site::ignored::warn("--so-pin-file", "for a plan without an admin set");
+        }
         return Ok(None);
     }
     let pin = match &args.so_pin_file {

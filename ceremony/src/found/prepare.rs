@@ -175,15 +175,9 @@ fn real_path(dir: &Path) -> Result<PathBuf> {
 
 /// Refuses a directory with an entry that matches `in_the_way`. A missing directory is fine.
 fn refuse_used(dir: &Path, in_the_way: impl Fn(&str) -> bool) -> Result {
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(cannot("read", dir)(error)),
-    };
-    for entry in entries {
-        let entry = entry.map_err(cannot("read", dir))?;
-        if in_the_way(&entry.file_name().to_string_lossy()) {
-            return Err(conflict(InTheWay(entry.path())).remedy_is(
+    for entry in base::files::raw::entries(dir).map_err(cannot("read", dir))? {
+        if in_the_way(&entry.file_name().unwrap_or_default().to_string_lossy()) {
+            return Err(conflict(InTheWay(entry)).remedy_is(
                 "name new directories; if an earlier ceremony was killed halfway, its files open nothing and you can \
                  delete them",
             ));

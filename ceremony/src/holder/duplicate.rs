@@ -61,6 +61,14 @@ pub struct DuplicateArgs {
 }
 
 pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
+    if args.onto == Medium::File {
+        let for_paper = [
+            ("--without-key", args.without_key),
+            ("--paper-readback", args.paper_readback.is_some()),
+        ];
+        site::ignored::warn_of_given(&for_paper, "without --onto paper");
+    }
+
     if args.passphrase_file.is_none() {
         args.source.look_at()?;
     }

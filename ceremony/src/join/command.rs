@@ -21,6 +21,7 @@ use crate::cli::{name_and_words, signers};
 use crate::keys::HolderSecrets;
 use crate::terminal::{Echo, Turn, screens};
 use crate::unlock::asking::{read_text, tell_lines, write_request_file};
+use crate::unlock::submitting::submit_several;
 
 const WORDS: Needed = Needed {
     what: "the first 12 words that the customer read to you",
@@ -40,7 +41,7 @@ const WORDS: Needed = Needed {
     Then, for remote holders:\n  \
     dta customer join acme --request --out request.txt\n  \
     dta answer request.txt --holder-key alice.holder --out alice.txt\n  \
-    dta customer join acme --submit alice.txt")]
+    dta customer join acme --submit alice.txt bob.txt")]
 #[command(group = clap::ArgGroup::new("step").args(["parties", "heard", "request", "submit", "show", "abort"]))]
 pub struct JoinArgs {
     /// The customer's name.
@@ -77,9 +78,17 @@ pub struct JoinArgs {
     /// With --request: the new file for it.
     #[arg(long, value_name = "FILE", requires = "request")]
     out: Option<PathBuf>,
-    /// Submit a remote holder's answer (`-`: standard input).
+    /// Submit a remote holder's answer (`-`: standard input). Further answers may follow it.
     #[arg(long, value_name = "FILE")]
-    submit: Option<PathBuf>,
+    submit: Vec<PathBuf>,
+    // These are no values of `--submit`, which would then swallow the name in `--submit FILE NAME`.
+    #[arg(
+        value_name = "FILE",
+        hide = true,
+        requires = "submit",
+        conflicts_with_all = ["parties", "heard", "words", "minutes", "holder_keys", "request", "show", "abort"]
+    )]
+    further_answers: Vec<PathBuf>,
     /// Show how far the split is, and who has signed.
     #[arg(long)]
     show: bool,
@@ -93,17 +102,19 @@ pub struct JoinArgs {
 /// Runs `dta customer join`.
 pub fn run_join(args: &JoinArgs) -> Result {
     let name = args.name.clone();
-    let mut report = match (&args.submit, args.abort) {
-        (Some(file), _) => args.give(Consent::from_armour(&read_text(file)?)?)?,
-        (None, true) => args.socket.call(Op::SplitAbort { name })?,
-        (None, false) => args.socket.call(Op::SplitGet { name })?,
+    let answers = [args.submit.as_slice(), args.further_answers.as_slice()].concat();
+    let mut report: SplitReport = match answers.as_slice() {
+        [] if args.abort => args.socket.call(Op::SplitAbort { name })?,
+        [] => args.socket.call(Op::SplitGet { name })?,
+        [file] => args.give_file(file)?,
+        several => return args.give_files(several),
     };
     if let Some(out) = &args.out {
         let request = args.request_of(&report)?;
         let until = request.session.session.expires;
         return write_request_file(out, (&request.to_armour(), until));
     }
-    let signs = !(args.show || args.abort || args.submit.is_some());
+    let signs = answers.is_empty() && !args.show && !args.abort;
     let joins = signs && args.joins(&report)?;
     if joins {
         report = args.join(&report)?;
@@ -259,6 +270,25 @@ impl JoinArgs {
         let own = group::own(&manifest_chain(&self.socket)?)?;
         read_out_own(&heard::own_hash(order, &own)?.0)?;
         heard::parties(order, own, &self.heard)
+    }
+
+    fn give_files(&self, files: &[PathBuf]) -> Result {
+        site::ignored::warn_of_given(&[("--out", self.out.is_some())], "with several answers");
+        submit_several(
+            files,
+            |file| self.give_file(file),
+            |report: &SplitReport| consent_of(report).is_none_or(|it| it.progress.missing == 0),
+            |reports: &[SplitReport]| {
+                if let Some(last) = reports.last() {
+                    self.print(last, false);
+                }
+                Ok(())
+            },
+        )
+    }
+
+    fn give_file(&self, file: &Path) -> Result<SplitReport> {
+        self.give(Consent::from_armour(&read_text(file)?)?)
     }
 
     fn give(&self, consent: Consent) -> Result<SplitReport> {

@@ -524,11 +524,10 @@ fn not_signed(error: CheckpointError) -> Error {
 /// Refuses a directory that is not empty. A missing directory is fine.
 fn refuse_used(directory: &Path) -> Result {
     let shown = directory.display();
-    match std::fs::read_dir(directory).map(|mut entries| entries.next()) {
-        Ok(None) => Ok(()),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+    match base::files::raw::entries(directory) {
+        Ok(entries) if entries.is_empty() => Ok(()),
         Err(error) => Err(failed(format!("cannot read {shown}")).because(error)),
-        Ok(Some(_)) => {
+        Ok(_) => {
             let message = format!("{shown} is not empty, and a restore never overwrites anything");
             Err(conflict(message).remedy_is(
                 "name a directory that is missing or empty; an interrupted restore leaves one without state.db, which \

@@ -45,7 +45,10 @@ pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedS
     }
     let _quiet = Quiet::begin();
     loop {
-        let pin = SharePin::entered(console::ask_secret("PIN of this copy: ", Needed::PIN)?);
+        let pin = SharePin::entered(console::ask_secret_as_typed(
+            "PIN of this copy: ",
+            Needed::PIN,
+        )?);
         if let Some(share) = forgive(closed.open(&pin.map_err(AskError::Pin)?))? {
             return Ok(share);
         }

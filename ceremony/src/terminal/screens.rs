@@ -70,7 +70,7 @@ fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, Prompter
     HolderSecrets::look_at(path).map_err(refused)?;
     let _quiet = Quiet::begin();
     loop {
-        let typed = console::ask_secret(
+        let typed = console::ask_secret_as_typed(
             &format!("Passphrase for {}: ", path.display()),
             Needed::PASSPHRASE,
         )?;

@@ -17,6 +17,7 @@ pub mod restored;
 pub(crate) mod search;
 mod seen;
 mod session;
+pub(crate) mod submitting;
 #[cfg(test)]
 mod testpage;
 #[cfg(test)]

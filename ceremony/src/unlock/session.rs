@@ -2,20 +2,20 @@
 
 use std::path::{Path, PathBuf};
 
-use base::error::causes;
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use control::operator::{AuthorityState, Op, SessionReply, ShareReply, StatusReport};
 use control::session::{Envelope, SessionRequest};
 use quorum::Name;
 use serde_json::json;
-use site::console::{complain, print_wrapped};
+use site::console::print_wrapped;
 use site::output::{is_json, print_json};
 use site::socket::{SocketArgs, problem_error};
 use wire::Problem;
 
 use super::asking::{self, read_text};
 use super::command::{refusal, say_reply};
+use super::submitting::submit_several;
 use super::watch::{self, WaitArgs};
 
 /// `dta session ...`
@@ -227,7 +227,15 @@ fn request(args: &RequestArgs) -> Result {
 
 fn submit(args: &SubmitArgs) -> Result {
     let [answer] = &args.answers[..] else {
-        return submit_several(args);
+        return submit_several(
+            &args.answers,
+            |file| give(&args.socket, file)?.map_err(problem_error),
+            |reply: &ShareReply| reply.status.state == AuthorityState::Unlocked,
+            |replies: &[ShareReply]| {
+                replies.iter().for_each(say_reply);
+                Ok(())
+            },
+        );
     };
 
     let reply = give(&args.socket, answer)?.map_err(refusal)?;
@@ -236,53 +244,6 @@ fn submit(args: &SubmitArgs) -> Result {
     }
     say_reply(&reply);
     Ok(())
-}
-
-fn submit_several(args: &SubmitArgs) -> Result {
-    let mut accepted = Vec::new();
-    let mut refused = Vec::new();
-    let mut first_failure = None;
-    let mut is_unlocked = false;
-
-    let mut files = args.answers.iter();
-    while !is_unlocked && let Some(file) = files.next() {
-        let name = file.to_string_lossy();
-        match give(&args.socket, file).and_then(|reply| reply.map_err(problem_error)) {
-            Ok(reply) => {
-                if !is_json() {
-                    say_reply(&reply);
-                }
-                is_unlocked = reply.status.state == AuthorityState::Unlocked;
-                let mut report = json!(reply);
-                report["file"] = json!(name);
-                accepted.push(report);
-            }
-            Err(error) => {
-                let why = causes(&error);
-                complain(&format!("{name}: {why}"), error.remedy());
-                refused.push(json!({ "file": name, "error": why, "remedy": error.remedy() }));
-                first_failure.get_or_insert(error.exit());
-            }
-        }
-    }
-
-    let not_needed = Vec::from_iter(files.map(|file| file.to_string_lossy()));
-    if is_json() {
-        print_json(&json!({ "accepted": accepted, "refused": refused, "not_needed": not_needed }))?;
-    } else if !not_needed.is_empty() {
-        print_wrapped("not needed: ", &not_needed.join(", "));
-    }
-
-    let Some(exit) = first_failure else {
-        return Ok(());
-    };
-    let message = format!("{} of {} answers failed", refused.len(), args.answers.len());
-    let remedy = if is_unlocked {
-        "nothing is left to do, because the others have unlocked the D-TA"
-    } else {
-        "see above for each; the accepted answers still count"
-    };
-    Err(Error::new(exit, message).remedy_is(remedy))
 }
 
 /// Hands the answer in `file` to the open session. The inner error is the authority's refusal.

@@ -25,7 +25,7 @@ export class Unverified extends DtaError {}
 export class Refused extends DtaError {
   /**
    * @param {string} dta
-   * @param {{type: string, detail: string, status: number, retry_after?: number}} problem
+   * @param {{type: string, detail: string, status: number, retry_after?: number, requested_from?: string}} problem
    * @param {boolean} signed
    */
   constructor(dta, problem, signed) {
@@ -35,6 +35,8 @@ export class Refused extends DtaError {
     this.status = problem.status;
     this.retryAfter = Math.max(0, Number(problem.retry_after) || 0);
     this.signed = signed;
+    /** With `revoked`: the future day that the revocation named. */
+    this.requestedFrom = problem.requested_from;
   }
 }
 

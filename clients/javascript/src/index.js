@@ -2,7 +2,7 @@
 // Every share is a secret: never log one.
 import { masterKeys, readConfig } from './config.js';
 import { Dta } from './dta.js';
-import { ConfigError, DtaError, Unavailable, Unverified, reason } from './errors.js';
+import { ConfigError, DtaError, Refused, Unavailable, Unverified, reason } from './errors.js';
 import { Members, saysRevoked } from './group.js';
 import { checked } from './identity.js';
 import { ServerShare } from './issuer.js';
@@ -26,7 +26,12 @@ export { LoginServer };
 /** @typedef {string | Uint8Array} SigningKey */
 /** @typedef {import('./login.js').Store} Store */
 /** @typedef {{identity: string, day: string, share: Buffer}} Permit */
-/** @typedef {{identity: string, revokedAt: string}} Revoked Replaces a revoked identity's permits. `revokedAt` names the D-TA. */
+/**
+ * @typedef {object} Revoked Replaces a revoked identity's permits.
+ * @property {string} identity
+ * @property {string} revokedAt The name of the D-TA.
+ * @property {string} [requestedFrom] The future day that the revocation named. An immediate revocation has none.
+ */
 
 /** The most permits that one proof covers. */
 const CHUNK = 256;
@@ -87,16 +92,16 @@ export class Client {
       const given = await this.#ask(
         keys,
         (dta, pinned, signal) => permits(dta, pinned, batch, dates, signal),
-        { isRevoked: (shares) => !Object.keys(shares).length },
+        { isRevoked: ({ shares }) => !Object.keys(shares).length },
       );
       for (const identity of batch) {
-        const [refusing] = [...given].find(([, shares]) => !shares[identity]) ?? [];
-        if (refusing) {
-          yield { identity, revokedAt: refusing.pins.name };
+        const revocations = [...given.values()].flatMap(({ revoked }) => revoked.get(identity) ?? []);
+        if (revocations.length) {
+          yield revocations.reduce((one, other) => ((other.requestedFrom ?? '') < (one.requestedFrom ?? '') ? other : one));
           continue;
         }
         for (const [at, day] of dates.entries()) {
-          const request = this.#combining('g1', encoding, [...given].map(([dta, shares]) => [dta, shares[identity][at]]));
+          const request = this.#combining('g1', encoding, [...given].map(([dta, { shares }]) => [dta, shares[identity][at]]));
           yield { identity, day, share: await mpinInThread(...request) };
         }
       }
@@ -138,9 +143,11 @@ export class Client {
    * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can log in too.
    * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and logins throw `Unavailable`
    *   until it is back.
+   * @param {boolean} [options.fetchShare] With `false` only a login fetches the share. That suits a job that renews
+   *   permits or revokes.
    * @returns {Promise<LoginServer>}
    */
-  async loginServer(store, { key, otherKeys = [], wait = true } = {}) {
+  async loginServer(store, { key, otherKeys = [], wait = true, fetchShare = true } = {}) {
     if (!Array.isArray(otherKeys)) throw new TypeError("otherKeys: expected a list, such as ['k1']");
     const keys = [key, ...otherKeys].map((which) => this.#loginKey(which));
     const server = new LoginServer(store, {
@@ -148,6 +155,7 @@ export class Client {
       limits: () => this.#limits(key),
       revoke: (identity, options) => this.revoke(identity, options),
     });
+    if (!fetchShare) return server;
 
     /** @param {unknown} error */
     const warn = (error) => {
@@ -170,10 +178,11 @@ export class Client {
       serverShare: new ServerShare(() => this.serverShare({ key }), dtas.map(({ name }) => name).join(' or ')),
       sealedShares: (identity, recipient) => this.#sealedShares(pinned, identity, recipient),
       permits: async (identities, day, limits) => {
-        /** @type {Record<string, string[]>} */
-        const issued = Object.fromEntries(identities.map((identity) => [identity, []]));
+        /** @type {Record<string, import('./login.js').Issued>} */
+        const issued = Object.fromEntries(identities.map((identity) => [identity, { permits: [], revokedFrom: 0 }]));
         for await (const given of this.timePermits(identities, { firstDay: dateAt(day * DAY_MS), key, ...limits })) {
-          if ('share' in given) issued[given.identity].push(given.share.toString('hex'));
+          if ('share' in given) issued[given.identity].permits.push(given.share.toString('hex'));
+          else if (given.requestedFrom) issued[given.identity].revokedFrom = Date.parse(given.requestedFrom) / DAY_MS;
         }
         return issued;
       },
@@ -289,22 +298,23 @@ function datesFrom(first, days) {
 }
 
 /**
- * Returns the shares of each identity that is not revoked, day by day.
+ * Returns each identity's shares, day by day, or its revocation.
  * @param {Dta} dta @param {MasterKey} key @param {string[]} identities @param {string[]} dates
  * @param {AbortSignal} [signal]
- * @returns {Promise<Record<string, string[]>>}
+ * @returns {Promise<{shares: Record<string, string[]>, revoked: Map<string, Revoked>}>}
  */
 async function permits(dta, key, identities, dates, signal) {
   const body = { identities, from: dates[0], days: dates.length, proof: true };
-  /** @type {{permits: {share: string}[], revoked?: {identity: string}[], proof: string}} */
+  /** @type {{permits: {share: string}[], revoked?: {identity: string, requested_from?: string}[], proof: string}} */
   let chunk;
   try {
     chunk = await dta.issue('/v1/time-permits', key, body, signal);
   } catch (error) {
-    if (saysRevoked(error) && identities.length === 1) return {};
-    throw error;
+    if (!(error instanceof Refused && saysRevoked(error) && identities.length === 1)) throw error;
+    return { shares: {}, revoked: new Map([revocation(dta, identities[0], error.requestedFrom)]) };
   }
-  const revoked = new Set(chunk.revoked?.map((entry) => entry.identity));
+
+  const revoked = new Map(chunk.revoked?.map((entry) => revocation(dta, entry.identity, entry.requested_from)));
   const due = identities.filter((identity) => !revoked.has(identity));
   if (chunk.permits.length !== due.length * dates.length) throw new Error('its permits do not match the request');
   const given = chunk.permits.map((permit) => permit.share);
@@ -314,5 +324,11 @@ async function permits(dta, key, identities, dates, signal) {
     dates.flatMap((day, at) => [identity, String(Date.parse(day) / DAY_MS), shares[identity][at]]),
   );
   if (due.length) await dta.checkProof('permits', key, chunk.proof, statements);
-  return shares;
+  return { shares, revoked };
+}
+
+/** @param {Dta} dta @param {string} identity @param {string} [requestedFrom] @returns {[string, Revoked]} */
+function revocation(dta, identity, requestedFrom) {
+  if (requestedFrom && !isDay(requestedFrom)) throw new Error('its reply does not have the documented form');
+  return [identity, { identity, revokedAt: dta.pins.name, ...(requestedFrom && { requestedFrom }) }];
 }

@@ -23,20 +23,25 @@ import { BadRequest } from './wasm.js';
  * @property {(key: string) => Stored | Promise<Stored>} take Deletes the key, and returns the value that it had.
  * @property {(key: string) => number | Promise<number>} increment Adds 1, durably, and returns the sum. A new key gives 1.
  * @property {(prefix: string) => Iterable<string> | AsyncIterable<string> | Promise<Iterable<string>>} [scan] Returns the
- *   keys with that prefix, for `renewPermits`.
+ *   keys with that prefix, for `renewPermits` and `devices`.
+ * @property {(prefix: string, text: string) => Iterable<string> | Promise<Iterable<string>>} [scanValues] Returns only those
+ *   whose value contains `text`. It makes `devices` faster.
  */
 /** @typedef {string | null | undefined} Stored */
 /** @typedef {{user: string, identity: string}} Device */
 /** @typedef {{onLacking?: (dta: string, reason: string) => void}} RevokeOptions */
-/** @typedef {Device & {public_key: string, key?: string}} Enrolled A device with its record. */
+/** @typedef {Device & {public_key: string, key?: string, enrolled_at?: number}} Enrolled A device with its record. */
+/**
+ * A device's permits. A revoked device gets none, and has `revokedFrom` if the revocation named a future day.
+ * @typedef {{permits: string[], revokedFrom: number}} Issued
+ */
 /** @typedef {{days: number, atOnce: number}} Limits What the D-TAs' policies allow in one request for permits. */
 /**
  * @typedef {object} LoginKey One master key of each D-TA.
  * @property {string} name The commitment to the whole secret, which a split does not change.
  * @property {{fetch(): Promise<Buffer>, get(): Promise<Buffer>}} serverShare
  * @property {(identity: string, recipient: string) => Promise<object>} sealedShares
- * @property {(identities: string[], firstDay: number, limits: Limits) => Promise<Record<string, string[]>>} permits A revoked
- *   identity gets an empty list.
+ * @property {(identities: string[], firstDay: number, limits: Limits) => Promise<Record<string, Issued>>} permits
  */
 /**
  * @typedef {object} Issuer What a login server needs from the D-TAs.
@@ -82,7 +87,7 @@ export class LoginServer {
    * @returns {Promise<Device & {shares: object}>} The reply for the browser. Keep `identity` to revoke it, but never `shares`.
    */
   async enrol(user, message) {
-    if (typeof user !== 'string' || !user) throw new TypeError('user: expected a string that is not empty');
+    checkUser(user);
     const { public_key, recipient } = read(message, { public_key: 65, recipient: 32 }, { user });
     deviceKey({ user, public_key });
 
@@ -90,7 +95,7 @@ export class LoginServer {
     const shares = await this.#key.sealedShares(identity, recipient);
     await this.#permits.begin(this.#key, identity);
 
-    const record = { user, mpin_id: String(mpinId), public_key, key: this.#key.name };
+    const record = { user, mpin_id: String(mpinId), public_key, key: this.#key.name, enrolled_at: now() };
     await this.#store.set(`device:${identity}`, JSON.stringify(record));
     return { user, identity, shares };
   }
@@ -156,10 +161,10 @@ export class LoginServer {
       throw refusal(device, error.message.startsWith('proof:') ? 'bad-proof' : 'malformed', error.message);
     });
 
+    await this.#guard.check(identity);
     const tries = await this.#store.increment(`tries:${identity}`);
     if (!Number.isInteger(tries) || tries < 1) throw new TypeError("the store's increment must return the new count");
     if (tries > TRIES) throw refusal(device, 'locked', 'this device is locked; enrol it again');
-    await this.#guard.check(identity);
 
     const [isRight] = await mpinInThread('check-pin', ...answer);
     if (!isRight) {
@@ -175,6 +180,26 @@ export class LoginServer {
     // The device may have been revoked while its answer waited for the pairing.
     await this.#device(device);
     return { user: device.user, identity };
+  }
+
+  /**
+   * Lists the user's devices, oldest first. Your store needs the method `scan`.
+   * @param {string} user
+   * @returns {Promise<(Device & {enrolledAt: Date | null})[]>} The time is null for a device that 0.7.0 or an earlier
+   *   release enrolled.
+   */
+  async devices(user) {
+    checkUser(user);
+
+    const found = new Map();
+    for await (const identity of this.#candidates(user)) {
+      const device = await this.#find(identity);
+      if (device?.user === user) found.set(identity, device.enrolled_at ?? 0);
+    }
+
+    return [...found]
+      .sort(([one, first], [other, second]) => first - second || one.localeCompare(other))
+      .map(([identity, seconds]) => ({ user, identity, enrolledAt: seconds ? new Date(1000 * seconds) : null }));
   }
 
   /**
@@ -246,8 +271,22 @@ export class LoginServer {
 
   /** @returns {AsyncIterable<string>} */
   async *#identities() {
-    if (!this.#store.scan) throw new TypeError('the store has no method scan; add it, or pass the identities of your devices');
+    if (!this.#store.scan) {
+      throw new TypeError('the store has no method scan; add it, or pass renewPermits the identities of your devices');
+    }
     for await (const key of await this.#store.scan('device:')) yield String(key).replace('device:', '');
+  }
+
+  /** Yields at least the identities of this user. @param {string} user @returns {AsyncIterable<string>} */
+  async *#candidates(user) {
+    if (!this.#store.scanValues) return yield* this.#identities();
+
+    // The Python package escapes the letters outside ASCII, and this one does not.
+    const plain = JSON.stringify(user);
+    const escaped = plain.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+    for (const text of new Set([plain, escaped])) {
+      for (const key of await this.#store.scanValues('device:', text)) yield String(key).replace('device:', '');
+    }
   }
 
   /** @param {{identity: string, user?: string}} wanted */
@@ -299,6 +338,11 @@ export class LoginServer {
 }
 
 const now = () => Math.floor(Date.now() / 1000);
+
+/** @param {unknown} user */
+function checkUser(user) {
+  if (typeof user !== 'string' || !user) throw new TypeError('user: expected a string that is not empty');
+}
 
 /**
  * A refusal that names its device and user, as far as they are known.

@@ -3,6 +3,8 @@
 // A D-TA dates a revocation after the last permit that it has issued. So a kept permit says nothing about a revocation,
 // and neither does a request for today's permit. But each day adds a day to the permit window, and a request for that day
 // is refused. We therefore ask once a day for the window's last day, however many permits the device has left.
+//
+// If the refusal names the day that the revocation asked for, the device keeps its permits until that day.
 import { DtaError, Refused, reason } from './errors.js';
 import { endsWithin } from './issuer.js';
 
@@ -71,7 +73,7 @@ export class Permits {
         return fallback;
       }
       if (!says(error, TOO_MUCH)) throw error;
-      return (await key.permits([identity], day, { days: 1, atOnce: 1 }))[identity][0];
+      return (await key.permits([identity], day, { days: 1, atOnce: 1 }))[identity].permits[0];
     }
   }
 
@@ -111,11 +113,11 @@ export class Permits {
   }
 
   /**
-   * Fills the permit window, and stores and returns each device's permits.
-   * @param {LoginKey} key @param {Record<string, string[]>} held @param {number} day
+   * Fills the permit window, or as much of it as a revocation leaves. Stores and returns each device's permits.
+   * @param {LoginKey} key @param {Record<string, string[]>} held @param {number} day @param {Limits} [limits]
    */
-  async #fill(key, held, day) {
-    const { days, atOnce } = await this.#currentLimits();
+  async #fill(key, held, day, limits) {
+    const { days, atOnce } = limits ?? (await this.#currentLimits());
 
     /** @type {Record<string, string[]>} */
     const renewed = {};
@@ -124,7 +126,13 @@ export class Permits {
       const given = await key.permits(identities, day + daysHeld, { days: days - daysHeld, atOnce });
 
       for (const [identity, issued] of Object.entries(given)) {
-        const permits = issued.length ? [...held[identity].slice(0, daysHeld), ...issued] : [];
+        const daysLeft = issued.revokedFrom < day + days ? Math.max(0, issued.revokedFrom - day) : 0;
+        if (daysLeft > daysHeld) {
+          Object.assign(renewed, await this.#fill(key, { [identity]: held[identity] }, day, { days: daysLeft, atOnce }));
+          continue;
+        }
+
+        const permits = [...held[identity].slice(0, issued.permits.length ? daysHeld : daysLeft), ...issued.permits];
         await this.#store.set(`permits:${identity}`, JSON.stringify({ key: key.name, day, permits }));
         renewed[identity] = permits;
       }

@@ -96,7 +96,13 @@ export class PostgresStore {
 
   /** @param {string} prefix @returns {Promise<string[]>} The keys that begin with `prefix`. */
   scan(prefix) {
-    return this.#open((run) => run(`SELECT key FROM ${this.#table} WHERE starts_with(key, $1) AND ${IS_LIVE}`, prefix));
+    return this.scanValues(prefix, '');
+  }
+
+  /** @param {string} prefix @param {string} text @returns {Promise<string[]>} Only those whose value contains `text`. */
+  scanValues(prefix, text) {
+    const query = `SELECT key FROM ${this.#table} WHERE starts_with(key, $1) AND strpos(value, $2) > 0 AND ${IS_LIVE}`;
+    return this.#open((run) => run(query, prefix, text));
   }
 
   /**
@@ -158,14 +164,18 @@ export class PostgresStore {
   }
 
   async #begin() {
+    // A full pooler holds BEGIN back, so the wait for its answer is part of the wait for a connection.
+    const deadline = performance.now() + TIMEOUT;
+
     // After a restart of the server, every idle connection is dead. Only BEGIN is ever repeated, so no try counts twice.
     for (let failures = 0; ; failures++) {
       const connection = await this.#pool.connect();
       try {
-        await connection.query(BEGIN);
+        await connection.query({ text: BEGIN, query_timeout: Math.max(1, deadline - performance.now()) });
         return connection;
       } catch (error) {
         connection.release(true);
+        if (/read timeout/.test(reason(error))) throw new Error(`no connection within ${TIMEOUT / 1000} seconds`);
         if (failures === CONNECTIONS) throw error;
       }
     }

@@ -21,6 +21,8 @@ export class StoreError extends Error {
  *
  * The count of tries cannot show that, because a right PIN in another process resets it too. So a wrong PIN also raises a
  * count that is never reset.
+ *
+ * A restored database loses wrong PINs too. But it keeps what the failed check has added, so the next check passes.
  */
 export class RollbackGuard {
   #store;
@@ -40,8 +42,14 @@ export class RollbackGuard {
   /** @param {string} identity */
   async check(identity) {
     const noted = this.#counts.get(identity);
+    if (!noted) return;
+
     // A store's `get` need not be able to read a count.
-    if (noted && (await this.#store.increment(`wrong:${identity}`)) <= noted) throw new StoreError(ROLLED_BACK);
+    const count = await this.#store.increment(`wrong:${identity}`);
+    if (count <= noted) {
+      this.#counts.set(identity, count);
+      throw new StoreError(`a wrong PIN is missing from the store: unless it was just restored, ${ROLLED_BACK}`);
+    }
     this.#counts.delete(identity);
   }
 }

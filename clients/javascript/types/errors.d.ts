@@ -19,7 +19,7 @@ export class Unverified extends DtaError {
 export class Refused extends DtaError {
     /**
      * @param {string} dta
-     * @param {{type: string, detail: string, status: number, retry_after?: number}} problem
+     * @param {{type: string, detail: string, status: number, retry_after?: number, requested_from?: string}} problem
      * @param {boolean} signed
      */
     constructor(dta: string, problem: {
@@ -27,11 +27,14 @@ export class Refused extends DtaError {
         detail: string;
         status: number;
         retry_after?: number;
+        requested_from?: string;
     }, signed: boolean);
     type: string;
     status: number;
     retryAfter: number;
     signed: boolean;
+    /** With `revoked`: the future day that the revocation named. */
+    requestedFrom: string | undefined;
 }
 /** A login server has refused a device's message. The device may be shown `reason`, `triesLeft` and the message. */
 export class LoginRefused extends Error {

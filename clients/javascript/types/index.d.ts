@@ -53,12 +53,15 @@ export class Client {
      * @param {string[]} [options.otherKeys] During a rotation, the devices under these keys can log in too.
      * @param {boolean} [options.wait] With `false` the call returns even if a D-TA is down, and logins throw `Unavailable`
      *   until it is back.
+     * @param {boolean} [options.fetchShare] With `false` only a login fetches the share. That suits a job that renews
+     *   permits or revokes.
      * @returns {Promise<LoginServer>}
      */
-    loginServer(store: Store, { key, otherKeys, wait }?: {
+    loginServer(store: Store, { key, otherKeys, wait, fetchShare }?: {
         key?: string | undefined;
         otherKeys?: string[] | undefined;
         wait?: boolean | undefined;
+        fetchShare?: boolean | undefined;
     }): Promise<LoginServer>;
     #private;
 }
@@ -77,11 +80,18 @@ export type Permit = {
     share: Buffer;
 };
 /**
- * Replaces a revoked identity's permits. `revokedAt` names the D-TA.
+ * Replaces a revoked identity's permits.
  */
 export type Revoked = {
     identity: string;
+    /**
+     * The name of the D-TA.
+     */
     revokedAt: string;
+    /**
+     * The future day that the revocation named. An immediate revocation has none.
+     */
+    requestedFrom?: string | undefined;
 };
 import { LoginServer } from './login.js';
 export { ConfigError, DtaError, LoginRefused, Refused, Unavailable, Unverified } from "./errors.js";

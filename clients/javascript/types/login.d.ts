@@ -38,6 +38,15 @@ export class LoginServer {
      */
     verify(message: unknown): Promise<Device>;
     /**
+     * Lists the user's devices, oldest first. Your store needs the method `scan`.
+     * @param {string} user
+     * @returns {Promise<(Device & {enrolledAt: Date | null})[]>} The time is null for a device that 0.7.0 or an earlier
+     *   release enrolled.
+     */
+    devices(user: string): Promise<(Device & {
+        enrolledAt: Date | null;
+    })[]>;
+    /**
      * Ends the device's logins at once, and then revokes it at the D-TAs. After an error, call it again.
      * @param {string} identity @param {RevokeOptions} [options] As for `Client.revoke`.
      */
@@ -87,9 +96,14 @@ export type Store = {
     increment: (key: string) => number | Promise<number>;
     /**
      * Returns the
-     * keys with that prefix, for `renewPermits`.
+     * keys with that prefix, for `renewPermits` and `devices`.
      */
     scan?: ((prefix: string) => Iterable<string> | AsyncIterable<string> | Promise<Iterable<string>>) | undefined;
+    /**
+     * Returns only those
+     * whose value contains `text`. It makes `devices` faster.
+     */
+    scanValues?: ((prefix: string, text: string) => Iterable<string> | Promise<Iterable<string>>) | undefined;
 };
 export type Stored = string | null | undefined;
 export type Device = {
@@ -105,6 +119,14 @@ export type RevokeOptions = {
 export type Enrolled = Device & {
     public_key: string;
     key?: string;
+    enrolled_at?: number;
+};
+/**
+ * A device's permits. A revoked device gets none, and has `revokedFrom` if the revocation named a future day.
+ */
+export type Issued = {
+    permits: string[];
+    revokedFrom: number;
 };
 /**
  * What the D-TAs' policies allow in one request for permits.
@@ -126,11 +148,7 @@ export type LoginKey = {
         get(): Promise<Buffer>;
     };
     sealedShares: (identity: string, recipient: string) => Promise<object>;
-    /**
-     * A revoked
-     * identity gets an empty list.
-     */
-    permits: (identities: string[], firstDay: number, limits: Limits) => Promise<Record<string, string[]>>;
+    permits: (identities: string[], firstDay: number, limits: Limits) => Promise<Record<string, Issued>>;
 };
 /**
  * What a login server needs from the D-TAs.

@@ -20,6 +20,8 @@ export class PostgresStore {
     increment(key: string): Promise<number>;
     /** @param {string} prefix @returns {Promise<string[]>} The keys that begin with `prefix`. */
     scan(prefix: string): Promise<string[]>;
+    /** @param {string} prefix @param {string} text @returns {Promise<string[]>} Only those whose value contains `text`. */
+    scanValues(prefix: string, text: string): Promise<string[]>;
     /**
      * Closes the connections for good.
      * @returns {Promise<void>}

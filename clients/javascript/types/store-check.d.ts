@@ -15,6 +15,8 @@ export class StoreError extends Error {
  *
  * The count of tries cannot show that, because a right PIN in another process resets it too. So a wrong PIN also raises a
  * count that is never reset.
+ *
+ * A restored database loses wrong PINs too. But it keeps what the failed check has added, so the next check passes.
  */
 export class RollbackGuard {
     /** @param {Store} store */

@@ -362,13 +362,7 @@ fn read_checkpoint(path: PathBuf, key: &VerifierKey) -> Result<(PathBuf, Checkpo
 
 /// Stray files in the log's directory, outside `tile`.
 fn strays(directory: &Path) -> Vec<PathBuf> {
-    let list = |folder: &Path| {
-        std::fs::read_dir(folder)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|item| item.path())
-    };
+    let list = |folder: &Path| base::files::raw::entries(folder).into_iter().flatten();
     // A draft is still being written, or was left by a crash.
     let name = |path: &Path| {
         path.file_name()

@@ -7,6 +7,8 @@
 pub mod clock;
 #[cfg(unix)]
 pub mod config;
+#[cfg(unix)]
+pub mod env_file;
 pub mod error;
 #[cfg(unix)]
 pub mod files;
@@ -15,6 +17,7 @@ pub mod hpke;
 #[cfg(unix)]
 pub mod html;
 pub mod json;
+pub mod paste;
 pub mod paths;
 pub mod seal;
 #[cfg(feature = "signatures")]

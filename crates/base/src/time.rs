@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use time::format_description::well_known::Rfc3339;
 use time::{Date, Month, OffsetDateTime};
 
 /// The last millisecond that has a four-digit year: 9999-12-31T23:59:59.999Z.
@@ -98,6 +99,54 @@ fn parse(text: &[u8]) -> Option<Timestamp> {
     Some(Timestamp(seconds * 1000 + u64::from(number(20, 23))))
 }
 
+/// Parses the start of a period on a command line. A day begins at midnight.
+pub fn parse_since(text: &str) -> Result<Timestamp, &'static str> {
+    parse_argument(text, 0)
+}
+
+/// Parses the exclusive end of a period on a command line. A day is included.
+pub fn parse_until(text: &str) -> Result<Timestamp, &'static str> {
+    parse_argument(text, 86_400_000)
+}
+
+/// Takes a day, what `date -I` prints for minutes or finer, and a time as `dta` prints it. A time without a zone
+/// could be local, so it must have the form of the auditor's report, which is in UTC.
+fn parse_argument(text: &str, millis_into_day: u64) -> Result<Timestamp, &'static str> {
+    let text = text.trim().to_ascii_uppercase();
+    let text = text.replace(" UTC", "Z").replace(',', ".");
+    let (day, time) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00Z"));
+    let is_from_a_report = text.contains(' ') && time.len() == "HH:MM:SS".len();
+    let (clock, zone) = match time.find(['Z', '+', '-']) {
+        Some(at) => time.split_at(at),
+        None if is_from_a_report => (time, "Z"),
+        None => (time, ""),
+    };
+    let seconds = if clock.len() == "HH:MM".len() {
+        ":00"
+    } else {
+        ""
+    };
+
+    let moment = OffsetDateTime::parse(&format!("{day}T{clock}{seconds}{zone}"), &Rfc3339)
+        .map_err(
+            |_| "expected a day such as 2026-11-20 or a time such as 2026-11-20T18:48:00Z (UTC)",
+        )?;
+    let millis = u64::try_from(moment.unix_timestamp_nanos() / 1_000_000).unwrap_or(0);
+    let added = if day == text { millis_into_day } else { 0 };
+    Ok(Timestamp::from_unix_millis(millis + added))
+}
+
+/// Refuses `--since` and `--until` if nothing lies between them. A check of that period would pass without looking.
+pub fn check_period(since: Option<Timestamp>, until: Option<Timestamp>) -> crate::Result {
+    match since.zip(until) {
+        Some((since, until)) if since >= until => {
+            let what = format!("the range from {since} to {until} is empty");
+            Err(crate::error::usage(what).remedy_is("pass the earlier time to --since"))
+        }
+        _ => Ok(()),
+    }
+}
+
 impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
@@ -135,6 +184,46 @@ mod tests {
             "",
         ] {
             assert_eq!(wrong.parse::<Timestamp>(), Err(TimestampError), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_day_on_a_command_line_is_included_at_both_ends() {
+        let (since, until) = (parse_since("2026-11-30"), parse_until("2026-11-30"));
+        assert_eq!(since.unwrap().to_string(), "2026-11-30T00:00:00.000Z");
+        assert_eq!(until.unwrap().to_string(), "2026-12-01T00:00:00.000Z");
+
+        assert!(check_period(since.ok(), until.ok()).is_ok());
+        assert!(check_period(until.ok(), since.ok()).is_err());
+        assert!(check_period(since.ok(), since.ok()).is_err());
+    }
+
+    #[test]
+    fn a_time_on_a_command_line_is_read_as_date_and_dta_print_it() {
+        for parse in [parse_since, parse_until] {
+            for text in [
+                "2026-11-20T18:48:00.000Z",
+                "2026-11-20t18:48:00z",
+                "2026-11-20T19:48:00+01:00",
+                "2026-11-20T13:48-05:00",
+                "2026-11-20T18:48:00,000000000+00:00",
+                "2026-11-20 18:48:00",
+                " 2026-11-20 18:48 UTC ",
+            ] {
+                let read = parse(text).unwrap().to_string();
+                assert_eq!(read, "2026-11-20T18:48:00.000Z", "{text}");
+            }
+            for wrong in [
+                "",
+                "yesterday",
+                "20.11.2026",
+                "2026-02-30",
+                "2026-11-20 18:48 CET",
+                "2026-11-20 18:48",
+                "2026-11-20T18:48:00",
+            ] {
+                assert!(parse(wrong).is_err(), "{wrong}");
+            }
         }
     }
 

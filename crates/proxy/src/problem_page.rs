@@ -226,7 +226,13 @@ const fn explanation(kind: ProblemType) -> Explanation {
             &[
                 "If the revocation was a mistake, call `POST /v1/revocations/lift` with a key that has the role `lift`.",
             ],
-            &[("revoked", "a list that contains the revoked identity")],
+            &[
+                ("revoked", "a list that contains the revoked identity"),
+                (
+                    "requested_from",
+                    "the future day that the revocation named, if it named one",
+                ),
+            ],
         ),
         ProblemType::RateLimited => (
             "The customer has exceeded the rate limit in its policy. Nothing was issued.",

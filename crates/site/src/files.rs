@@ -227,11 +227,7 @@ pub fn use_usual_umask() {
 
 /// What a directory holds, by name. Empty if it cannot be read.
 pub fn entries(directory: &Path) -> Vec<PathBuf> {
-    let all = directory.read_dir().into_iter().flatten().flatten();
-    let all = all.filter(|entry| entry.file_name() != "lost+found");
-    let mut all = Vec::from_iter(all.map(|entry| entry.path()));
-    all.sort();
-    all
+    base::files::raw::entries(directory).unwrap_or_default()
 }
 
 fn groups() -> Vec<(String, u32)> {

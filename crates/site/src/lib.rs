@@ -10,13 +10,16 @@
 //! | [`output`] | prints a result as JSON |
 //! | [`console`] | prints text, and asks questions |
 //! | [`consent`] | asks before a command does something grave |
+//! | [`ignored`] | warns of an argument that has no effect |
 //! | [`words`] | shows a hash as words, to be read out |
 #![forbid(unsafe_code)]
 
 mod choice;
 pub mod consent;
 pub mod console;
+mod customer_config;
 pub mod files;
+pub mod ignored;
 mod layout;
 pub mod output;
 pub mod settings;
@@ -24,4 +27,5 @@ pub mod socket;
 pub mod words;
 
 pub use choice::{BY_PATH, EITHER, ONE_DTA, RootArgs, SiteArgs, name, name_argument, plain_path};
+pub use customer_config::{CUSTOMER_CONFIG_VARIABLE, customer_config};
 pub use layout::{COPIER, COPY_COMMAND, FOUNDING, Kind, PLACES, RESTORING, Site, VERIFIER};

@@ -14,9 +14,9 @@ use crate::error::StateError;
 
 /// The version of the schema below. Version 4 has the tables of version 3, but a master key may be a part.
 pub(crate) const SCHEMA_VERSION: i64 = 4;
-/// In version 5, a part may have its order. Only [`raise_version_for`] sets it, so that a database without an order
-/// still opens with 0.3.0, which calls one with an order newer and not damaged.
-pub(crate) const NEWEST_VERSION: i64 = 5;
+/// In version 5 a part may have its order, and in version 6 a revocation its requested day. Only [`raise_version_for`]
+/// sets them. So an earlier release opens a database without such rows, and calls one with them newer and not damaged.
+pub(crate) const NEWEST_VERSION: i64 = 6;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 
@@ -135,11 +135,16 @@ fn check_versions(db: &Connection) -> Result<i64, StateError> {
 
 /// Call this in the transaction that writes a row with this `body`.
 pub(crate) fn raise_version_for(db: &Connection, body: &str) -> rusqlite::Result<()> {
-    // Inside a JSON string the quotes would be escaped, and no other row has a member of this name.
-    match body.contains(r#","order":{"#) {
-        true => db.pragma_update(None, "user_version", NEWEST_VERSION),
-        false => Ok(()),
+    // Inside a JSON string the quotes would be escaped, and no other row has members of these names.
+    let members = [(r#","order":{"#, 5), (r#","requested":"#, NEWEST_VERSION)];
+    for (member, version) in members {
+        if body.contains(member)
+            && db.pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))? < version
+        {
+            db.pragma_update(None, "user_version", version)?;
+        }
     }
+    Ok(())
 }
 
 /// Creates the tables that earlier versions lack, in one transaction.

@@ -78,6 +78,7 @@ fn revoke(state: &mut StateDir, world: &World) {
     let mut held = state.revocations(&key).unwrap();
     for generation in state.generation().unwrap().. {
         let after = (generation % 2 == 1).then_some(Revocation {
+            requested: None,
             from: 20_000,
             at: generation,
             points: [[1; 16], [2; 16], [3; 16]],

@@ -73,6 +73,8 @@ pub use policy::{IpRange, Operation, PermitWindow, Policy, PolicyError, Rate, We
 #[cfg(feature = "restore")]
 pub use recover::{OpenedBackup, Recovery};
 pub use registry::Registry;
-pub use revocation::{PointMark, Revocation, RevocationChange, RevocationStep, Revocations};
+pub use revocation::{
+    PointMark, Revocation, RevocationChange, RevocationStart, RevocationStep, Revocations,
+};
 pub use seal::{SealContext, SealError, SealedSecret, SealingKey};
 pub use succession::Succession;

@@ -182,8 +182,10 @@ impl FromStr for Operation {
 pub struct PermitWindow(u32);
 
 impl PermitWindow {
-    /// Today and tomorrow.
+    /// Today and tomorrow, for a policy that names no window.
     pub const DEFAULT: Self = Self(2);
+    /// A week, so that logins outlast a D-TA that is sealed over a long weekend.
+    pub const OF_NEW_CUSTOMERS: Self = Self(7);
 
     /// A window of `days` days.
     ///
@@ -198,7 +200,7 @@ impl PermitWindow {
     }
 
     /// The number of days, 1 to 31.
-    pub fn days(self) -> u32 {
+    pub const fn days(self) -> u32 {
         self.0
     }
 }

@@ -30,11 +30,40 @@ pub type PointMark = [u8; 16];
 pub struct Revocation {
     /// The first day without a permit, in days since 1970-01-01.
     pub from: u32,
+    /// The future day that the request named, if it named one. It is before `from` if permits were issued ahead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested: Option<u32>,
     /// When the identity was revoked, in Unix seconds.
     pub at: u64,
     /// The point `A` for each suite, in the order of [`mpin::Suite::ALL`].
     #[serde(with = "points")]
     pub points: [PointMark; 3],
+}
+
+impl Revocation {
+    pub fn start(&self) -> RevocationStart {
+        RevocationStart {
+            from: self.from,
+            requested: self.requested,
+        }
+    }
+}
+
+/// The days of a [`Revocation`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RevocationStart {
+    pub from: u32,
+    pub requested: Option<u32>,
+}
+
+impl RevocationStart {
+    /// What holds if both revocations apply. A revocation without a requested day is immediate, and so comes first.
+    pub fn earliest(self, other: Self) -> Self {
+        Self {
+            from: self.from.min(other.from),
+            requested: self.requested.min(other.requested),
+        }
+    }
 }
 
 /// All revocations, verified.
@@ -48,7 +77,7 @@ pub struct Revocations {
 struct OfCustomer {
     identities: BTreeMap<[u8; 32], Revocation>,
     /// For each point, the earliest revocation day among the identities that map to it.
-    points: HashMap<PointMark, u32>,
+    points: HashMap<PointMark, RevocationStart>,
 }
 
 /// One revocation before and after a change.
@@ -95,8 +124,12 @@ impl Revocations {
         held < Self::MOST_EACH && held < Self::MOST.saturating_sub(self.len())
     }
 
-    /// The first day on which this customer's devices with this point get no permits.
-    pub fn revoked_from(&self, customer: &CustomerId, point: &PointMark) -> Option<u32> {
+    /// From when this customer's devices with this point are revoked.
+    pub fn revoked_from(
+        &self,
+        customer: &CustomerId,
+        point: &PointMark,
+    ) -> Option<RevocationStart> {
         self.customers.get(customer)?.points.get(point).copied()
     }
 
@@ -163,8 +196,11 @@ impl Revocations {
             // Another identity may have the same point. A scan is fine, since changes are rare.
             let others = of.identities.values();
             let others = others.filter(|other| other.points.contains(&gone));
-            match others.map(|other| other.from).min() {
-                Some(day) => of.points.insert(gone, day),
+            match others
+                .map(Revocation::start)
+                .reduce(RevocationStart::earliest)
+            {
+                Some(start) => of.points.insert(gone, start),
                 None => of.points.remove(&gone),
             };
         }
@@ -206,8 +242,8 @@ impl Revocations {
 impl OfCustomer {
     fn note(&mut self, revocation: &Revocation) {
         for point in revocation.points {
-            let day = self.points.entry(point).or_insert(revocation.from);
-            *day = (*day).min(revocation.from);
+            let start = self.points.entry(point).or_insert(revocation.start());
+            *start = start.earliest(revocation.start());
         }
     }
 }
@@ -269,6 +305,7 @@ impl StateDir {
             if step.before.is_none() && hash.count() > Revocations::MOST {
                 return Err(ChangeError::TooManyRevocations);
             }
+            crate::db::raise_version_for(&transaction, &body).map_err(failed)?;
             let row = macs.row(Table::Revocation, &row_key, body);
             let sql = "INSERT INTO revocation (key, body, mac) VALUES (?1, ?2, ?3) \
                        ON CONFLICT (key) DO UPDATE SET body = excluded.body, mac = excluded.mac";

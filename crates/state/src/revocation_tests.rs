@@ -37,6 +37,7 @@ fn open() -> Open {
 
 fn revocation(number: u8, from: u32) -> Revocation {
     Revocation {
+        requested: None,
         from,
         at: 1_795_200_480,
         points: [[number; 16], [number | 0x40; 16], [0xff; 16]],
@@ -82,7 +83,10 @@ fn revocations_are_there_after_reopening_and_other_changes_leave_them_alone() {
     let state = StateDir::open(&path).unwrap();
     state.unlock(&key).unwrap();
     assert_eq!(state.revocations(&key).unwrap(), held);
-    assert_eq!(held.revoked_from(&bank(), &[2; 16]), Some(19_999));
+    assert_eq!(
+        held.revoked_from(&bank(), &[2; 16]).map(|start| start.from),
+        Some(19_999)
+    );
     assert_eq!(held.revoked_from(&bank(), &[1; 16]), None);
     assert_eq!(held.get(&bank(), &[1; 32]), None);
 }
@@ -93,9 +97,19 @@ fn two_identities_with_one_point_are_one_until_both_are_lifted() {
     open.change(1, Some(revocation(1, 20_000)));
     open.change(2, Some(revocation(2, 20_005)));
     let shared = [0xff; 16];
-    assert_eq!(open.held.revoked_from(&bank(), &shared), Some(20_000));
+    assert_eq!(
+        open.held
+            .revoked_from(&bank(), &shared)
+            .map(|start| start.from),
+        Some(20_000)
+    );
     open.change(1, None);
-    assert_eq!(open.held.revoked_from(&bank(), &shared), Some(20_005));
+    assert_eq!(
+        open.held
+            .revoked_from(&bank(), &shared)
+            .map(|start| start.from),
+        Some(20_005)
+    );
     open.change(2, None);
     assert_eq!(open.held.revoked_from(&bank(), &shared), None);
     let shop = "shop".parse().unwrap();

@@ -19,6 +19,7 @@ mod queue;
 mod rawinfo;
 mod rsa;
 mod sealing;
+mod softhsm;
 #[cfg(all(test, feature = "harness"))]
 mod tests;
 

@@ -9,7 +9,7 @@ use cryptoki::slot::Slot;
 
 use super::facts::TokenFacts;
 use super::fault::{Fault, to_error};
-use super::rawinfo;
+use super::{rawinfo, softhsm};
 use hsm_client::HsmError;
 use hsm_client::types::{NodeKeyAlg, OfficerInfo, PinState, TokenId, TokenInfo};
 
@@ -63,6 +63,7 @@ impl Module {
                 self.running = true;
                 Ok(())
             }
+            Err(_) if let Some(error) = softhsm::inaccessible_files(&self.path) => Err(error),
             Err(e) => {
                 let path = self.path.clone();
                 Err(HsmError::ModuleNotLoadable {
@@ -120,6 +121,9 @@ impl Module {
             present.into_iter().partition(|(_, id)| is_meant(id));
         match (meant.pop(), meant.is_empty()) {
             (Some(token), true) => Ok(token),
+            (None, _) if let Some(error) = softhsm::inaccessible_files(&self.path) => {
+                Err(Fault::Told(error))
+            }
             (None, _) => Err(Fault::Told(HsmError::NoSuchToken {
                 wanted: wanted(label, serial),
                 present: others.into_iter().map(|(_, id)| id).collect(),

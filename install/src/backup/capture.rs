@@ -7,7 +7,7 @@
 //! copy of the configuration names it so. A restore therefore writes nowhere else, except to the directories of the
 //! instances that configure a D-TA's further HSMs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -71,13 +71,17 @@ impl Configuration {
         let mut capture = Capture::new(&site.root, site.directory());
         capture.spelled = Site::at(&site.name, &root).directory();
         capture.is_public = kind == Kind::Dta;
-        let mut hsm_instances = Vec::new();
+        let (mut hsm_instances, mut hsm_serials) = (Vec::new(), BTreeMap::new());
         match kind {
             Kind::Dta => {
                 capture.add_dta(site)?;
-                for instance in other_hsm_instances(site) {
+                let instances = instances_by_serial(site);
+                for instance in other_hsm_instances(site, &instances) {
                     capture.add_hsm_instance(&instance)?;
                     hsm_instances.push(instance.name);
+                }
+                if !hsm_instances.is_empty() {
+                    hsm_serials = instances;
                 }
             }
             Kind::Login => capture.add_tree(&site.directory())?,
@@ -119,6 +123,7 @@ impl Configuration {
             left_out: capture.left_out,
             units,
             hsm_instances,
+            hsm_serials,
         })
     }
 
@@ -158,8 +163,8 @@ fn needed_files(site: &Site, kind: Kind) -> Result<Vec<PathBuf>> {
     Ok(needed)
 }
 
-/// The instances other than `site` that configure one of its current HSMs.
-fn other_hsm_instances(site: &Site) -> Vec<Site> {
+/// The name of the instance that configures each of the D-TA's current HSMs.
+fn instances_by_serial(site: &Site) -> BTreeMap<String, String> {
     let socket = SocketArgs::at(site.operator_socket());
     let status = socket.status().ok();
     // The backup fails without the authority, and says why.
@@ -167,13 +172,16 @@ fn other_hsm_instances(site: &Site) -> Vec<Site> {
         .map(|chain| CurrentHsm::all(site, chain.current(), status.as_ref()))
         .unwrap_or_default();
 
-    let services = hsms.into_iter().filter_map(|hsm| hsm.service);
-    let mut instances = Vec::from_iter(services.map(|service| service.instance));
-    instances.push(site.active_hsm_instance());
-    instances.retain(|instance| instance.name != site.name);
-    instances.sort_by(|one, other| one.name.cmp(&other.name));
-    instances.dedup_by(|one, other| one.name == other.name);
-    instances
+    let entry = |hsm: CurrentHsm| Some((hsm.key.hsm.to_string(), hsm.service?.instance.name));
+    hsms.into_iter().filter_map(entry).collect()
+}
+
+/// Those instances and the active HSM's, apart from `site` itself.
+fn other_hsm_instances(site: &Site, by_serial: &BTreeMap<String, String>) -> Vec<Site> {
+    let active = site.active_hsm_instance().name;
+    let names = BTreeSet::from_iter(by_serial.values().chain([&active]));
+    let others = names.into_iter().filter(|name| **name != site.name);
+    others.map(|name| Site::at(name, &site.root)).collect()
 }
 
 /// Whether a D-TA needs this file of its directory.
@@ -221,12 +229,11 @@ pub(super) fn files_for_the_hsm(service: &HsmService) -> BTreeSet<PathBuf> {
 
 /// The paths in a file of variables, such as a vendor's configuration. A restore needs no copy of a log or a library.
 fn named_by_variables(file: &Path) -> Vec<PathBuf> {
-    let text = files::read_text(file, LONGEST_FILE).unwrap_or_default();
-    text.lines()
-        .filter(|line| !line.trim_start().starts_with(['#', ';']))
-        .filter_map(|line| line.split_once('='))
+    let variables = base::env_file::EnvFile::read(file).variables;
+    variables
+        .iter()
         .filter(|(name, _)| !["LOG", "DEBUG", "DBG"].iter().any(|it| name.contains(it)))
-        .map(|(_, value)| PathBuf::from(value.trim().trim_matches(['"', '\''])))
+        .map(|(_, value)| PathBuf::from(value.as_str()))
         .filter(|path| path.is_absolute() && name_of(path).split('.').all(|part| part != "so"))
         .collect()
 }

@@ -1,5 +1,6 @@
 //! A site's configuration as a backup holds it, and how it gets onto another machine.
 
+use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use base::error::refused;
@@ -35,6 +36,9 @@ pub struct Configuration {
     /// The other instances that configure one of this D-TA's HSMs. `files` has those configurations too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) hsm_instances: Vec<String>,
+    /// With `hsm_instances`: the instance of each HSM, by serial number. Their tokens may have the same label.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) hsm_serials: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -130,6 +134,7 @@ impl Configuration {
             left_out: Vec::new(),
             units: Vec::new(),
             hsm_instances: Vec::new(),
+            hsm_serials: BTreeMap::new(),
         }
     }
 

@@ -113,6 +113,13 @@ pub(crate) fn recorded_ca(site: &Site) -> Option<PathBuf> {
     Some(site.etc(CA_FILE)).filter(|file| file.exists())
 }
 
+/// The recorded CA, unless the proxy's certificate has since come from another.
+pub fn ca_of_proxy(site: &Site) -> Option<PathBuf> {
+    let proxy = Listener::of(&site.directory(), "proxy").and_then(|proxy| proxy.configured().ok());
+    recorded_ca(site)
+        .filter(|ca| proxy.is_none_or(|it| is_trusted(&it.chain, Some(ca)).unwrap_or(false)))
+}
+
 pub(crate) fn record_ca(site: &Site, file: &Path) -> Result {
     let pem = pem_of(&read_cas(file)?);
     Ok(files::replace(

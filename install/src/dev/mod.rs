@@ -33,8 +33,11 @@ const WARNING: &str =
 /// The D-TA is unlocked, and listens on a free port of 127.0.0.1. It needs SoftHSM2, but no root. It runs until Ctrl-C or
 /// until COMMAND ends, and then removes its files. It is no place for real keys.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  dta dev\n  dta dev -- pytest")]
+#[command(after_help = "Examples:\n  dta dev\n  dta dev --count 2 -- pytest")]
 pub struct DevArgs {
+    /// How many D-TAs to run. customer.toml names them all, as that of a real customer does.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
+    count: u8,
     /// Run this command with the path of customer.toml in DTA_CUSTOMER_CONFIG, and exit with its exit code.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -84,12 +87,17 @@ fn place() -> PathBuf {
 
 fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<u8, Stop> {
     console::note("Starting a throw-away D-TA...\n");
-    let stage = Stage::start(directory, processes)?;
+    let mut stages = Vec::new();
+    for number in 1..=args.count {
+        stages.push(Stage::start(directory, number, processes)?);
+    }
+    let check_servers =
+        |all: &Processes| stages.iter().try_for_each(|stage| stage.check_servers(all));
     console::print_complaint("warning: ", WARNING);
 
     let Some((program, arguments)) = args.command.split_first() else {
-        announce(&stage);
-        return match processes.wait_for(|all| stage.check_servers(all).err()) {
+        announce(&stages);
+        return match processes.wait_for(|all| check_servers(all).err()) {
             Ok(error) => Err(error.into()),
             Err(Stop::Signal(_)) => Ok(0),
             Err(failure) => Err(failure),
@@ -99,7 +107,7 @@ fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<
     let mut command = Command::new(program);
     command
         .args(arguments)
-        .envs(stage.variables())
+        .envs(stages.iter().flat_map(Stage::variables))
         .env("PATH", search_path(directory)?)
         .env("no_proxy", proxy_exceptions())
         .env_remove("DTA_LOGIN_CONFIG");
@@ -119,7 +127,7 @@ fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<
         }
     };
 
-    if let Err(error) = stage.check_servers(processes) {
+    if let Err(error) = check_servers(processes) {
         console::print_complaint("warning: ", &error.to_string());
     }
     Ok(code)
@@ -149,12 +157,19 @@ fn proxy_exceptions() -> String {
     }
 }
 
-fn announce(stage: &Stage) {
-    let address = stage.address;
-    println!("The D-TA is unlocked at https://{address}, with the customer {CUSTOMER}.");
+fn announce(stages: &[Stage]) {
+    for stage in stages {
+        let which = if stages.len() > 1 {
+            format!(" {}", stage.name())
+        } else {
+            String::new()
+        };
+        let address = stage.address;
+        println!("The D-TA{which} is unlocked at https://{address}, with the customer {CUSTOMER}.");
+    }
 
     println!("\nIn another terminal, set these variables:");
-    for (name, path) in stage.variables() {
+    for (name, path) in stages.iter().flat_map(Stage::variables) {
         println!("  export {name}={}", path.display());
     }
     if client::outbound::Outbound::of_environment().is_some() {
@@ -162,7 +177,7 @@ fn announce(stage: &Stage) {
         println!("  export no_proxy={list}");
     }
 
-    let config = stage.customer_config();
+    let config = stages[0].customer_config();
     println!("\nThen try:");
     println!("  dta request key --config {}", config.display());
     println!("\nCtrl-C stops the D-TA and removes its files.");

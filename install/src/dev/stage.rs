@@ -36,20 +36,32 @@ const FOREIGN: [&str; 5] = [
 /// A running D-TA, all of whose files are below one directory.
 pub(super) struct Stage {
     pub(super) address: SocketAddr,
+    /// Counts from 1.
+    number: u8,
+    /// The customer's files are here, and so are those of the first D-TA.
+    top: PathBuf,
     directory: PathBuf,
     site: Site,
     servers: Vec<(&'static str, Pid)>,
 }
 
 impl Stage {
-    /// The path of `directory` must have no blanks.
-    pub(super) fn start(directory: &Path, processes: &mut Processes) -> Result<Self, Stop> {
+    /// The path of `top` must have no blanks. Start the D-TAs in the order of their numbers.
+    pub(super) fn start(top: &Path, number: u8, processes: &mut Processes) -> Result<Self, Stop> {
+        let directory = match number {
+            1 => top.to_owned(),
+            _ => top.join(number.to_string()),
+        };
+        files::make_directories(&directory).map_err(Error::from)?;
+
         let reserved = reserve_port()
             .map_err(|error| failed(error).context(format!("cannot listen on {HOST}")))?;
         let mut stage = Self {
             address: reserved.local_addr().map_err(failed)?,
-            directory: directory.to_owned(),
-            site: Site::at("dev", directory),
+            number,
+            top: top.to_owned(),
+            site: Site::at("dev", &directory),
+            directory,
             servers: Vec::new(),
         };
 
@@ -60,17 +72,35 @@ impl Stage {
         Ok(stage)
     }
 
+    /// The D-TA's name in `customer.toml`.
+    pub(super) fn name(&self) -> String {
+        match self.number {
+            1 => "dev".to_owned(),
+            number => format!("dev{number}"),
+        }
+    }
+
     pub(super) fn customer_config(&self) -> PathBuf {
-        self.directory.join("customer.toml")
+        self.top.join("customer.toml")
     }
 
     /// The variables by which a program finds this D-TA.
-    pub(super) fn variables(&self) -> [(&'static str, PathBuf); 3] {
-        [
-            ("DTA_CUSTOMER_CONFIG", self.customer_config()),
-            ("DTA_SOCKET", self.site.operator_socket()),
-            ("DTA_DEV_DIR", self.directory.clone()),
-        ]
+    pub(super) fn variables(&self) -> Vec<(String, PathBuf)> {
+        let (socket, directory) = (self.site.operator_socket(), self.directory.clone());
+        match self.number {
+            1 => vec![
+                (
+                    site::CUSTOMER_CONFIG_VARIABLE.to_owned(),
+                    self.customer_config(),
+                ),
+                ("DTA_SOCKET".to_owned(), socket),
+                ("DTA_DEV_DIR".to_owned(), directory),
+            ],
+            number => vec![
+                (format!("DTA_SOCKET_{number}"), socket),
+                (format!("DTA_DEV_DIR_{number}"), directory),
+            ],
+        }
     }
 
     /// Fails if a server has ended.
@@ -99,7 +129,8 @@ impl Stage {
         throwaway::create(&self.directory)?;
 
         let plan = format!(
-            "ceremony plan {root} --site dev --authority dev --m 1 --holder-pub dev.holder.pub"
+            "ceremony plan {root} --site dev --authority {} --m 1 --holder-pub dev.holder.pub",
+            self.name()
         );
         self.write("plan.toml", &self.run(processes, &plan)?)?;
         let ceremony = format!("ceremony run plan.toml {root} --site dev --out ceremony {HOLDER}");
@@ -128,15 +159,26 @@ impl Stage {
 
     fn add_customer(&self, processes: &mut Processes) -> Result<(), Stop> {
         // With whole paths in it, a copy of `customer.toml` works in any directory.
-        let key = self.directory.join(format!("{CUSTOMER}.key"));
+        let key = self.top.join(CUSTOMER);
         let key = key.display();
         let ca = self.site.etc("ca.pem");
-        let ca = ca.display();
+        let mut add = format!(
+            "customer add {CUSTOMER} --key {key}.pub --ca-file {}",
+            ca.display()
+        );
 
-        self.run(processes, &format!("request new-key --out {key}"))?;
-        let add =
-            format!("customer add {CUSTOMER} --key {CUSTOMER}.pub --key-file {key} --ca-file {ca}");
-        Ok(self.write("customer.toml", &self.run(processes, &add)?)?)
+        let config = self.customer_config();
+        let mut text = Vec::new();
+        if self.number == 1 {
+            self.run(processes, &format!("request new-key --out {key}.key"))?;
+            add += &format!(" --key-file {key}.key");
+        } else {
+            text = fs::read(&config).map_err(at(&config))?;
+            text.push(b'\n');
+        }
+
+        text.extend(self.run(processes, &add)?);
+        Ok(files::replace(&config, &text, Privacy::Secret).map_err(Error::from)?)
     }
 
     /// Starts a server, and waits until it `is_ready`.
@@ -193,7 +235,7 @@ impl Stage {
         command
             .args(words.split(' '))
             .current_dir(&self.directory)
-            .envs(self.variables())
+            .env("DTA_SOCKET", self.site.operator_socket())
             .env("HOME", &self.directory)
             .env("TMPDIR", &self.directory)
             .env("SOFTHSM2_CONF", self.site.etc("softhsm2.conf"))

@@ -1,5 +1,6 @@
 //! The `dta doctor` checks for a login service.
 
+use std::collections::BTreeMap;
 use std::path::{Path, absolute};
 
 use login::mail::moment;
@@ -386,7 +387,8 @@ impl Visit<'_> {
         self.say(level, "connections", what, remedy);
     }
 
-    fn logs(&mut self, logs: &verifier::Logs) {
+    /// `outages` has the remedy for each D-TA that is in trouble.
+    fn logs(&mut self, logs: &verifier::Logs, outages: &BTreeMap<&str, &str>) {
         let mut findings = logs.findings.clone();
         let forgotten =
             crate::forgotten_customers(&self.directory.join("verifier.toml"), &findings);
@@ -415,12 +417,14 @@ impl Visit<'_> {
             };
             self.say(level, "logs", what, summary::HAVE_IT_SUSPENDED);
         }
-        for spot in summary::blind_spots(logs) {
+        for (dta, unchecked) in logs.unchecked.iter().filter(|(_, one)| one.is_overdue()) {
+            // A D-TA that is sealed or down shows no log, whatever its release.
+            let remedy = outages.get(dta.as_str()).copied();
             self.say(
                 Level::Warn,
                 "logs",
-                spot,
-                "have its operators upgrade it, or verify its audit log",
+                summary::blind_spot(dta, unchecked),
+                remedy.unwrap_or("have its operators upgrade it, or verify its audit log"),
             );
         }
     }
@@ -497,7 +501,12 @@ impl Visit<'_> {
                 any_remedy,
             ),
         }
-        logs.iter().for_each(|logs| self.logs(logs));
+        let remedy_at = |dta: &str| remedies.get(dta).map_or(see_to_it, String::as_str);
+        let in_trouble = dtas.iter().filter(|(_, trouble)| trouble.is_some());
+        let outages: BTreeMap<&str, &str> = in_trouble
+            .map(|(dta, _)| (dta.as_str(), remedy_at(dta)))
+            .collect();
+        logs.iter().for_each(|logs| self.logs(logs, &outages));
         if !unapplied.is_empty() {
             self.say(
                 Level::Warn,
@@ -525,12 +534,7 @@ impl Visit<'_> {
                 Some(_) => trouble.clone(),
                 None => format!("nobody can enrol: {trouble}"),
             };
-            self.say(
-                Level::Warn,
-                "D-TA",
-                finding,
-                remedies.get(dta).map_or(see_to_it, String::as_str),
-            );
+            self.say(Level::Warn, "D-TA", finding, remedy_at(dta));
         }
         if let Some(spare) = *spare {
             let level = if spare < 0 { Level::Warn } else { Level::Ok };

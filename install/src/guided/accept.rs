@@ -20,7 +20,7 @@ use state::{CustomerId, Operation, PermitWindow, Policy};
 use wire::api::{CustomerStatus, Role, Suite};
 
 use super::Destination;
-use crate::certificate::{Listener, is_trusted, read_cas};
+use crate::certificate::{Listener, ca_of_proxy, is_trusted, read_cas};
 use crate::registration::{Answer, Request};
 use crate::steps;
 
@@ -69,7 +69,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
             .is_none_or(|chain| is_trusted(chain, ca).unwrap_or(false))
     };
     let recorded = site.as_ref().and_then(crate::certificate::recorded_ca);
-    let ca = (args.ca_file.clone()).or(recorded.clone().filter(|file| is_known_by(Some(file))));
+    let ca = (args.ca_file.clone()).or_else(|| site.as_ref().and_then(ca_of_proxy));
     let pem = ca
         .as_deref()
         .map(read_cas)

@@ -24,7 +24,7 @@ use crate::steps;
 use crate::which_login::{REQUEST_FILE, WhichLogin};
 use client::failure;
 
-const USUAL_DAYS: u32 = 7;
+const USUAL_DAYS: u32 = PermitWindow::OF_NEW_CUSTOMERS.days();
 
 /// Make a login's signing key, and print the text that asks D-TAs to serve it.
 ///

@@ -382,6 +382,9 @@ fn first_administrator(
         _ => return Ok(First::Past),
     };
     let outcome: Outcome = verifier::ask(config, &order)?;
+    for warning in &outcome.changes.warnings {
+        console::print_complaint("warning: ", warning);
+    }
     let url = outcome.invitations.into_iter().find_map(|one| one.url);
     let url = url.ok_or_else(|| failed("the verifier has made no invitation"))?;
     let url = url.0.to_string();

@@ -10,30 +10,16 @@ use login_server::verifier::operator::{Order, Owner};
 use login_server::verifier::{Config, ask, now};
 use site::consent::{CONSENT, is_watched};
 use site::console::{self, print_wrapped};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::change::ChangeArgs;
 
 /// How far back the list goes if nobody knows when the theft was.
 const RECENT_DAYS: Seconds = 30;
 
-/// Reads a day, which begins at midnight in UTC, a time as `dta` prints it, or a time of RFC 3339.
 pub(super) fn past_time(text: &str) -> Result<Seconds, &'static str> {
-    let text = text.trim();
-    let spellings = [
-        text.to_owned(),
-        format!("{text}T00:00:00Z"),
-        text.replace(" UTC", ":00Z").replace(' ', "T"),
-    ];
-    let time = spellings
-        .iter()
-        .find_map(|one| OffsetDateTime::parse(one, &Rfc3339).ok());
-
-    match time.map(OffsetDateTime::unix_timestamp) {
-        Some(time) if time > now() => Err("that time is in the future"),
-        Some(time) => Ok(time.max(0)),
-        None => Err("expected a day such as 2030-01-31, or a time such as 2030-01-31T06:00:00Z"),
+    match base::time::parse_since(text)?.unix_seconds().cast_signed() {
+        time if time > now() => Err("that time is in the future"),
+        time => Ok(time),
     }
 }
 

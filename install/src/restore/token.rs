@@ -43,15 +43,32 @@ impl DtaRestore<'_> {
                 && fits(&flags.token_serial, &hsm.key.hsm)
         };
         let hsms = CurrentHsm::all(self.site, self.backup.chain().current(), None);
-        let mut named = hsms
+        match hsms
             .into_iter()
             .filter(is_named)
-            .filter_map(|hsm| hsm.service);
-        match named.find(HsmService::has_unit) {
-            Some(service) => service.instance,
+            .find_map(|hsm| self.instance_of(hsm))
+        {
+            Some(instance) => instance,
             None if self.site.has("hsm") => self.site.clone(),
             None => self.site.active_hsm_instance(),
         }
+    }
+
+    /// The instance that the backup records for this HSM, or else the one whose configuration names its token.
+    fn instance_of(&self, hsm: CurrentHsm) -> Option<Site> {
+        let configuration = &self.restore.configuration;
+        let Some(name) = configuration.hsm_serials.get(hsm.key.hsm.as_str()) else {
+            return hsm
+                .service
+                .filter(HsmService::has_unit)
+                .map(|service| service.instance);
+        };
+        let is_another = configuration.hsm_instances.contains(name);
+        Some(if is_another {
+            Site::at(name, &self.site.root)
+        } else {
+            self.site.clone()
+        })
     }
 
     /// Gets the token's name and PIN, and tries the HSM as its service will.
@@ -149,7 +166,7 @@ impl DtaRestore<'_> {
             .iter()
             .map(|key| format!("{} (serial {})", key.token_label, key.hsm));
         let mut remedy = format!(
-            "{}. The backup opens with the token {}, which --module and --token-label can name",
+            "{}. The backup opens with the token {}, which --module, --token-label and --token-serial can name",
             error.remedy().unwrap_or_default(),
             Vec::from_iter(tokens).join(" or ")
         );

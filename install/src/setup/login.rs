@@ -230,6 +230,8 @@ impl Portal {
         } else {
             if listener.is_guided {
                 listener.certificate.expect_none("portal")?;
+            } else {
+                listener.certificate.warn_of_any();
             }
             None
         };

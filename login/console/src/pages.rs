@@ -351,7 +351,10 @@ impl Frame<'_> {
     }
 
     pub(crate) fn invited(&self, outcome: &Outcome) -> Reply {
-        let content = html! { @for one in &outcome.invitations { (invitation(one)) } };
+        let content = html! {
+            @for warning in &outcome.changes.warnings { p { (badge(Tone::Notice, warning)) } }
+            @for one in &outcome.invitations { (invitation(one)) }
+        };
         self.page(200, "Invitation", content)
     }
 

@@ -124,6 +124,9 @@ pub struct Invited {
     /// Absent at an earlier release, which would refuse an [`Enrol`] with `proof_v2`.
     #[serde(default)]
     pub takes_proof_v2: bool,
+    /// Too few D-TAs give shares right now, so the device should not ask for a PIN. The verifier's process sets this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_shares: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -292,6 +295,9 @@ pub struct WayBack {
 pub struct Moving {
     pub moves: bool,
     pub new_pin: bool,
+    /// Only with `new_pin`: as [`Invited::no_shares`]. The device should move another time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_shares: bool,
 }
 
 /// What a phone shows before it approves another screen.

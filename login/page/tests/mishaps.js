@@ -51,9 +51,17 @@ async function hasButtonInView(view) {
   assert.ok(y + height <= 664, `the button of "${view}" ends at ${y + height}`);
 }
 
-// Choosing a PIN needs no scrolling, in either language, even after a mistake.
+// While the D-TAs give no shares, the page says so before it asks for a PIN.
+const withoutShares = async (/** @type {Route} */ route) =>
+  route.fulfill({ json: { ...(await (await route.fetch()).json()), no_shares: true } });
 const invitation = dta('user', 'add', 'ann');
+await meddle('invitation', withoutShares);
 await page.goto(invitation);
+await sees(page, 'Your invitation is not used up');
+assert.equal(await page.locator('[type=password]').count(), 0);
+await click(page, 'Try again');
+
+// Choosing a PIN needs no scrolling, in either language, even after a mistake.
 await hasButtonInView('choose a PIN');
 await click(page, 'Deutsch');
 await hasButtonInView('wählen Sie eine PIN');
@@ -62,6 +70,13 @@ await hasButtonInView('Dieb');
 await type(page, 'Dieb', PIN);
 await hasButtonInView('Dieselbe PIN');
 await enrol(page, invitation, PIN);
+
+// Without shares, nobody chooses a new PIN either.
+await meddle('invitation', withoutShares);
+await click(page, 'Change PIN');
+await type(page, 'the PIN that you use now', PIN);
+await sees(page, 'No PIN can be changed');
+await click(page, 'Back');
 
 // Without a permit, neither the account nor a sign-in asks for the PIN.
 const withoutPermit = (/** @type {Route} */ route) =>

@@ -15,7 +15,7 @@ import { lockOf, personalLock, plainLock, unwrap, wrap } from './wrapping.js';
  * @property {Local} [previous] This user's device before. It stays until the verifier has ended it.
  *
  * @typedef {{ identity: string, label: string, state: string, descends_from: ?string, enrolled_at: number, last_login: number }} Device
- * @typedef {{ user: string, name: string, label: ?string, pin_digits: number, takes_proof_v2?: boolean }} Invited
+ * @typedef {{ user: string, name: string, label: ?string, pin_digits: number, takes_proof_v2?: boolean, no_shares?: boolean }} Invited
  * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean, code?: string, signature?: string, application?: string, state?: ?string }} Purpose
  * @typedef {{ name: string, wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
  * @typedef {?{ day: number, permit: string }} Permit It is `null` if the login uses no permits.

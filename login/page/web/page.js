@@ -350,10 +350,10 @@ function approve(code) {
  * @param {Local} local @param {string} pin @param {(device: Local, pin: string) => unknown} then
  */
 async function afterMoving(local, pin, then) {
-  const { moves, new_pin } = context.moving
+  const { moves, new_pin, no_shares } = context.moving
     ? await call('key', local.device).catch((error) => (is(error, ...FINAL) ? {} : Promise.reject(error)))
     : {};
-  if (!moves && !needsRenewal(local)) return then(local, pin);
+  if (no_shares || (!moves && !needsRenewal(local))) return then(local, pin);
   const move = async (/** @type {string} */ code, /** @type {string} */ chosen) => {
     // A verifier that moves devices knows both versions of the proof.
     const next = await succeed(local, { code, takes_proof_v2: true }, '', chosen).catch(() => null);
@@ -526,10 +526,21 @@ function usualBrowser() {
   return h('div', {}, p(t('enrol.usual')), button(t('enrol.copy'), copy, 'quiet'), outcome);
 }
 
-/** @param {string} code */
+/** Without the D-TAs' shares, a new PIN would be chosen in vain. @param {string} code */
+function noEnrolmentNow(code) {
+  show(
+    t('enrol.later'),
+    p(t('enrol.outage')),
+    button(t('problem.again'), () => invitation(code), 'main'),
+    wish().get('code') !== code && back(welcome),
+  );
+}
+
+/** @param {string} code @returns {Promise<void>} */
 async function invitation(code) {
   /** @type {Invited} */
   const invited = await call('invitation', { code });
+  if (invited.no_shares) return noEnrolmentNow(code);
   const label = h('input', { value: invited.label ?? describeBrowser(), maxlength: '64', autocomplete: 'off' });
   const willAsk = navigator.userAgent.includes('Firefox') && !(await navigator.storage?.persisted?.());
   const [personal, isOffered] = [
@@ -692,6 +703,7 @@ function changePin(local, mine) {
   const label = mine.devices.find((device) => device.identity === local.identity)?.label ?? describeBrowser();
   const choose = async (/** @type {string} */ old, /** @type {Accepted} */ { code }) => {
     const invited = await call('invitation', { code });
+    if (invited.no_shares) return show(t('move.later'), p(t('change.outage')), back(home));
     const finish = async (/** @type {string} */ pin) => {
       const next = await succeed(local, { ...invited, code }, label, pin).catch((error) =>
         Promise.reject(is(error, 'unknown-code') ? new Refusal('change-late') : error),

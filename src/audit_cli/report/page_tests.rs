@@ -3,15 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::super::place::details;
 use super::super::testing::{event, november};
 use super::*;
 
 /// One event of each name, from the schema's pinned vectors.
 fn one_of_each() -> BTreeMap<String, audit::Event> {
+    let named = |event: audit::Event| (event.name().to_owned(), event);
+    pinned_events().into_iter().map(named).collect()
+}
+
+/// Every event in the schema's pinned vectors.
+fn pinned_events() -> Vec<audit::Event> {
     let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/audit/tests/vectors");
     let files = std::fs::read_dir(vectors).unwrap();
     let files: std::collections::BTreeSet<_> = files.map(|file| file.unwrap().path()).collect();
-    let mut events = BTreeMap::new();
+    let mut events = Vec::new();
     for file in files
         .iter()
         .rev()
@@ -22,8 +29,7 @@ fn one_of_each() -> BTreeMap<String, audit::Event> {
             for own in ["v", "index", "time"] {
                 fields.remove(own);
             }
-            let event = event(&serde_json::Value::Object(fields).to_string());
-            events.insert(event.name().to_owned(), event);
+            events.push(event(&serde_json::Value::Object(fields).to_string()));
         }
     }
     events
@@ -90,6 +96,59 @@ fn every_event_of_the_schema_is_told_in_its_section() {
     assert!(days.permits > 0 && !facts.counted.of.is_empty());
     assert!(told("activity", "revocations"));
     assert!(!page.contains("id=\"unknown\""));
+}
+
+#[test]
+fn no_kind_of_entry_is_shown_as_json() {
+    const BRACKETS: [char; 4] = ['{', '}', '[', ']'];
+
+    // Each variant of each event, with its optional fields.
+    for pinned in pinned_events() {
+        let fields = serde_json::to_value(&pinned).unwrap();
+        let shown = details(fields.as_object().unwrap());
+        assert!(!shown.contains(BRACKETS), "{}: {shown}", pinned.name());
+    }
+
+    // The vectors abridge the two kinds of free-form fields: a split's proposal, and policies.
+    let hash = "5b".repeat(32);
+    let member = |authority: &str, number: u8| serde_json::json!({ "authority": authority, "customer": "shop", "node_keys": ["0a"], "number": number });
+    let joined = serde_json::json!({
+        "event": "split-joined", "customer": "acme", "operator": 0, "split": hash,
+        "members": ["east", "west", "west-2"],
+        "order": {
+            "threshold": 2,
+            "members": [member("e1", 1), member("f1", 2), member("f2", 2)],
+            "dealers": [{ "authority": "e1", "key": "k1" }],
+        },
+    });
+    let policy = serde_json::json!({
+        "event": "policy-changed", "customer": "acme", "generation": 7, "policy": hash,
+        "before": { "ip_ranges": [], "rates": {} },
+        "after": {
+            "ip_ranges": ["10.0.0.0/8"],
+            "rates": { "client-share": { "burst": 5, "per_minute": 60 } },
+        },
+    });
+    let mut events = one_of_each();
+    for unabridged in [joined, policy] {
+        let unabridged = event(&unabridged.to_string());
+        events.insert(unabridged.name().to_owned(), unabridged);
+    }
+
+    // The whole page, because the findings quote entries too.
+    let page = page_of(&november(events.into_values().map(|event| (0, event))));
+    let (_, body) = page.split_once("<body>").unwrap();
+    for text in body.split('<') {
+        assert!(!text.contains(BRACKETS), "{text}");
+    }
+    for expected in [
+        "customer acme; threshold 2 of 2 parties; members east (party 1, authority e1), \
+         west (party 2, authority f1), west-2 (party 2, authority f2); split SHA-256 5b5b",
+        "ip_ranges: none before, 10.0.0.0/8 now",
+        "rates: none before, client-share (burst 5, per_minute 60) now",
+    ] {
+        assert!(body.contains(expected), "{expected}");
+    }
 }
 
 #[test]

@@ -60,10 +60,12 @@ enum Form {
     Time,
     /// A digest that also appears in a ceremony's papers.
     Digest,
+    /// The digest of a signed request for a key, or the whole proposal of a split.
+    DigestOrProposal,
 }
 
 /// The most useful fields, in display order, with their labels. The rest are only in the log.
-const SAID: [(&str, &str, Form); 43] = [
+const SAID: [(&str, &str, Form); 44] = [
     ("customer", "customer", Form::Plain),
     ("name", "called", Form::Plain),
     ("purpose", "to", Form::Plain),
@@ -103,7 +105,8 @@ const SAID: [(&str, &str, Form); 43] = [
     ("version", "version", Form::Plain),
     ("binary", "program", Form::Digest),
     ("config", "configuration", Form::Digest),
-    ("order", "order", Form::Digest),
+    ("order", "order", Form::DigestOrProposal),
+    ("split", "split", Form::Digest),
     ("plan", "plan", Form::Digest),
     ("transcript", "transcript", Form::Digest),
     ("backup", "backup", Form::Digest),
@@ -127,7 +130,12 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
                     moment(Timestamp::from_unix_millis(seconds.saturating_mul(1_000)))
                 )
             }
-            (Form::Digest, _) => format!("{words} SHA-256 {}", plain(value)),
+            (Form::DigestOrProposal, _) if value.is_object() => {
+                proposed_group(value, fields.get("members"))
+            }
+            (Form::Digest | Form::DigestOrProposal, _) => {
+                format!("{words} SHA-256 {}", plain(value))
+            }
             _ => format!("{words} {}", plain(value)),
         });
         // A set's threshold is shown with its epoch.
@@ -158,6 +166,43 @@ pub(super) fn operator(fields: &Map<String, Value>) -> String {
     }
 }
 
+/// The threshold and the members of a split. `names` has the operator's names for the members, in the proposal's order.
+fn proposed_group(proposal: &Value, names: Option<&Value>) -> String {
+    let names = names
+        .and_then(Value::as_array)
+        .map_or(&[][..], Vec::as_slice);
+    let members = proposal["members"]
+        .as_array()
+        .map_or(&[][..], Vec::as_slice);
+
+    // All machines of a party have the same number.
+    let numbers = members
+        .iter()
+        .filter_map(|member| member["number"].as_u64());
+    let parties = numbers.max().map(|count| format!(" of {count} parties"));
+
+    // Only this operator vouches for a name, so the authority id stands beside it.
+    let describe = |at: usize| {
+        let name = names.get(at).map_or_else(|| "unnamed".to_owned(), plain);
+        match members.get(at) {
+            Some(member) => format!(
+                "{name} (party {}, authority {})",
+                plain(&member["number"]),
+                plain(&member["authority"])
+            ),
+            None => name,
+        }
+    };
+    let described: Vec<_> = (0..members.len().max(names.len())).map(describe).collect();
+
+    format!(
+        "threshold {}{}; members {}",
+        plain(&proposal["threshold"]),
+        parties.unwrap_or_default(),
+        described.join(", ")
+    )
+}
+
 /// The differences between two policies.
 fn differences(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<String> {
     let mut names: Vec<_> = before.keys().chain(after.keys()).collect();
@@ -165,7 +210,10 @@ fn differences(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<S
     names.dedup();
     let changed = names.into_iter().filter_map(|name| {
         let [old, new] = [before, after].map(|policy| policy.get(name));
-        let said = |value: Option<&Value>| value.map_or_else(|| "none".to_owned(), plain);
+        let said = |value: Option<&Value>| {
+            let text = value.map(plain).filter(|text| !text.is_empty());
+            text.unwrap_or_else(|| "none".to_owned())
+        };
         (old != new).then(|| format!("{name}: {} before, {} now", said(old), said(new)))
     });
     changed.collect()
@@ -180,6 +228,13 @@ pub(super) fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(", "),
+        Value::Object(fields) => {
+            let field = |(name, inner): (&String, &Value)| match inner {
+                Value::Object(_) | Value::Array(_) => format!("{name} ({})", plain(inner)),
+                _ => format!("{name} {}", plain(inner)),
+            };
+            fields.iter().map(field).collect::<Vec<_>>().join(", ")
+        }
         other => other.to_string(),
     }
 }

@@ -251,10 +251,9 @@ impl Part {
                 .and_then(|()| sync_parent(out))
                 .map_err(|error| failed(out, &error));
         }
-        let linked = std::fs::hard_link(&self.path, out)
-            .and_then(|()| sync_parent(out))
-            .and_then(|()| std::fs::remove_file(&self.path));
-        linked.map_err(|error| match error.kind() {
+        let renamed =
+            base::files::raw::rename_to_new(&self.path, out).and_then(|()| sync_parent(out));
+        renamed.map_err(|error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => {
                 let text = format!(
                     "{} already exists; all permits are in {}",

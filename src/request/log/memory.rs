@@ -78,7 +78,7 @@ fn parse(line: &str) -> Option<(&str, u64)> {
     let [keyid, since] = Vec::from_iter(line.split_whitespace())[..] else {
         return None;
     };
-    Some((keyid, super::moment(since).ok()?.unix_seconds())).filter(|_| is_keyid(keyid))
+    Some((keyid, base::time::parse_since(since).ok()?.unix_seconds())).filter(|_| is_keyid(keyid))
 }
 
 fn is_keyid(text: &str) -> bool {

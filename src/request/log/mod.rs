@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use base::error::{causes, failed, refused, usage};
-use base::time::{Timestamp, unix_seconds};
+use base::time::{Timestamp, check_period, parse_since, parse_until, unix_seconds};
 use base::words::counted;
 use base::{Error, Result};
 use client::{Client, Config, DtaError, LogError, LoggedRequest, NoteFiles, NoteIndex, Source};
@@ -48,29 +48,19 @@ pub(crate) struct LogArgs {
     #[arg(long = "seen-dir", value_name = "DIR")]
     seen_dirs: Vec<PathBuf>,
     /// Read again from this day or time in UTC. The next run still goes on where the last one has ended.
-    #[arg(long, value_name = "TIME", value_parser = moment, conflicts_with = "acknowledge")]
+    #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "acknowledge")]
     since: Option<Timestamp>,
-    /// Stop at this day or time in UTC, such as that at which the other directories were copied.
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    /// Stop after this day, or at this time in UTC, such as that at which the other directories were copied.
+    #[arg(long, value_name = "TIME", value_parser = parse_until)]
     until: Option<Timestamp>,
     /// End the alarm for the unknown requests that earlier runs have shown.
     #[arg(long)]
     acknowledge: bool,
 }
 
-fn moment(text: &str) -> Result<Timestamp, &'static str> {
-    let forms = [
-        text.to_owned(),
-        text.replace('Z', ".000Z"),
-        format!("{text}T00:00:00.000Z"),
-    ];
-    let mut read = forms.iter().filter_map(|form| form.parse().ok());
-    read.next()
-        .ok_or("expected 2027-03-02 or 2027-03-02T09:14:07Z")
-}
-
 pub(super) fn run(args: &LogArgs) -> Result {
-    let path = &args.target.config;
+    check_period(args.since, args.until)?;
+    let path = args.target.config();
     let config = Config::load(path).map_err(failure::config)?;
     let own = config.seen_dir.clone();
     if let Some(missing) = args.seen_dirs.iter().find(|directory| !directory.is_dir()) {
@@ -195,6 +185,10 @@ impl Check<'_> {
             Some(until) => Some(client.log_index_at(dta, until).await.map_err(unread)?),
             None => None,
         };
+        if to.is_some_and(|to| to < from) {
+            let what = format!("--until lies before entry {from}, where this run would begin");
+            return Err(usage(what).remedy_is("pass --since too, or a later time"));
+        }
         let mut statement = Statement::new(dta, from);
         let mut notes = NoteIndex::of(
             self.directories

@@ -39,9 +39,10 @@ use super::wait;
     dta request split --remove north --add south.toml\n  \
     dta request split --finish")]
 pub(crate) struct SplitArgs {
-    /// The customer's configuration. The old one is kept as FILE.old, and the split's messages as FILE.split.
-    #[arg(long, value_name = "FILE", default_value = "customer.toml")]
-    config: PathBuf,
+    /// The customer's configuration. The old one is kept as FILE.old, and the split's messages as FILE.split
+    /// [default: customer.toml, or else $DTA_CUSTOMER_CONFIG].
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(flatten)]
     wish: Wish,
     /// No device is enrolled under this key yet. A first split needs this or --server-share.
@@ -73,7 +74,7 @@ struct Wish {
     #[arg(long, value_name = "NUMBER")]
     threshold: Option<u8>,
     /// Add a party: its operator's answer, or its `[[dta]]` section; may be repeated.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", num_args = 1..)]
     add: Vec<PathBuf>,
     /// Add another machine to the party of D-TA NAME; may be repeated.
     #[arg(long, value_name = "NAME=FILE", value_parser = name_and_file)]
@@ -94,7 +95,7 @@ fn name_and_file(text: &str) -> Result<(String, PathBuf), &'static str> {
 }
 
 pub(super) fn run(args: &SplitArgs) -> Result {
-    let files = Files::lock(&args.config)?;
+    let files = Files::lock(site::customer_config(args.config.as_deref()))?;
     match args.finish {
         true => wait(finish(args, &files))?,
         false => wait(split(args, &files))?,
@@ -124,7 +125,7 @@ async fn split(args: &SplitArgs, files: &Files) -> Result {
     }
     let next = format!(
         "Wrote {}. Give it to your servers, and reload them. Until `dta request split --finish`, {} works too.",
-        args.config.display(),
+        site::customer_config(args.config.as_deref()).display(),
         files.old().display()
     );
     print_wrapped("", &next);

@@ -68,10 +68,10 @@ fn a_policy_is_shown_as_the_file_that_sets_it_and_is_logged_and_there_after_a_re
     let mut dta = Dta::unlocked("policy");
     let customer = Customer::of(&[&dta], "acme");
     let before = dta.operator(&["customer", "policy", "show", "acme"]).ok();
-    assert!(before.contains("permit_window_days = 2\n"), "{before}");
+    assert!(before.contains("permit_window_days = 7\n"), "{before}");
     assert!(before.contains("[rates.time-permit]\n"), "{before}");
     let wanted = before
-        .replace("permit_window_days = 2", "permit_window_days = 31")
+        .replace("permit_window_days = 7", "permit_window_days = 31")
         .replace("origins = []", "origins = [\"https://app.example\"]");
     let after = set(&dta, &customer, &wanted).ok();
     assert_eq!(after, wanted);
@@ -100,7 +100,7 @@ fn a_policy_is_shown_as_the_file_that_sets_it_and_is_logged_and_there_after_a_re
     let entries = dta.audit_entries();
     let changed = |entry: &&Value| entry["event"] == "policy-changed";
     let entry = entries.iter().find(changed).unwrap();
-    assert_eq!(entry["before"]["permit_window_days"], 2);
+    assert_eq!(entry["before"]["permit_window_days"], 7);
     assert_eq!(entry["after"]["permit_window_days"], 31);
 }
 
@@ -146,7 +146,7 @@ fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
         let ran = dta.operator(&["customer", "policy", "set", "acme", "--file", &file]);
         let said = ran.failed(2);
         says(&said, "policy.toml is empty");
-        says(&said, "write only `permit_window_days = 2`");
+        says(&said, "write only `permit_window_days = 7`");
     }
     assert_eq!(policy(&dta), kept);
     set(&dta, &customer, "permit_window_days = 2").ok();
@@ -168,7 +168,10 @@ fn setting_a_policy_names_what_it_loosens_and_nothing_else() {
         ip_ranges = ["192.0.2.0/24"]
         require_sealed = ["client-share", "server-share"]
         rates.time-permit = { per_minute = 1, burst = 2 }"#;
-    assert_eq!(loosened(strict), "");
+    assert_eq!(
+        loosened(strict),
+        "shortened `permit_window_days`: from 7 to 2 (because the file omits it)\n"
+    );
     assert_eq!(loosened(strict), "");
     assert_eq!(
         loosened("permit_window_days = 3\nmax_batch = 6\norigins = [\"https://app.example\"]"),
@@ -183,6 +186,7 @@ loosened `rates.time-permit.per_minute`: from 1 to 60000 (the default, because t
 loosened `rates.time-permit.burst`: from 2 to 31000 (the default, because the file omits it)
 "
     );
+    loosened("max_batch = 6");
     let ranges = |ranges: &[&str]| loosened(&format!("max_batch = 6\nip_ranges = {ranges:?}"));
     assert_eq!(ranges(&["10.0.0.0/25", "10.0.0.128/25", "::/0"]), "");
     assert_eq!(ranges(&["10.0.0.0/24", "2001:db8::1"]), "");

@@ -105,6 +105,47 @@ fn a_revoked_identity_gets_no_permits_from_the_day_after_the_last_that_was_issue
 }
 
 #[test]
+fn a_refusal_names_the_requested_day_even_after_a_restore_until_an_earlier_request() {
+    let (mut dta, customer) = world("revoke-dated");
+    let (leaver, other) = (new_identity(), new_identity());
+    backup(&dta, "one.backup").ok();
+    assert_eq!(permit(&dta, &customer, &[&leaver], 0, 7).status, 200);
+
+    let revoke_from = |dta: &Dta, days| {
+        let body = json!({ "identity": leaver, "from": day(days) });
+        assert_eq!(revoke(dta, &customer, &body).status, 200);
+    };
+    let requested = |dta: &Dta| {
+        let alone = permit(dta, &customer, &[&leaver], 0, 9).json();
+        let both = permit(dta, &customer, &[&leaver, &other], 0, 9).json();
+        let listed = &both["chunks"][0]["revoked"][0];
+        assert_eq!(listed["from"], day(7), "the permits until then are out");
+        assert_eq!(listed["requested_from"], alone["requested_from"]);
+        alone["requested_from"].clone()
+    };
+    for days in [4, 3, 5] {
+        revoke_from(&dta, days);
+    }
+
+    lose_the_disk(&mut dta);
+    let audit = dta.arg("saved");
+    restore(&dta, "one.backup", &["--audit", &audit, "--accept-older"]).ok();
+    dta.start_authority();
+    dta.unlock(&[1, 2]);
+    write_private(&dta.path("wider.toml"), "permit_window_days = 9");
+    let wider = dta.arg("wider.toml");
+    dta.operator(&["customer", "policy", "set", "acme", "--file", &wider])
+        .ok();
+
+    assert_eq!(requested(&dta), day(3));
+    revoke_from(&dta, 2);
+    assert_eq!(requested(&dta), day(2));
+    revoke_from(&dta, 0);
+    revoke_from(&dta, 2);
+    assert_eq!(requested(&dta), Value::Null);
+}
+
+#[test]
 fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_role_alone() {
     let (mut dta, customer) = world("revoke-kill");
     let lost = new_identity();

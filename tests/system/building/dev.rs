@@ -105,7 +105,7 @@ const DAEMON: &str = r#"
 #[test]
 fn a_test_locks_unlocks_and_rotates_as_the_page_says_and_touches_no_real_site() {
     let page = sh_blocks(include_str!("../../../docs/reference/building/dev.md"));
-    let [_, lock, unlock, rotate] = Vec::from_iter(page.lines())[..] else {
+    let [_, lock, unlock, rotate, ..] = Vec::from_iter(page.lines())[..] else {
         panic!("{page}");
     };
     let script = format!(
@@ -144,6 +144,85 @@ fn a_test_locks_unlocks_and_rotates_as_the_page_says_and_touches_no_real_site() 
         "{said}"
     );
     desk.assert_clean();
+}
+
+#[test]
+fn two_d_tas_serve_one_customer_whose_requests_need_no_flags() {
+    let script = format!(
+        r#"
+        dta request client-share --identity {identity} --out share
+        DTA_SOCKET=$DTA_SOCKET_2 dta lock
+        dta request server-share --out server || echo "locked: $?"
+        dta request server-share --dta dev --out server
+
+        # A new customer needs no --ca-file, and its own file comes before the variable.
+        dta request new-key --out shop.key
+        dta customer add shop --key shop.pub --key-file shop.key >customer.toml
+        until dta request key 2>&1 | tee said | grep shop; do sleep 0.2; done
+        grep 'warning: using ./customer.toml' said
+
+        # The check of a day includes that day.
+        today=$(date -u +%F)
+        dta request log --since 2020-01-01 --until "$today" | grep customer-added
+        dta request log --since "$(date -Iseconds)" --until 2020-01-01 || echo "empty: $?"
+        "#,
+        identity = "ab".repeat(32)
+    );
+
+    let desk = Desk::new();
+    let mut command = desk.command(dta());
+    command.args([
+        "dev", "--count", "2", "--", "timeout", "300", "bash", "-eu", "-c", &script,
+    ]);
+    let said = finish(&mut command).ok();
+    assert!(
+        said.contains("locked: 3") && said.contains("empty: 2"),
+        "{said}"
+    );
+    desk.assert_clean();
+}
+
+#[test]
+fn a_test_moves_past_midnight_as_the_page_says() {
+    let page = sh_blocks(include_str!("../../../docs/reference/building/dev.md"));
+    let (_, recipe) = page.split_once("echo +0").unwrap();
+    let test = r#"sh -ec 'day=$(date -u -d tomorrow +%F); echo +1d >clock.new; mv clock.new clock
+        dta request time-permit --identity $(printf %064d 0) | grep $day'"#;
+
+    let desk = Desk::new();
+    let script = format!("echo +0{}", recipe.replace("pytest", test));
+    let path = format!("{}:/usr/bin:/bin", dta().parent().unwrap().display());
+    finish(
+        desk.command("bash")
+            .env("PATH", path)
+            .args(["-ec", &script]),
+    )
+    .ok();
+}
+
+#[test]
+fn the_service_and_the_commands_read_one_hsm_env() {
+    let script = r##"
+        mkdir hsm credentials
+        cp "$DTA_DEV_DIR"/etc/dta/dev/{hsm.toml,pin} hsm
+        sed -i '/^socket/d' hsm/hsm.toml; sed -i "1i socket = '$PWD/hsm.sock'" hsm/hsm.toml
+        printf '# Schlüssel\r\nexport SOFTHSM2_CONF="%s"\r\nslot 1\r\n' "$DTA_DEV_DIR/etc/dta/dev/softhsm2.conf" |
+            iconv -f UTF-8 -t UTF-16 >hsm/hsm.env
+        dta hsm check --config hsm/hsm.toml 2>said
+        grep 'hsm.env, line 3: expected NAME=VALUE' said
+
+        serve() {
+            dta hsm --config hsm/hsm.toml 2>said &
+            until dta ping hsm --config hsm/hsm.toml; do kill -0 $!; sleep 0.2; done
+            kill $!; wait
+            grep 'hsm.env, line 3' said
+        }
+        serve
+        mv hsm/hsm.env credentials
+        CREDENTIALS_DIRECTORY=$PWD/credentials SOFTHSM2_CONF=/missing serve
+    "##;
+    let desk = Desk::new();
+    finish(desk.script(script).env_remove("SOFTHSM2_CONF")).ok();
 }
 
 #[test]
@@ -297,8 +376,15 @@ fn dev_needs_no_root() {
     if geteuid().is_root() {
         command.uid(47_110).gid(47_110);
     }
-    let said = finish(command.args(["dev", "--", "dta", "status"])).ok();
+    // SoftHSM2 hides a token whose files this user cannot open, as after a command with sudo.
+    let script = r#"dta status; cd "$DTA_DEV_DIR"; chmod 0 var/lib/dta-hsm/dev/*/token.object
+        dta hsm check --config etc/dta/dev/hsm.toml 2>&1 || true"#;
+    let said = finish(command.args(["dev", "--", "sh", "-ec", script])).ok();
     assert!(said.contains("unlocked"), "{said}");
+    assert!(
+        said.contains("chown") && !said.contains("initialise"),
+        "{said}"
+    );
     desk.assert_clean();
 }
 

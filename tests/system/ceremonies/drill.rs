@@ -149,12 +149,17 @@ fn holders_elsewhere_answer_a_drill_and_no_unlock_tool_does() {
         said.contains("asks for `drill`, not for `unlock`"),
         "{said}"
     );
-    for number in [3, 1] {
+    for number in [1, 2, 3] {
         let answer = dta.arg(&format!("answer-{number}.txt"));
         drill(&dta, &["--remote", &request, "--out", &answer], &[number]).ok();
-        let said = drill(&dta, &["--submit", &answer], &[]).ok();
-        assert_eq!(said.contains("The drill succeeded"), number == 1, "{said}");
     }
+    let said = dta.sh("dta ceremony drill --submit answer-3.txt").ok();
+    assert!(!said.contains("The drill succeeded"), "{said}");
+    let said = dta
+        .sh("dta ceremony drill --submit answer-1.txt answer-2.txt")
+        .ok();
+    assert!(said.contains("The drill succeeded"), "{said}");
+    assert!(said.ends_with("not needed: answer-2.txt\n"), "{said}");
     assert_eq!(logged(&dta, "drill")[0]["outcome"], "good");
     assert_eq!(dta.status()["state"], "unlocked");
 }

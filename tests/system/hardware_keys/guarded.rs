@@ -102,7 +102,7 @@ fn a_split_and_a_change_of_hsms_need_the_hardware() {
     site.assert_signs_only_with_the_hardware(
         "dta answer request.txt --purpose split --out signed/$name.txt",
     );
-    site.ok("for answer in signed/*; do dta customer join acme --submit $answer; done");
+    site.ok("dta customer join acme --submit signed/[!d]*; dta customer join acme --submit signed/dora.txt");
     says(acme.try_split(&[]).ok(), "written");
 
     let second = started_hsm();
@@ -115,7 +115,7 @@ fn a_split_and_a_change_of_hsms_need_the_hardware() {
     site.assert_signs_only_with_the_hardware(
         "dta answer hsms.txt --purpose hsm-add --plan add.toml --out signed/$name.txt",
     );
-    site.ok("for answer in signed/*; do dta hsm add --submit $answer; done; dta hsm add --commit --out added");
+    site.ok("dta hsm add --submit signed/*; dta hsm add --commit --out added");
     assert_eq!(site.0.hsms().len(), 2);
 }
 

@@ -14,7 +14,6 @@ use serde_json::json;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys, write_holder};
-use crate::reshares::reshare::wait_until;
 use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
 
 impl Dta {

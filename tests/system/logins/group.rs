@@ -147,6 +147,8 @@ fn restore_waits_for_t_lists_and_a_start_makes_do_with_one(site: &mut LoginSite,
             && status.contains("nobody can enrol without 1 more"),
         "{status}"
     );
+    let added = site.run("user add too-late --no-mail");
+    assert!(added.stderr.contains(weekend::NOBODY_ENROLS), "{added:?}");
     site.log_in("without-one", "pin").ok();
 }
 

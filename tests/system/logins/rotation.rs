@@ -106,6 +106,16 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
     site.dtas[1].proxy = None;
     site.log_in("ben", "pin").ok();
     assert_eq!(site.json("user status")["users_to_move"], json!(1));
+
+    // Nobody is asked for a new PIN that could not be set up. This file would fail if it were read.
+    let with_new_pin = settings.replace("new_pin = false", "new_pin = true");
+    site.write(&file, &with_new_pin);
+    site.start_verifier();
+    let kept = site.run("device login --device ben.device --pin-file pin --new-pin-file missing");
+    assert!(kept.stderr.contains("another time"), "{kept:?}");
+    kept.ok();
+    site.write(&file, &settings);
+
     site.dtas[1].start_proxy();
     site.start_verifier();
     moves(&site, "ben");

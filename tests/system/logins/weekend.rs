@@ -12,6 +12,7 @@ use crate::common::visitor::Visitor;
 use crate::common::{Dta, write_private};
 
 const DAY: i64 = 86_400;
+pub(super) const NOBODY_ENROLS: &str = "warning: nobody can enrol right now";
 pub(super) const RUN_OUT: &str = "have run out for 1 device, which cannot log in";
 
 #[test]
@@ -39,6 +40,20 @@ fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
     let doctor = site.run("doctor --root .").ok();
     assert!(has_line(&doctor, "WARN permits", &deadline), "{doctor}");
 
+    // A newcomer hears of the outage before she chooses a PIN, and so does whoever invites her.
+    let added = site.run("user add ida --no-mail");
+    assert!(
+        has_line(&added.stderr, NOBODY_ENROLS, "sealed"),
+        "{added:?}"
+    );
+    let refused = site.enrol("ida", &added.ok()).failed(1);
+    assert!(refused.contains("no device can enrol"), "{refused}");
+    site.write("users.csv", "name\nann\nida\njo\n");
+    for line in ["user invite ida --no-mail", "user import users.csv"] {
+        let invited = site.run(line);
+        assert!(invited.stderr.contains(NOBODY_ENROLS), "{invited:?}");
+    }
+
     // Monday morning.
     let clock = site.clock.as_ref().unwrap();
     clock.set(62 * 3_600);
@@ -59,6 +74,20 @@ fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
     );
     assert!(!doctor.stdout.contains("people can log in"), "{doctor:?}");
     doctor.failed(1);
+
+    // The log has gone unchecked because the D-TA is sealed, and not because it is old.
+    let mut doctor = String::new();
+    wait_for("the unchecked log", || {
+        let mut command = site.command(&site.program, "doctor --root .");
+        let output = command.envs(clock.environment()).output().unwrap();
+        doctor = String::from_utf8(output.stdout).unwrap();
+        doctor.contains("the log of two")
+    });
+    let (_, rest) = doctor.split_once("the log of two").unwrap();
+    let (_, remedy) = rest.split_once("try:").unwrap();
+    let remedy = remedy.lines().next().unwrap();
+    assert!(remedy.contains("start and unlock it"), "{doctor}");
+
     assert_eq!(
         browser.prove("ann", &json!({ "to": "sign-in" })),
         json!({ "error": "unavailable", "no_permit": true })
@@ -78,6 +107,33 @@ fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
     turn_permits_off(&site);
     site.run("status login --root .").ok();
     browser.sign_in("ann");
+}
+
+#[test]
+fn an_invitation_outlasts_a_sealed_d_ta_and_works_as_soon_as_that_is_unlocked() {
+    let site = LoginSite::start();
+    let added = site.run("user add ida --no-mail");
+    assert!(!added.stderr.contains(NOBODY_ENROLS), "{added:?}");
+    let invitation = added.ok();
+    let code = json!({ "code": invitation.trim().split_once("code=").unwrap().1 });
+    let mut browser = Visitor::of(&site);
+
+    site.dtas[1].operator(&["lock"]).ok();
+    wait_for("the outage", || {
+        browser.api("invitation", &code)["no_shares"] == true
+    });
+    site.verifier.as_ref().unwrap().signal(Signal::HUP);
+    wait_for("the status", || {
+        site.json("user status")["dtas"]["two"].is_string()
+    });
+
+    // The status lags behind by up to a minute.
+    site.dtas[1].unlock(&[1]);
+    wait_for("the D-TA's proxy", || site.run("request key").code == 0);
+    let invited = browser.api("invitation", &code);
+    assert_eq!(invited["name"], "ida");
+    assert_eq!(invited.get("no_shares"), None);
+    site.enrol("ida", &invitation).ok();
 }
 
 #[test]

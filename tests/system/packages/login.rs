@@ -129,6 +129,12 @@ fn logins_survive_outages_midnights_and_new_keys() {
             ["freeze"] => west.proxy.as_ref().unwrap().signal(Signal::STOP),
             ["thaw"] => west.proxy.as_ref().unwrap().signal(Signal::CONT),
             ["pin"] => customer.pin_again(&[&*east, &*west], ""),
+            ["revoke", identity, day] => {
+                let from = client::PermitDate::from_day_number(day.parse().unwrap());
+                let body = serde_json::json!({ "identity": identity, "from": from });
+                let draft = customer.draft(west, "/v1/revocations", &body);
+                assert_eq!(customer.send(west, &draft).status, 200);
+            }
             ["clock", ahead] => {
                 for dta in [east, west] {
                     dta.set_clock(ahead.parse().unwrap());

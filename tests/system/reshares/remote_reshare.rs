@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use state::{SealContext, SealingKey, StateDir, open_k_hsm};
 
 use crate::common::process::Ran;
+use crate::common::typed::says;
 use crate::common::{Dta, write_private};
 use crate::reshares::reshare_room::Reshare;
 
@@ -184,10 +185,33 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     let answer = std::fs::read_to_string(dta.path("new-2.txt")).unwrap();
     let mail: String = answer.lines().map(|line| format!("> {line}\r\n")).collect();
     std::fs::write(dta.path("mail.txt"), format!("Here:\r\n{mail}Bye\r\n")).unwrap();
-    for name in ["old-2", "mail", "new-3"] {
-        plan.submit(name).ok();
+
+    // Released scripts name the plan, before the answer or after it.
+    for line in [
+        "reshare.toml --submit old-1.txt",
+        "--submit old-1.txt reshare.toml",
+        "--submit old-1.txt plan-copy",
+    ] {
+        let ran = dta.sh(&format!(
+            "cp reshare.toml plan-copy; dta ceremony reshare {line} --json"
+        ));
+        says(&ran.stderr, "warning: PLAN (");
+        says(&ran.stderr, ") is ignored with --submit");
+        let progress: Value = serde_json::from_str(&ran.ok()).unwrap();
+        assert!(progress["consented"].is_array(), "{progress}");
     }
-    let shown = plan.at_the_desk(&["--show"]).ok();
+
+    // An empty file is a bad answer and no plan, and it stops no other answer.
+    let ran = dta.sh(": >empty; dta ceremony reshare --submit old-2.txt empty mail.txt --json");
+    assert_ne!(ran.code, 0, "{ran:?}");
+    says(&ran.stderr, "1 of 3 answers failed");
+    let report: Value = serde_json::from_str(&ran.stdout).unwrap();
+    assert_eq!(report["refused"][0]["file"], "empty");
+    assert_eq!(report["accepted"][1]["file"], "mail.txt");
+
+    let shown = dta
+        .sh("dta ceremony reshare --submit old-1.txt new-3.txt")
+        .ok();
     assert!(shown.contains("nobody is missing"), "{shown}");
     let said = plan
         .at_the_desk(&["--commit", "--out", &dta.arg("done")])

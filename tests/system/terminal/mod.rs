@@ -347,12 +347,15 @@ fn a_new_key_is_made_at_the_terminal_with_a_passphrase_that_is_never_shown() {
     let mut terminal = dta.on_terminal("dumb", &["holder", "new", "alice"]);
     terminal.answer("New passphrase for the key of alice:", "short");
     terminal.expect("error: the passphrase has 5 characters");
+    terminal.answer("New passphrase", &format!("{PASSPHRASE}\x1b[D"));
+    terminal.expect("error: the input has a control character");
     terminal.answer("New passphrase", PASSPHRASE);
     terminal.answer("Type it again:", WRONG);
     terminal.expect("error: the two entries differ");
-    // Both are typed ahead.
+    // Both are entered ahead, and the first is pasted.
     terminal.expect("New passphrase").expect_quiet();
-    terminal.type_line(PASSPHRASE).type_line(PASSPHRASE);
+    let pasted = format!("\x1b[200~{PASSPHRASE}\x1b[201~");
+    terminal.type_line(&pasted).type_line(PASSPHRASE);
     terminal.expect("signing key");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");

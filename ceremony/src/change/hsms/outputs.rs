@@ -92,5 +92,5 @@ pub(super) fn finish(args: &ChangeArgs) -> Result {
 
     urge_a_reshare();
     Err(Error::new(Exit::Hsm, finished.left.join("; "))
-        .remedy_is("bring the HSM up and pass --hsm-socket, or find it and destroy it"))
+        .remedy_is("bring the HSM up and pass --hsm-socket, or find it and destroy it. If it is destroyed or wiped, run `dta hsm gone SERIAL`"))
 }

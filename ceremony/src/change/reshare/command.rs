@@ -39,7 +39,7 @@ use crate::unlock::answering::{Answering, Outbox};
  \n\
  Remote holders:\n  dta ceremony reshare plan.toml --open --minutes 1440\n  dta ceremony reshare --request --out \
  request.txt\n  # Each holder, on any machine:\n  dta answer request.txt --plan plan.toml --share \
- 5eed...-1-1-1.share --holder-key alice.holder --out alice.txt\n  dta ceremony reshare --submit alice.txt\n  dta \
+ 5eed...-1-1-1.share --holder-key alice.holder --out alice.txt\n  dta ceremony reshare --submit alice.txt bob.txt\n  dta \
  ceremony reshare --show\n  dta ceremony reshare --commit --out reshare/\n\
  \n\
  The plan needs the line `succeeds = \"...\"` with the hash of the current manifest; `dta ceremony reshare --hash` \

@@ -50,6 +50,9 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     let opening = || args.operation(&plan, &text, args.minutes.or(Some(A_DAY)));
     let start = Start::find(args, &text, opening)?;
     let before = start.progress();
+    if before.is_some() && args.minutes.is_some() {
+        site::ignored::warn("--minutes", "for a reshare that is open already");
+    }
     let chain = manifest_chain(&args.socket)?;
     plan.check_against(chain.current())?;
     PaperKind::Reshare.refuse_existing(out, &chain)?;

@@ -3,6 +3,8 @@
 //! A reshare destroys the old seal key at once. From then on, the D-TA outlives its disk only if the next backup leaves
 //! the machine.
 
+use std::process::Command;
+
 use base::Result;
 use service::backups::{OVERDUE, Stamp};
 use site::consent::confirm_or_warn;
@@ -30,6 +32,9 @@ fn failure(socket: &SocketArgs) -> Option<&'static str> {
 
     // A D-TA that has lost its seal key must reshare, whatever becomes of its backups.
     let status = socket.status().ok().filter(|it| !it.must_keep_running)?;
+    if site.has_systemd() && has_failed(&site.unit("copy")) {
+        return Some("The last attempt to copy the backups has failed.");
+    }
     let Some(age) = Stamp::Copied.age(&folder) else {
         let is_set_up = site.etc(COPY_COMMAND).exists();
         return is_set_up.then_some("No backup has left this machine yet.");
@@ -46,4 +51,11 @@ fn failure(socket: &SocketArgs) -> Option<&'static str> {
     } else {
         (age >= OVERDUE).then_some("No backup has left this machine for two days.")
     }
+}
+
+fn has_failed(unit: &str) -> bool {
+    let asked = Command::new("systemctl")
+        .args(["is-failed", "--quiet", unit])
+        .status();
+    asked.is_ok_and(|status| status.success())
 }

@@ -111,6 +111,7 @@ pub fn run_answer(mut args: AnswerArgs) -> Result {
 
     let read = |file: &PathBuf| Request::parse(&read_text(file)?);
     let mut requests = Vec::from_iter(args.requests.iter().map(read));
+    args.warn_of_ignored(&Vec::from_iter(requests.iter().flatten()));
     if requests.len() > 1 {
         at_hand::offer(&mut args, &Vec::from_iter(requests.iter().flatten()))?;
         return visit::run(&args, requests);
@@ -141,6 +142,38 @@ impl AnswerArgs {
             .remedy_is("pass only one --purpose, --plan, --pin-file, and --share or --paper"));
         }
         Ok(())
+    }
+
+    /// Warns of the flags that none of the `requests` has a use for.
+    fn warn_of_ignored(&self, requests: &[&Request]) {
+        let Some(first) = requests.first() else {
+            return;
+        };
+        let mode = match requests {
+            [_] => format!("for a request whose purpose is {}", first.purpose()),
+            _ => "for these requests".to_owned(),
+        };
+
+        let has_reshare = requests.iter().any(|it| matches!(it, Request::Reshare(_)));
+        if has_reshare {
+            return;
+        }
+        let has_hsms = requests.iter().any(|it| matches!(it, Request::Hsms(..)));
+        let opens_a_share = requests.iter().any(|it| matches!(it, Request::Share(_)));
+
+        // A single request that has no plan is refused with one.
+        let has_spare_plan = !self.plan.is_empty() && !has_hsms && self.requests.len() > 1;
+        let arguments = [
+            ("--plan", has_spare_plan),
+            ("--pin-file", !self.pin_file.is_empty() && !opens_a_share),
+            ("--dir", self.dir != Path::new(".")),
+            ("--new-pin-file", !self.new_pin_file.is_empty()),
+            ("--onto", !self.onto.is_empty()),
+            ("--paper-readback", !self.paper_readback.is_empty()),
+            ("--waive", !self.waive.is_empty()),
+            ("--heard", !self.heard.is_empty()),
+        ];
+        site::ignored::warn_of_given(&arguments, &mode);
     }
 
     fn answer_one(&self, request: &Request) -> Result {

@@ -6,7 +6,7 @@ Every share is a secret: never log one.
 from ._client import Client, Encoding, Permit, Revoked
 from ._errors import ConfigError, DtaError, LoginRefused, Refused, Unavailable, Unverified
 from ._identity import new_identity
-from ._login import Device, LoginServer, Renewal
+from ._login import Device, EnrolledDevice, LoginServer, Renewal
 from ._store import Store
 from ._store_check import StoreError, check_store
 from ._stores import PostgresStore, SqliteStore
@@ -17,6 +17,7 @@ __all__ = [
     "Device",
     "DtaError",
     "Encoding",
+    "EnrolledDevice",
     "LoginRefused",
     "LoginServer",
     "Permit",

@@ -16,7 +16,7 @@ from ._dta import Dta
 from ._errors import ConfigError, Refused, Unavailable, Unverified
 from ._group import Members, says_revoked
 from ._identity import checked
-from ._issuer import Issuer, Limits, LoginKey, ServerShare
+from ._issuer import Issued, Issuer, Limits, LoginKey, ServerShare
 from ._login import LoginServer
 from ._mpin import mpin
 from ._store import Store
@@ -26,6 +26,7 @@ _T = TypeVar("_T")
 
 # The most permits that one proof covers.
 _CHUNK = 256
+_EPOCH = date(1970, 1, 1)
 
 
 @dataclass(frozen=True)
@@ -37,10 +38,22 @@ class Permit:
 
 @dataclass(frozen=True)
 class Revoked:
-    """Replaces the permits of an identity that this D-TA has revoked."""
+    """Replaces the permits of an identity that this D-TA has revoked.
+
+    `requested_from` is the future day that the revocation named, or None for an immediate revocation.
+    """
 
     identity: str
     dta: str
+    requested_from: date | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True)
+class _PermitReply:
+    """One D-TA's answer, by identity. The shares are in the order of their days."""
+
+    shares: dict[str, list[str]] = field(repr=False)
+    revoked: dict[str, Revoked]
 
 
 class Client:
@@ -80,13 +93,13 @@ class Client:
         step = max(1, min(at_once, _CHUNK) // days)
         for start in range(0, len(wanted), step):
             batch = wanted[start : start + step]
-            given = self._ask(key, partial(_permits, batch, dates), is_revoked=lambda shares: not shares)
+            given = self._ask(key, partial(_permits, batch, dates), is_revoked=lambda reply: not reply.shares)
             for identity in batch:
-                if refusing := [dta for dta, shares in given.items() if identity not in shares]:
-                    yield Revoked(identity, refusing[0].name)
+                if revoked := [reply.revoked[identity] for reply in given.values() if identity in reply.revoked]:
+                    yield min(revoked, key=lambda one: one.requested_from or date.min)
                     continue
                 for at, day in enumerate(dates):
-                    of_each = {dta: shares[identity][at] for dta, shares in given.items()}
+                    of_each = {dta: reply.shares[identity][at] for dta, reply in given.items()}
                     yield Permit(identity, day, self._combined("g1", encoding, of_each))
 
     def revoke(self, identity: str, *, on_lacking: Callable[[str, str], object] | None = None) -> date:
@@ -106,19 +119,26 @@ class Client:
         return self._members.troubles() if self._members else {}
 
     def login_server(
-        self, store: Store, *, key: str | None = None, other_keys: Iterable[str] = (), wait: bool = True
+        self,
+        store: Store,
+        *,
+        key: str | None = None,
+        other_keys: Iterable[str] = (),
+        wait: bool = True,
+        fetch_share: bool = True,
     ) -> LoginServer:
         """Fetches the server share, and returns the server's side of a login with `dta-client/browser`.
 
         New devices get `key`. During a rotation, the devices under `other_keys` can log in too.
         With `wait=False` the call returns even if a D-TA is down, and logins raise `Unavailable` until it is back.
+        With `fetch_share=False` only a login fetches the share. That suits a job that renews permits or revokes.
         """
         if isinstance(other_keys, str):
             raise TypeError('other_keys: expected a list, such as ["k1"]')
         keys = [self._login_key(which) for which in [key, *other_keys]]
         server = LoginServer(store, Issuer(keys, partial(self._limits, key), self.revoke))
 
-        for served in keys:
+        for served in keys if fetch_share else []:
             if wait:
                 served.server_share.fetch()
                 continue
@@ -133,12 +153,14 @@ class Client:
         if pinned[0].suite != "RO":
             raise ConfigError(f"a login needs master keys of the suite RO, not {pinned[0].suite}")
 
-        def permits(identities: list[str], days: range, at_once: int) -> dict[str, list[str]]:
-            first_day = date(1970, 1, 1) + timedelta(days.start)
-            issued: dict[str, list[str]] = {identity: [] for identity in identities}
+        def permits(identities: list[str], days: range, at_once: int) -> dict[str, Issued]:
+            first_day = _EPOCH + timedelta(days.start)
+            issued = {identity: Issued() for identity in identities}
             for given in self.time_permits(identities, first_day=first_day, days=len(days), key=key, at_once=at_once):
                 if isinstance(given, Permit):
-                    issued[given.identity].append(given.share.hex())
+                    issued[given.identity].permits.append(given.share.hex())
+                elif given.requested_from:
+                    issued[given.identity].revoked_from = (given.requested_from - _EPOCH).days
             return issued
 
         group = self._config.group
@@ -235,23 +257,28 @@ def _server_share(dta: Dta, key: MasterKey) -> str:
     return share
 
 
-def _permits(identities: list[str], dates: list[date], dta: Dta, key: MasterKey) -> dict[str, list[str]]:
-    """Returns the shares of each identity that is not revoked, day by day."""
+def _permits(identities: list[str], dates: list[date], dta: Dta, key: MasterKey) -> _PermitReply:
+    def revocation(identity: str, day: str | None) -> Revoked:
+        return Revoked(identity, dta.name, date.fromisoformat(day) if day else None)
+
     body = {"identities": identities, "from": dates[0].isoformat(), "days": len(dates), "proof": True}
     try:
         chunk = dta.issue("/v1/time-permits", key, body)
     except Refused as refusal:
         if says_revoked(refusal) and len(identities) == 1:
-            return {}
+            return _PermitReply({}, {identities[0]: revocation(identities[0], refusal.requested_from)})
         raise
-    revoked = {entry["identity"] for entry in chunk.get("revoked", [])}
+
+    revoked = {
+        one["identity"]: revocation(one["identity"], one.get("requested_from")) for one in chunk.get("revoked", [])
+    }
     due = [(identity, day) for identity in identities if identity not in revoked for day in dates]
     shares: dict[str, list[str]] = {}
     statements = []
     # Check the proof against the requested identities and days, not against the labels in the reply.
     for (identity, day), permit in zip(due, chunk["permits"], strict=True):
         shares.setdefault(identity, []).append(permit["share"])
-        statements += [identity, str((day - date(1970, 1, 1)).days), permit["share"]]
+        statements += [identity, str((day - _EPOCH).days), permit["share"]]
     if statements:
         dta.check_proof("permits", key, chunk["proof"], statements)
-    return shares
+    return _PermitReply(shares, revoked)

@@ -133,7 +133,7 @@ class Dta:
         if not problem["type"].startswith("/problems/") or not isinstance(problem["detail"], str):
             raise ValueError("its refusal does not have the documented form")
         retry_after = problem.get("retry_after")
-        return Refused(
+        refusal = Refused(
             self.name,
             type=problem["type"].removeprefix("/problems/"),
             detail=problem["detail"],
@@ -141,6 +141,8 @@ class Dta:
             retry_after=retry_after if type(retry_after) is int and 0 < retry_after < 1 << 32 else 0,
             signed=signed,
         )
+        refusal.requested_from = problem.get("requested_from")
+        return refusal
 
 
 def _wait_after(error: DtaError, attempt: int) -> float | None:

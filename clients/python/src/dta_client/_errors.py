@@ -52,6 +52,9 @@ class Unverified(DtaError):
 class Refused(DtaError):
     """A problem document; `type` is a name from docs/reference/problems.md. Act on it only if it is `signed`."""
 
+    # With "revoked": the future day that the revocation named, as YYYY-MM-DD.
+    requested_from: str | None = None
+
     def __init__(self, dta: str, *, type: str, detail: str, status: int, retry_after: int, signed: bool) -> None:
         super().__init__(dta, "it is locked until its holders unlock it" if type == "sealed" else f"{type}: {detail}")
         self.type = type

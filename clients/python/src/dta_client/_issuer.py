@@ -4,7 +4,7 @@ import os
 import time
 from collections.abc import Callable
 from concurrent.futures import wait
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from ._dial import begin
@@ -64,6 +64,14 @@ class ServerShare:
             raise Unavailable(error.dta, f"this worker has no server share yet: {why}") from error
 
 
+@dataclass
+class Issued:
+    """A device's permits. A revoked device gets none, and has `revoked_from` if the revocation named a future day."""
+
+    permits: list[str] = field(default_factory=list, repr=False)
+    revoked_from: int = 0
+
+
 @dataclass(frozen=True)
 class LoginKey:
     """One master key of each D-TA. Its `name` is the commitment to the whole secret, which a split does not change."""
@@ -71,8 +79,8 @@ class LoginKey:
     name: str
     server_share: ServerShare
     sealed_shares: Callable[[str, str], object]
-    # Takes identities, days and the most permits in one request. A revoked identity gets an empty list.
-    permits: Callable[[list[str], range, int], dict[str, list[str]]]
+    # Takes identities, days and the most permits in one request.
+    permits: Callable[[list[str], range, int], dict[str, Issued]]
 
 
 @dataclass(frozen=True)

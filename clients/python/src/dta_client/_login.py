@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -39,6 +40,13 @@ _UNNAMED = "key:unnamed"
 class Device:
     user: str
     identity: str
+
+
+@dataclass(frozen=True)
+class EnrolledDevice(Device):
+    """`enrolled_at` is None for a device that 0.7.0 or an earlier release enrolled."""
+
+    enrolled_at: datetime | None
 
 
 @dataclass(frozen=True)
@@ -70,8 +78,7 @@ class LoginServer:
 
         Returns the reply for the browser. Keep its `identity` to revoke the device, but never its `shares`.
         """
-        if not isinstance(user, str) or not user:
-            raise TypeError("user: expected a string that is not empty")
+        _check_user(user)
         with _naming(None, user):
             public_key, recipient = _read(message, public_key=65, recipient=32)
             _device_key(public_key)
@@ -81,7 +88,7 @@ class LoginServer:
         self._permits.begin(self._key, identity)
 
         record = {"user": user, "mpin_id": mpin_id.decode(), "public_key": public_key, "key": self._key.name}
-        self._store.set(f"device:{identity}", json.dumps(record), None)
+        self._store.set(f"device:{identity}", json.dumps({**record, "enrolled_at": int(time.time())}), None)
         return {"user": user, "identity": identity, "shares": shares}
 
     def permit(self, message: Any) -> dict[str, Any]:
@@ -143,6 +150,23 @@ class LoginServer:
             self._device(identity)
         return Device(device["user"], identity)
 
+    def devices(self, user: str) -> list[EnrolledDevice]:
+        """Lists the user's devices, oldest first. Your store needs the method `scan`."""
+        _check_user(user)
+
+        # This package escapes the letters outside ASCII, and the JavaScript package does not.
+        spellings = {json.dumps(user), json.dumps(user, ensure_ascii=False)}
+        found = []
+        for key in self._store.candidates("device:", spellings):
+            record = json.loads(self._store.get(key) or "{}")
+            if record.get("user") == user:
+                found.append((record.get("enrolled_at", 0), key.removeprefix("device:")))
+
+        return [
+            EnrolledDevice(user, identity, datetime.fromtimestamp(seconds, timezone.utc) if seconds else None)
+            for seconds, identity in sorted(found)
+        ]
+
     def revoke(self, identity: str, *, on_lacking: Callable[[str, str], object] | None = None) -> None:
         """Ends the device's logins at once, and then revokes it as `Client.revoke` does. After an error, call again."""
         for kind in ("device", "permits", "key"):
@@ -200,10 +224,10 @@ class LoginServer:
         except ValueError as error:
             raise LoginRefused("bad-proof" if str(error).startswith("proof:") else "malformed", str(error)) from None
 
+        self._guard.check(identity)
         tries = self._store.increment(f"tries:{identity}")
         if tries > _TRIES:
             raise LoginRefused("locked", "this device is locked; enrol it again")
-        self._guard.check(identity)
 
         [is_right] = mpin("check-pin", *answer)
         if not is_right:
@@ -236,6 +260,11 @@ class LoginServer:
 
     def _key_name(self, identity: str, device: dict[str, str]) -> str | None:
         return device.get("key") or self._store.get(f"key:{identity}") or self._store.get(_UNNAMED)
+
+
+def _check_user(user: object) -> None:
+    if not isinstance(user, str) or not user:
+        raise TypeError("user: expected a string that is not empty")
 
 
 @contextmanager

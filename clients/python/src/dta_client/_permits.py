@@ -3,6 +3,8 @@
 A D-TA dates a revocation after the last permit that it has issued. So a kept permit says nothing about a revocation,
 and neither does a request for today's permit. But each day adds a day to the permit window, and a request for that day
 is refused. We therefore ask once a day for the window's last day, however many permits the device has left.
+
+If the refusal names the day that the revocation asked for, the device keeps its permits until that day.
 """
 
 import json
@@ -81,7 +83,7 @@ class Permits:
                 return fallback
             if not _says(error, _TOO_MUCH):
                 raise
-            return next(iter(key.permits([identity], range(day, day + 1), 1)[identity]), None)
+            return next(iter(key.permits([identity], range(day, day + 1), 1)[identity].permits), None)
 
         self._keep(renewed)
         return next(iter(renewed[identity].permits), None)
@@ -115,16 +117,8 @@ class Permits:
     def _fetch(self, key: LoginKey, held: dict[str, list[str]], day: int) -> dict[str, _Kept]:
         """Fills the permit window. It may run on another thread, so it must not use the site's store."""
         limits = self._limits(time.time() // 60)
-        by_days_held: dict[int, list[str]] = {}
-        for identity, permits in held.items():
-            by_days_held.setdefault(min(len(permits), limits.days - 1), []).append(identity)
-
-        renewed = {}
-        for days_held, identities in by_days_held.items():
-            missing = range(day + days_held, day + limits.days)
-            for identity, issued in key.permits(identities, missing, limits.at_once).items():
-                renewed[identity] = _Kept(key.name, day, held[identity][:days_held] + issued if issued else [])
-        return renewed
+        filled = _fill(key, held, range(day, day + limits.days), limits.at_once)
+        return {identity: _Kept(key.name, day, permits) for identity, permits in filled.items()}
 
     def _keep_late_answers(self, day: int) -> None:
         for call in self._late.copy():
@@ -140,6 +134,25 @@ class Permits:
     def _keep(self, renewed: dict[str, _Kept]) -> None:
         for identity, kept in renewed.items():
             self._store.set(f"permits:{identity}", json.dumps(asdict(kept)), None)
+
+
+def _fill(key: LoginKey, held: dict[str, list[str]], window: range, at_once: int) -> dict[str, list[str]]:
+    """Returns each device's permits for the window, or for as much of it as its revocation leaves."""
+    by_days_held: dict[int, list[str]] = {}
+    for identity, permits in held.items():
+        by_days_held.setdefault(min(len(permits), len(window) - 1), []).append(identity)
+
+    filled = {}
+    for days_held, identities in by_days_held.items():
+        for identity, issued in key.permits(identities, window[days_held:], at_once).items():
+            days_left = window.index(issued.revoked_from) if issued.revoked_from in window else 0
+            if issued.permits:
+                filled[identity] = held[identity][:days_held] + issued.permits
+            elif days_left <= days_held:
+                filled[identity] = held[identity][:days_left]
+            else:
+                filled |= _fill(key, {identity: held[identity]}, window[:days_left], at_once)
+    return filled
 
 
 def _says(error: DtaError, problems: tuple[str, ...]) -> bool:

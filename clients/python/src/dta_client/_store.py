@@ -1,13 +1,15 @@
 """What a login server expects of a store."""
 
 import inspect
+from collections.abc import Iterable
 from typing import Any, Protocol
 
 
 class Store(Protocol):
     """Strings under keys. All your server's processes share one store, and each method is atomic.
 
-    For `LoginServer.renew_permits`, a store may also have `scan(prefix)`, which returns the keys with that prefix.
+    For `LoginServer.renew_permits` and `devices`, a store may also have `scan(prefix)`, which returns the keys with
+    that prefix. `devices` is faster with `scan_values(prefix, text)`, which returns those whose value has `text`.
     """
 
     def get(self, key: str, /) -> str | bytes | None:
@@ -51,8 +53,16 @@ class StrictStore:
 
     def scan(self, prefix: str) -> list[str]:
         if not hasattr(self._store, "scan"):
-            raise TypeError("the store has no method scan; add it, or pass the identities of your devices")
+            raise TypeError(
+                "the store has no method scan; add it, or pass renew_permits the identities of your devices"
+            )
         return [_text(key) for key in self._call("scan", prefix)]
+
+    def candidates(self, prefix: str, texts: Iterable[str]) -> list[str]:
+        """Returns at least those keys with the prefix whose value contains one of the texts."""
+        if not hasattr(self._store, "scan_values"):
+            return sorted(set(self.scan(prefix)))
+        return sorted({_text(key) for text in texts for key in self._call("scan_values", prefix, text)})
 
     def _call(self, method: str, *arguments: object) -> Any:
         result = getattr(self._store, method)(*arguments)

@@ -29,6 +29,8 @@ class RollbackGuard:
 
     The count of tries cannot show that, because a right PIN in another process resets it too. So a wrong PIN also
     raises a count that is never reset.
+
+    A restored database loses wrong PINs too. But it keeps what the failed check has added, so the next check passes.
     """
 
     def __init__(self, store: "Store") -> None:
@@ -41,8 +43,9 @@ class RollbackGuard:
     def check(self, identity: str) -> None:
         noted = self._counts.get(identity)
         # A store's `get` need not be able to read a count.
-        if noted and self._store.increment(f"wrong:{identity}") <= noted:
-            raise StoreError(_ROLLED_BACK)
+        if noted and (count := self._store.increment(f"wrong:{identity}")) <= noted:
+            self._counts[identity] = count
+            raise StoreError(f"a wrong PIN is missing from the store: unless it was just restored, {_ROLLED_BACK}")
         self._counts.pop(identity, None)
 
 

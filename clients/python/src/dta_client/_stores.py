@@ -6,11 +6,12 @@ JavaScript package uses the same table.
 
 import os
 import re
+import selectors
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
-from dataclasses import dataclass, field
 from typing import Any
 
 from ._store_check import StoreError
@@ -34,6 +35,8 @@ class _SqlStore(ABC):
     _NOW: str
     # Lists the columns of a table.
     _COLUMNS: str
+    # The function that finds a text in another.
+    _POSITION: str
     # Ends a query that must not wait for rows that another transaction has locked.
     _SKIP_LOCKED = ""
     # Makes workers that start together create the table one after the other.
@@ -77,9 +80,14 @@ class _SqlStore(ABC):
 
     def scan(self, prefix: str, /) -> list[str]:
         """Returns the keys that begin with `prefix`."""
-        query = f"SELECT key FROM {self._table} WHERE substr(key, 1, ?) = ? AND {self._is_live}"
+        return self.scan_values(prefix, "")
+
+    def scan_values(self, prefix: str, text: str, /) -> list[str]:
+        """Returns the keys that begin with `prefix`, and whose value contains `text`."""
+        query = f"""SELECT key FROM {self._table}
+            WHERE substr(key, 1, ?) = ? AND {self._POSITION}(value, ?) > 0 AND {self._is_live}"""
         with self._open() as run:
-            return [key for [key] in run(query, len(prefix), prefix)]
+            return [key for [key] in run(query, len(prefix), prefix, text)]
 
     def _open(self) -> AbstractContextManager[_Run]:
         if not self._has_table:
@@ -113,6 +121,7 @@ class SqliteStore(_SqlStore):
 
     _NOW = "CAST(strftime('%s', 'now') AS integer)"
     _COLUMNS = "SELECT lower(name) FROM pragma_table_info(?)"
+    _POSITION = "instr"
 
     def __init__(self, path: str | os.PathLike[str], *, table: str = "kept") -> None:
         # Some builds of Python lack this module, and the rest of the package works without it.
@@ -140,12 +149,13 @@ class SqliteStore(_SqlStore):
             raise StoreError(f"{self._path}: {error}; {advice}") from None
 
 
-@dataclass
 class _Session:
     """One process's connection to PostgreSQL, which its threads use in turn."""
 
-    lock: threading.Lock = field(default_factory=threading.Lock)
-    connection: Any = None
+    def __init__(self) -> None:
+        # With `gunicorn --preload`, gevent replaces `threading.Lock` only after this module was imported.
+        self.lock = threading.Lock()
+        self.connection: Any = None
 
     def close(self) -> None:
         if self.connection:
@@ -158,6 +168,7 @@ class PostgresStore(_SqlStore):
 
     _NOW = "floor(extract(epoch FROM now()))::bigint"
     _COLUMNS = "SELECT attname FROM pg_attribute WHERE attrelid = to_regclass(quote_ident(?))"
+    _POSITION = "strpos"
     _SKIP_LOCKED = "FOR UPDATE SKIP LOCKED"
     _LOCK_SCHEMA = "SELECT pg_advisory_xact_lock(hashtext('dta-client'))"
 
@@ -180,14 +191,17 @@ class PostgresStore(_SqlStore):
             cursor = session.connection.execute(sql.replace("?", "%s"), values)
             return list(cursor) if cursor.description else []
 
+        deadline = time.monotonic() + _TIMEOUT
         try:
             with self._session() as session:
-                self._begin(session)
+                self._begin(session, deadline)
                 yield run
                 session.connection.execute("COMMIT")
         except psycopg.Error as error:
             # The driver's error holds the password, and its details may quote a row.
             raise StoreError(f"PostgreSQL, table {self._name}: {error.diag.message_primary or error}") from None
+        except TimeoutError:
+            raise StoreError(f"PostgreSQL, table {self._name}: no connection within {_TIMEOUT} seconds") from None
 
     @contextmanager
     def _session(self) -> Iterator[_Session]:
@@ -203,18 +217,39 @@ class PostgresStore(_SqlStore):
         finally:
             session.lock.release()
 
-    def _begin(self, session: _Session) -> None:
+    def _begin(self, session: _Session, deadline: float) -> None:
         import psycopg
 
         # The server may have restarted since the last call. Only BEGIN is ever repeated, so no try counts twice.
         if session.connection:
             with suppress(psycopg.Error):
-                session.connection.execute(_BEGIN)
+                _begin_by(session.connection, deadline)
                 return
             session.close()
 
         session.connection = self._connect()
-        session.connection.execute(_BEGIN)
+        _begin_by(session.connection, deadline)
+
+
+def _begin_by(connection: Any, deadline: float) -> None:
+    """Begins a transaction. A full pooler holds the statement back, and then none of the server's time-outs applies."""
+    import psycopg
+
+    libpq = connection.pgconn
+    libpq.send_query(_BEGIN.encode())
+    with selectors.DefaultSelector() as selector:
+        selector.register(libpq.socket, selectors.EVENT_READ)
+        while True:
+            while libpq.is_busy():
+                if not selector.select(deadline - time.monotonic()):
+                    raise TimeoutError
+                libpq.consume_input()
+
+            result = libpq.get_result()
+            if result is None:
+                return
+            if result.status == psycopg.pq.ExecStatus.FATAL_ERROR:
+                raise psycopg.OperationalError(result.error_message.decode(errors="replace").strip())
 
 
 def _connector(url: str) -> Callable[[], object]:

@@ -189,12 +189,14 @@ impl State {
             let first = asked[0].0;
             issued.retain(|permit| permit.identity != first);
             revoked.push(RevokedIdentity {
+                requested_from: None,
                 identity: first,
                 from: asked[0].1,
             });
         }
         if self.trick == Trick::RevokedStranger {
             revoked.push(RevokedIdentity {
+                requested_from: None,
                 identity: IdentityHex::from_bytes([0xee; 32]),
                 from: request.from,
             });

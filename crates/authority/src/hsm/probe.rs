@@ -208,10 +208,16 @@ pub(crate) fn statuses(keys: &[HsmKey], outcomes: &[ProbeOutcome]) -> Vec<HsmSta
         Some(format!("{}: {reason}", outcome.socket))
     }));
 
+    let answered_at = |key: &HsmKey| {
+        let mut serials = outcomes.iter().map(|outcome| outcome.serial.as_ref());
+        serials.position(|serial| serial == Some(&key.hsm))
+    };
+    // If `hsm_socket` is silent and all HSMs but one have answered elsewhere, that one is the active HSM.
+    let is_only_the_active_silent = outcomes.first().is_some_and(|it| it.serial.is_none())
+        && keys.iter().filter(|key| answered_at(key).is_none()).count() == 1;
+
     let status = |key: &HsmKey| {
-        let at = outcomes
-            .iter()
-            .position(|outcome| outcome.serial.as_ref() == Some(&key.hsm));
+        let at = answered_at(key);
         let outcome = at.map(|at| &outcomes[at]);
         let (state, reason) = match outcome.map(|outcome| &outcome.result) {
             Some(Ok(_)) => (HsmHealth::Ready, None),
@@ -223,7 +229,7 @@ pub(crate) fn statuses(keys: &[HsmKey], outcomes: &[ProbeOutcome]) -> Vec<HsmSta
             serial: key.hsm.to_string(),
             label: key.token_label.to_string(),
             socket: outcome.map(|outcome| outcome.socket.clone()),
-            in_use: at == Some(0),
+            in_use: at.map_or(is_only_the_active_silent, |at| at == 0),
             state,
             reason,
         }

@@ -265,6 +265,12 @@ fn the_status_says_of_each_hsm_whether_it_could_unlock() {
     let with_spare = |state| [(true, HsmHealth::Ready), (false, state)];
     assert_eq!(health(&rig), with_spare(HsmHealth::Ready));
 
+    let active_is_down = rig.with_flaw(&rig.hsm, Unplugged, || health(&rig));
+    assert_eq!(
+        active_is_down,
+        [(true, HsmHealth::Unreachable), (false, HsmHealth::Ready)]
+    );
+
     for (flaws, state) in [
         (
             &[

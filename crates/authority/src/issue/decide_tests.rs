@@ -449,6 +449,7 @@ fn a_customer_with_its_part_of_the_revocations_gets_no_more_and_others_have_room
             let mut point = [0; 16];
             point[..8].copy_from_slice(&n.to_be_bytes());
             let revocation = state::Revocation {
+                requested: None,
                 from: 20_777,
                 at: NOW,
                 points: [point; 3],

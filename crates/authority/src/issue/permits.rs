@@ -9,7 +9,7 @@ use std::ops::Range;
 use audit::Request as LoggedRequest;
 use mpin::ProofVersion;
 use state::{CustomerStatus, Operation, Policy};
-use wire::api::{AuthorityIdHex, KeyVersion, RevokedIdentity, TimePermitRequest};
+use wire::api::{AuthorityIdHex, KeyVersion, TimePermitRequest};
 use wire::chunk_line::{ChunkLine, Position};
 use wire::keys::SigningKey;
 use wire::sealed::ReplyContext;
@@ -19,7 +19,6 @@ use zeroize::Zeroizing;
 use super::points::{Issuance, Issued, internal};
 use super::revocations::{Marks, revoked_for};
 use super::window;
-use crate::registry::revoke::date;
 use crate::unlock::keyring::Keyring;
 
 /// Up to this many permits take only a few milliseconds, so they are computed at once, like an ordinary request.
@@ -87,13 +86,13 @@ impl PermitOrder {
                 .only
                 .unwrap_or_else(|| Marks::of(*hex, master.suite, &keyring.log_key));
             tags.push(marks.tag);
-            let from = revoked_for(keyring, &caller.customer.id, &marks, &self.request);
-            if let Some(from) = from {
-                revoked.push(RevokedIdentity {
-                    identity: *hex,
-                    from: date(from)?,
-                });
-            }
+            let customer = &caller.customer.id;
+            revoked.extend(revoked_for(
+                keyring,
+                customer,
+                (*hex, &marks),
+                &self.request,
+            )?);
         }
         let issuance = Issuance {
             authority_id: &self.authority_id,

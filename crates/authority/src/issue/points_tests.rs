@@ -136,6 +136,7 @@ fn revoked_identities_are_named_and_the_others_get_their_permits_and_one_proof()
         first_chunk: 0,
     };
     let revoked = |number: usize| RevokedIdentity {
+        requested_from: None,
         identity: identities[number],
         from: request.from,
     };

@@ -4,10 +4,10 @@ use audit::{IdentityTag, LogKey};
 use control::operator::{Answer, REVOCATIONS_AT_ONCE};
 use mpin::{IdentityPoint, Suite};
 use serde_json::Value;
-use state::{CustomerId, PointMark, Revocation, Revocations, Role};
+use state::{CustomerId, PointMark, Revocation, RevocationStart, Revocations, Role};
 use wire::api::{
     IdentityHex, LiftRequest, MAX_REVOCATIONS, PermitDate, RevocationInfo, RevocationList,
-    RevocationQuery, RevokeRequest, TimePermitRequest,
+    RevocationQuery, RevokeRequest, RevokedIdentity, TimePermitRequest,
 };
 use wire::{Problem, ProblemType};
 
@@ -37,21 +37,30 @@ impl Marks {
     }
 }
 
-/// The first day on which an identity is revoked, if that is no later than the last requested day.
+/// The identity's revocation, if it begins no later than the last requested day.
 pub(crate) fn revoked_for(
     keyring: &Keyring,
     customer: &CustomerId,
-    marks: &Marks,
+    (identity, marks): (IdentityHex, &Marks),
     request: &TimePermitRequest,
-) -> Option<u32> {
-    let last = request.last_day().day_number();
-
+) -> Result<Option<RevokedIdentity>, Problem> {
     let revoked = keyring.revocations.revoked_from(customer, &marks.point);
-
     let carried = restored_revocations::revoked_from(&keyring.revocations, customer, &marks.tag);
     let held = keyring.holds.held_from(customer, &marks.point);
-    let from = [revoked, carried, held].into_iter().flatten().min()?;
-    (from <= last).then_some(from)
+    let held = held.map(|from| RevocationStart {
+        from,
+        requested: None,
+    });
+
+    let starts = [revoked, carried, held].into_iter().flatten();
+    match starts.reduce(RevocationStart::earliest) {
+        Some(start) if start.from <= request.last_day().day_number() => Ok(Some(RevokedIdentity {
+            identity,
+            from: date(start.from)?,
+            requested_from: start.requested.map(date).transpose()?,
+        })),
+        _ => Ok(None),
+    }
 }
 
 impl Case<'_> {
@@ -64,13 +73,18 @@ impl Case<'_> {
     ) -> Result<Marks, Problem> {
         let marks = Marks::of(hex, suite, &self.keyring.log_key);
         let customer = &self.caller.customer.id;
-        let Some(from) = revoked_for(self.keyring, customer, &marks, request) else {
+        let Some(revoked) = revoked_for(self.keyring, customer, (hex, &marks), request)? else {
             return Ok(marks);
         };
         self.identity = Some(marks.tag);
-        let detail = format!("identity {hex} is revoked as of {}", date(from)?);
+
+        let detail = format!("identity {hex} is revoked as of {}", revoked.from);
         let names = Value::from(vec![hex.to_string()]);
-        Err(Problem::new(ProblemType::Revoked, detail).with("revoked", names))
+        let refusal = Problem::new(ProblemType::Revoked, detail).with("revoked", names);
+        Err(match revoked.requested_from {
+            Some(day) => refusal.with("requested_from", Value::from(day.to_string())),
+            None => refusal,
+        })
     }
 
     /// Decides a request to revoke. The revocation applies at once unless it names a later day.

@@ -14,7 +14,7 @@ use quorum::{Manifest, ManifestChain, Name, Timestamp};
 use sha2::{Digest, Sha256};
 use state::{
     Change, ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer,
-    NewMasterKey, NewSigningKey, Policy, Registry, SigningKey,
+    NewMasterKey, NewSigningKey, PermitWindow, Policy, Registry, SigningKey,
 };
 use wire::api::{PermitDate, Role, Suite};
 use wire::keys::VerifyingKey;
@@ -172,6 +172,7 @@ impl Controller {
             id: author.customer.clone(),
             policy: Policy {
                 suites: vec![suite],
+                permit_window_days: PermitWindow::OF_NEW_CUSTOMERS,
                 ..Policy::default()
             },
             suite,

@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 
 use audit::{Entry, Event, IdentityTag, SignedRequest, Weight};
-use state::{CustomerId, PointMark, Revocation, Revocations, SealingKey};
+use state::{CustomerId, PointMark, Revocation, RevocationStart, Revocations, SealingKey};
 use wire::Problem;
 use wire::api::PermitDate;
 
 use super::customers::roots;
-use super::revoke::Order;
+use super::revoke::{Order, future_day};
 use crate::controller::{Controller, ControllerState};
 use crate::problems::problem;
 use crate::unlock::keyring::Keyring;
@@ -88,6 +88,8 @@ impl RevocationBook {
                 let known = self.kept.get_mut(&whose).or(self.lost.get_mut(&whose));
                 if let Some(known) = known.filter(|_| !weight.is_signed()) {
                     known.effective = known.effective.min(effective);
+                    // Dates sort as their text does.
+                    known.asked = from.min(known.asked.clone());
                     known.generation = known.generation.max(generation);
                     return;
                 }
@@ -186,8 +188,10 @@ impl Controller {
         if revocations.get(&customer, &name).is_some() {
             return Ok(());
         }
+        let asked = logged.asked.parse().ok();
         let revocation = Revocation {
             from: logged.effective.day_number(),
+            requested: asked.and_then(|day| future_day(day, logged.at)),
             at: logged.at,
             points: tags.map(|tag| mark_of_tag(&tag)),
         };
@@ -210,12 +214,12 @@ impl Controller {
     }
 }
 
-/// The first day on which the device with this tag is revoked.
+/// From when the device with this tag is revoked.
 pub(crate) fn revoked_from(
     revocations: &Revocations,
     customer: &CustomerId,
     tag: &IdentityTag,
-) -> Option<u32> {
+) -> Option<RevocationStart> {
     revocations.revoked_from(customer, &mark_of_tag(tag))
 }
 

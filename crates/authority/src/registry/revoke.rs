@@ -171,6 +171,7 @@ impl Controller {
             let at = unix_seconds();
             let new = Revocation {
                 from: self.first_day(order, from, at),
+                requested: future_day(from, at),
                 at,
                 points: order.points,
             };
@@ -182,14 +183,14 @@ impl Controller {
             );
             // The earliest date wins. Only lifting a revocation can postpone it.
             let all = [known, carried, Some(new)].into_iter().flatten();
-            let earliest = all.min_by_key(|found| found.from).unwrap_or(new);
-            if known == Some(earliest) {
-                return (None, earliest);
-            }
             let now = Revocation {
+                requested: all.clone().map(|found| found.requested).min().flatten(),
                 points: order.points,
-                ..earliest
+                ..all.min_by_key(|found| found.from).unwrap_or(new)
             };
+            if known == Some(now) {
+                return (None, now);
+            }
             let step = revocations.step(&order.customer, identity, Some(now));
             revocations.apply(&step);
             (Some(step), now)
@@ -372,6 +373,11 @@ fn info(order: &Order, revocation: &Revocation) -> Result<RevocationInfo, Proble
         revoked_at: revocation.at,
         not_enforced_against: order.not_enforced_against.clone(),
     })
+}
+
+/// The number of `day`, if that day had not begun at the Unix time `at`.
+pub(crate) fn future_day(day: PermitDate, at: u64) -> Option<u32> {
+    (Some(day) > PermitDate::from_unix_seconds(at)).then(|| day.day_number())
 }
 
 /// Converts a revocation's day number to the API's date.

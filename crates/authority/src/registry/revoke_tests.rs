@@ -13,6 +13,7 @@ fn office() -> (Office, CustomerId) {
 /// A revocation step that is already applied in memory.
 fn applied(office: &Office, acme: &CustomerId) -> RevocationStep {
     let new = Revocation {
+        requested: None,
         from: 20_777,
         at: 1,
         points: [[1; 16], [2; 16], [3; 16]],

@@ -238,9 +238,11 @@ impl Draft {
         let Self { staged, path } = self;
         staged
             .persist_noclobber(&path)
-            .map_err(|failed| match failed.error.kind() {
+            .map(drop)
+            .or_else(|failed| raw::rename_to_new(failed.file.path(), &path))
+            .map_err(|error| match error.kind() {
                 io::ErrorKind::AlreadyExists => FileError::Exists(path.clone()),
-                _ => FileError::io("write", &path)(failed.error),
+                _ => FileError::io("write", &path)(error),
             })?;
         // A caller that is told of a failure must find no file: it may be a secret, and it blocks the next attempt.
         sync_directory(&path).inspect_err(|_| {

@@ -94,6 +94,35 @@ fn make_missing(path: &Path, owner: Owner) -> io::Result<()> {
     sync_parent(path)
 }
 
+/// The contents of a directory, by name. A missing directory is empty, and so is a new file system with its `lost+found`.
+pub fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        listing => listing?
+            .map(|entry| Ok(entry?.path()))
+            .collect::<io::Result<_>>()?,
+    };
+    paths.retain(|path| !path.ends_with("lost+found"));
+    paths.sort();
+    Ok(paths)
+}
+
+/// Renames a file, unless the new name is taken.
+pub fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::hard_link(from, to) {
+        Ok(()) => fs::remove_file(from),
+        Err(_) => reserve_and_rename(from, to),
+    }
+}
+
+/// For a medium without hard links, such as exFAT. A crash between the two steps leaves an empty file.
+fn reserve_and_rename(from: &Path, to: &Path) -> io::Result<()> {
+    create_private(to)?;
+    fs::rename(from, to).inspect_err(|_| {
+        let _ = fs::remove_file(to);
+    })
+}
+
 pub fn remove_if_there(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -216,6 +245,35 @@ mod tests {
         sync_tree(top).unwrap();
         let failure = sync_tree(&top.join("missing")).unwrap_err();
         assert_eq!(failure.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_new_file_system_and_a_missing_directory_are_empty() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("lost+found")).unwrap();
+        assert!(entries(dir.path()).unwrap().is_empty());
+
+        let file = dir.path().join("file");
+        assert!(entries(&file).unwrap().is_empty());
+        fs::write(&file, "").unwrap();
+        assert!(entries(&file).is_err());
+        assert_eq!(entries(dir.path()).unwrap(), [file]);
+    }
+
+    #[test]
+    fn a_rename_overwrites_nothing_with_or_without_hard_links() {
+        for rename in [rename_to_new, reserve_and_rename] {
+            let dir = tempfile::tempdir().unwrap();
+            let [draft, path, other] = ["draft", "a", "b"].map(|name| dir.path().join(name));
+            fs::write(&draft, "first").unwrap();
+            rename(&draft, &path).unwrap();
+            assert!(rename(&draft, &other).is_err() && !other.exists());
+
+            fs::write(&draft, "second").unwrap();
+            let refusal = rename(&draft, &path).unwrap_err();
+            assert_eq!(refusal.kind(), io::ErrorKind::AlreadyExists);
+            assert_eq!(fs::read(&path).unwrap(), b"first");
+        }
     }
 
     #[test]

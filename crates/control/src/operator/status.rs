@@ -241,7 +241,8 @@ impl HsmStatus {
             }
             HsmHealth::Unusable => {
                 "if another machine has taken it, run `dta hsm reclaim`. If it has lost its keys, remove it with \
-                 `dta hsm remove`, and add an HSM in its place (docs/reference/ceremonies/hsms.md)"
+                 `dta hsm remove`, run `dta hsm gone SERIAL`, and add an HSM in its place \
+                 (docs/reference/ceremonies/hsms.md)"
             }
         }
     }

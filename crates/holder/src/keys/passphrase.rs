@@ -3,8 +3,9 @@
 use std::fmt;
 
 use age::secrecy::{ExposeSecret, SecretString};
-#[cfg(unix)]
 use base::files::FileError;
+#[cfg(unix)]
+use base::paste::without_paste_marks;
 use base::words::counted;
 use base::{Exit, text};
 use subtle::ConstantTimeEq;
@@ -116,10 +117,11 @@ impl Passphrase {
     }
 
     /// The distinct spellings to try when opening a file. Systems encode `ü` differently, and older files used the
-    /// passphrase without normalising it.
+    /// passphrase without normalising it, and with a terminal's marks if it was pasted.
     pub(crate) fn spellings(&self) -> Vec<SecretString> {
         let mut spellings = vec![self.normalised().0];
-        for other in [self.secret(), collect(self.visible().nfd())] {
+        let pasted = collect(without_paste_marks(self.expose()).trim().nfc());
+        for other in [pasted, self.secret(), collect(self.visible().nfd())] {
             if !spellings.iter().any(|known| is_equal(known, &other)) {
                 spellings.push(other);
             }
@@ -170,6 +172,14 @@ mod tests {
         Passphrase::chosen(text.into(), "alice")
             .unwrap_err()
             .to_string()
+    }
+
+    #[test]
+    fn a_pasted_passphrase_opens_a_file_that_was_made_with_or_without_the_terminals_marks() {
+        let pasted = "\x1b[200~nine otters\x1b[201~";
+        let spellings = Passphrase::entered(pasted.into()).unwrap().spellings();
+        let tried = Vec::from_iter(spellings.iter().map(ExposeSecret::expose_secret));
+        assert_eq!(tried, [pasted, "nine otters"]);
     }
 
     #[test]

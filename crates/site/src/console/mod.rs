@@ -14,6 +14,7 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use base::paste::without_paste_marks;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::termios::{
@@ -96,7 +97,7 @@ pub fn ask(prompt: &str, needed: Needed) -> Result<String, ConsoleError> {
     needed.check()?;
     let _modes = Modes::set(Echo::On);
     let line = ask_until_text(prompt, "")?;
-    Ok(line.trim().to_owned())
+    Ok(without_paste_marks(&line).trim().to_owned())
 }
 
 /// Like [`ask()`], for an answer that may be a path. Quotes, `~/` and `*` work as in a shell.
@@ -163,9 +164,27 @@ pub fn is_ended_on_purpose() -> Result<bool, ConsoleError> {
 
 /// Prompts and reads a line without echo. The caller must put the text in a type that wipes it.
 ///
+/// It drops a terminal's marks around pasted text. After any other control character, such as an arrow key, it asks again.
+///
 /// # Errors
 /// As [`ask()`].
 pub fn ask_secret(prompt: &str, needed: Needed) -> Result<String, ConsoleError> {
+    let _quiet = Quiet::begin();
+    loop {
+        let typed = Zeroizing::new(ask_secret_as_typed(prompt, needed)?);
+        let mut text = without_paste_marks(&typed);
+        if !text.trim().contains(char::is_control) {
+            return Ok(std::mem::take(&mut text));
+        }
+        complain(
+            &"the input has a control character, such as that of an arrow key",
+            Some("type it again, and correct mistakes only with Backspace"),
+        );
+    }
+}
+
+/// Like [`ask_secret`], for a passphrase that opens a file. An older file may have control characters in its passphrase.
+pub fn ask_secret_as_typed(prompt: &str, needed: Needed) -> Result<String, ConsoleError> {
     needed.check()?;
     let _modes = Modes::set(Echo::Off);
     // The line ending was not echoed either.

@@ -36,7 +36,12 @@ use crate::seal::{SealContext, SealedKey, SealingKey};
 
 /// The purpose of the node key's signature on a backup. The message is the hash.
 pub const BACKUP: Purpose = Purpose::new("dta backup v1");
-const FIRST_LINES: [&[u8]; 3] = [b"dta backup v1", b"dta backup v2", b"dta backup v3"];
+const FIRST_LINES: [&[u8]; 4] = [
+    b"dta backup v1",
+    b"dta backup v2",
+    b"dta backup v3",
+    b"dta backup v4",
+];
 /// The maximum size of a backup file.
 pub const LONGEST_BACKUP: usize = 62 * 1024 * 1024;
 
@@ -252,13 +257,15 @@ pub(crate) fn open_masters<E>(
 /// The first lines that a backup of this document may have. The last is the one to write.
 ///
 /// A backup has the lowest version that can hold it, so that earlier releases read most backups. Version 2 allows
-/// parts, and version 3 their orders. Release 0.4.0 wrote orders into version 2.
+/// parts, version 3 their orders, and version 4 a revocation's requested day.
+/// Release 0.4.0 wrote orders into version 2.
 fn first_lines(document: &[u8]) -> &'static [&'static [u8]] {
     // Rows are JSON inside JSON strings, and no other row has members of these names.
     let has = |member: &[u8]| document.windows(member.len()).any(|bytes| bytes == member);
     match has(br#",\"part\":{"#) {
+        _ if has(br#",\"requested\":"#) => &FIRST_LINES[3..],
         false => &FIRST_LINES[..1],
-        true if has(br#",\"order\":{"#) => &FIRST_LINES[1..],
+        true if has(br#",\"order\":{"#) => &FIRST_LINES[1..3],
         true => &FIRST_LINES[1..2],
     }
 }

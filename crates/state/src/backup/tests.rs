@@ -175,6 +175,22 @@ fn a_part_with_its_order_raises_the_versions_of_the_database_and_its_backups() {
     assert_eq!(Backup::join(document, trailer), backup.to_bytes());
     let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
     assert_eq!(version(&restored), 5);
+
+    let dated = crate::Revocation {
+        from: 9,
+        requested: Some(7),
+        at: 1,
+        points: [[1; 16]; 3],
+    };
+    let step = state
+        .revocations(&key)
+        .unwrap()
+        .step(&bank, [2; 32], Some(dated));
+    state.change_revocation(&key, &step).unwrap();
+    let backup = make(&world, &state);
+    assert!(backup.to_bytes().starts_with(b"dta backup v4\n"));
+    let restored = StateDir::restore(&directory.path().join("dated"), &backup).unwrap();
+    assert_eq!((version(&state), version(&restored)), (6, 6));
 }
 
 /// Every release refuses a member that it does not know. So a new one needs a new version of the database and of backups,
@@ -203,7 +219,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
         "operations permit_window_days max_batch suites rates ip_ranges require_sealed origins",
         "keyid customer algorithm public_key roles created not_before not_after revoked_at",
         "customer version suite commitment proof state created retired_at part order sealed escrow",
-        "from at points",
+        "from requested at points",
         "split transcript created number threshold commitment generation replaces finished_at",
         "id created expires suite threshold commitment members dealers",
         "v created tool node chain admin wraps log_key backup_key registry checkpoint",
@@ -214,7 +230,7 @@ fn the_members_of_all_that_is_stored_are_those_of_its_version() {
             FIRST_LINES.len(),
             stored.join("\n")
         ),
-        (5, 3, known.join("\n"))
+        (6, 4, known.join("\n"))
     );
 }
 

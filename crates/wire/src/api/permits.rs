@@ -162,6 +162,9 @@ pub struct RevokedIdentity {
     pub identity: IdentityHex,
     /// The first day without a permit.
     pub from: PermitDate,
+    /// The future day that the revocation named, if it named one. It is never later than `from`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_from: Option<PermitDate>,
 }
 
 /// Some of the permits that a [`TimePermitRequest`] asks for.

@@ -136,6 +136,7 @@ fn chunk() -> PermitChunk {
             share: ShareHex::from_bytes([7; 48]),
         }],
         revoked: vec![RevokedIdentity {
+            requested_from: None,
             identity: IdentityHex::from_bytes([9; 32]),
             from: "2026-11-19".parse().unwrap(),
         }],

@@ -225,6 +225,7 @@ impl Login<'_> {
             label: code.label,
             pin_digits: self.settings.pin_digits,
             takes_proof_v2: true,
+            no_shares: false,
         })
     }
 

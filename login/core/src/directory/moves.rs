@@ -22,6 +22,7 @@ impl<'a> Login<'a> {
         Ok(Moving {
             moves: previous.is_some(),
             new_pin: previous.is_some_and(|previous| previous.new_pin),
+            no_shares: false,
         })
     }
 

@@ -449,3 +449,29 @@ fn an_import_needs_distinct_valid_people_a_bounded_invitation_and_its_lease() {
     world.login().save(&person("twin", "1")).unwrap();
     says(world.login().changes_by(of(&list)), "have the same id");
 }
+
+#[test]
+fn an_entry_whose_name_is_another_users_sub_is_skipped_and_the_rest_is_imported() {
+    let world = World::new();
+    let sub = world.user("ann").id;
+
+    // Adding such a user is refused too, but that would fail the whole list.
+    let changes = keep_going(&world, &format!("name ann ben {sub}"));
+    assert_eq!(changes.added, ["ben"]);
+    let skipped = changes.skipped.concat();
+    assert!(skipped.contains("is another user's `sub`"), "{changes:?}");
+}
+
+#[test]
+fn a_list_in_which_most_people_cannot_be_placed_is_refused_even_with_keep_going() {
+    let world = World::new();
+    let subs = ["ann", "ben"].map(|name| world.user(name).id.to_string());
+    let people = subs.map(|sub| Person::named(&sub));
+
+    let list = List {
+        force: true,
+        spared: Some(&[]),
+        ..of(&people)
+    };
+    says(world.login().changes_by(list), "cannot be told from others");
+}

@@ -454,3 +454,73 @@ fn userinfo_gives_a_single_claim_that_was_asked_for_if_the_application_may_read_
     let told = world.login().claims_for(&tokens).unwrap();
     assert!(told["email"].is_null(), "a later scope adds nothing");
 }
+
+#[test]
+fn an_application_gets_a_scope_only_if_one_of_its_rules_fits_in_every_part() {
+    let api = App {
+        resource: Some(WIKI.to_owned()),
+        api_scopes: names(&["read", "write"]),
+        ..App::default()
+    };
+    let granted = |rules: Vec<ScopeRule>, asked: &[&str]| {
+        let caller = App {
+            allowed_scopes: rules,
+            ..App::default()
+        };
+        caller.granted_at(&api, &names(&["staff"]), asked)
+    };
+    let all = ["read", "write", "purge"];
+
+    for group in [None, Some("staff")] {
+        assert_eq!(granted(vec![allowed(WIKI, "read", group)], &all), ["read"]);
+    }
+    for (why, rules) in [
+        ("no rule", Vec::new()),
+        (
+            "another API",
+            vec![allowed("https://other.example", "read", None)],
+        ),
+        ("another group", vec![allowed(WIKI, "read", Some("board"))]),
+        (
+            "a scope that the API lacks",
+            vec![allowed(WIKI, "purge", None)],
+        ),
+    ] {
+        assert!(granted(rules, &all).is_empty(), "{why}");
+    }
+    let unasked = granted(vec![allowed(WIKI, "read", None)], &["write"]);
+    assert!(unasked.is_empty(), "{unasked:?}");
+}
+
+#[test]
+fn a_scope_is_one_plain_word_of_an_api_and_none_of_the_logins_own() {
+    let mistake = |resource: Option<&str>, api_scopes: &[&str], rule: &str| {
+        let api = App {
+            resource: resource.map(str::to_owned),
+            api_scopes: names(api_scopes),
+            allowed_scopes: vec![allowed(WIKI, rule, None)],
+            ..App::default()
+        };
+        api.mistake_in_scopes().unwrap_or_default()
+    };
+    assert_eq!(mistake(Some(WIKI), &["orders:read"], "read"), "");
+    assert!(mistake(None, &["read"], "read").contains("needs `resource`"));
+    assert!(mistake(Some(WIKI), &["read"; 201], "read").contains("more than 200"));
+
+    for (scope, why) in [
+        ("read write", "must be one word"),
+        ("read,write", "must be one word"),
+        ("", "must be one word"),
+        ("openid", "of the login itself"),
+        ("offline_access", "of the login itself"),
+    ] {
+        assert!(
+            mistake(Some(WIKI), &[scope], "read").contains(why),
+            "{scope}"
+        );
+        assert!(
+            mistake(Some(WIKI), &["read"], scope).contains(why),
+            "{scope}"
+        );
+    }
+}

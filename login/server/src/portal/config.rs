@@ -223,3 +223,98 @@ impl Behind {
 fn everybody() -> Vec<Audience> {
     vec![Audience::People, Audience::Applications]
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const PLAIN: &str = "
+        listen = '0.0.0.0:8080'
+        verifier_socket = 'portal.sock'
+        plain_http = true
+        behind = { proxies = ['10.0.1.0/24'], header = 'x-forwarded-for' }
+        internal = { names = ['portal:8080'], callers = ['10.0.2.0/24'] }";
+    const PROXY: &str = "10.0.1.7";
+    const APPLICATION: &str = "10.0.2.7";
+    const UNLISTED: &str = "10.0.3.7";
+
+    fn parse(text: &str) -> Config {
+        toml::from_str(text).unwrap()
+    }
+
+    fn ip(text: &str) -> IpAddr {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn plain_http_is_taken_only_from_listed_peers_and_public_names_only_from_proxies() {
+        let plain = parse(PLAIN);
+        let peers = [PROXY, APPLICATION, UNLISTED].map(ip);
+        assert_eq!(peers.map(|peer| plain.expects(peer)), [true, true, false]);
+        assert_eq!(
+            peers.map(|peer| plain.is_public_way(peer)),
+            [true, false, false]
+        );
+
+        let other = parse(&PLAIN.replace("plain_http = true", ""));
+        assert!(other.expects(ip(UNLISTED)) && other.is_public_way(ip(UNLISTED)));
+    }
+
+    #[test]
+    fn an_internal_call_needs_a_listed_name_and_a_listed_caller() {
+        let config = parse(PLAIN);
+        assert!(config.is_internal("PORTAL:8080", ip(APPLICATION)));
+        assert!(!config.is_internal("portal:8081", ip(APPLICATION)));
+        assert!(!config.is_internal("portal:8080", ip(PROXY)));
+    }
+
+    #[test]
+    fn only_a_listed_proxy_can_name_the_caller() {
+        let behind = parse(PLAIN).behind.unwrap();
+        let caller = |peer: &str, named: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert("x-forwarded-for", named.parse().unwrap());
+            behind.caller(ip(peer), &headers)
+        };
+
+        assert_eq!(caller(PROXY, "192.0.2.1"), ip("192.0.2.1"));
+        assert_eq!(
+            caller(PROXY, "10.0.2.7, 192.0.2.1, 10.0.1.8"),
+            ip("192.0.2.1")
+        );
+        assert_eq!(caller(PROXY, "10.0.2.7, unknown"), ip(PROXY));
+        assert_eq!(caller(UNLISTED, APPLICATION), ip(UNLISTED));
+    }
+
+    #[test]
+    fn a_configuration_that_would_open_plain_http_to_others_is_refused() {
+        parse(PLAIN).check().unwrap();
+
+        let (without_peers, _) = PLAIN.split_once("behind").unwrap();
+        let adding = |keys: &str| format!("{PLAIN}\n{keys}");
+        for (text, why) in [
+            (PLAIN.replace("true", "false"), "must be a loopback address"),
+            (
+                PLAIN.replace("10.0.1.0/24", "192.0.2.0/24"),
+                "only for private networks",
+            ),
+            (
+                PLAIN.replace("10.0.2.0/24", "10.0.0.0/7"),
+                "only for private networks",
+            ),
+            (without_peers.to_owned(), "needs `behind.proxies`"),
+            (PLAIN.replace("['10.0.2.0/24']", "[]"), "needs at least one"),
+            (
+                PLAIN.replace("portal:8080", "*.example"),
+                "HOST or HOST:PORT",
+            ),
+            (adding("serves = ['people']"), "needs \"applications\""),
+            (adding("tls_key = 'key'"), "must be set together"),
+            (adding("tls_cert = 'chain'\ntls_key = 'key'"), "set either"),
+        ] {
+            let mistake = parse(&text).check().unwrap_err();
+            assert!(mistake.contains(why), "{mistake:?} lacks {why:?}");
+        }
+    }
+}

@@ -11,6 +11,7 @@ mod chores;
 mod config;
 pub mod database;
 mod dtas;
+mod enrolment_outage;
 pub mod help_desk;
 mod logouts;
 mod logs;

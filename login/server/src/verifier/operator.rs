@@ -464,8 +464,12 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                 url,
                 mail_failed: !is_sent,
             };
+            let changes = Changes {
+                warnings: Vec::from_iter(context.invitation_warning().await),
+                ..Changes::default()
+            };
             Answer::Outcome(Outcome {
-                changes: Changes::default(),
+                changes,
                 invitations: vec![invited],
             })
         }
@@ -617,7 +621,7 @@ fn change(
 /// Mails the invitations. The operator gets those that were not sent. An import keeps its lease meanwhile.
 pub(super) async fn deliver(
     context: &Context,
-    (changes, made): (Changes, Vec<Invitation>),
+    (mut changes, made): (Changes, Vec<Invitation>),
     lease: Option<&Lease>,
 ) -> Result<Answer> {
     let (mut invitations, mut unsent, mut failures) = (Vec::new(), Vec::new(), 0);
@@ -659,6 +663,11 @@ pub(super) async fn deliver(
         context.on_store(|login| login.not_reached(lease, &unreached))?;
     }
     context.on_store(|login| login.mailed(&unsent))?;
+
+    if !invitations.is_empty() {
+        let warning = context.invitation_warning().await;
+        changes.warnings.extend(warning);
+    }
     Ok(Answer::Outcome(Outcome {
         changes,
         invitations,

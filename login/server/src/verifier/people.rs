@@ -189,7 +189,7 @@ async fn api(call: &Call) -> Result<Reply> {
         },
         "/api/invitation" => {
             let Code { code } = call.json()?;
-            match context.decide(|login| login.invited(&code)) {
+            let mut invited = match context.decide(|login| login.invited(&code)) {
                 Err(Error::Refused(refusal))
                     if context.decide(|login| login.was_used(&code))? =>
                 {
@@ -198,8 +198,10 @@ async fn api(call: &Call) -> Result<Reply> {
                         &json!({ "error": refusal.code(), "used": true }),
                     ));
                 }
-                invited => json!(invited?),
-            }
+                invited => invited?,
+            };
+            invited.no_shares = context.enrolment_outage().await.is_some();
+            json!(invited)
         }
         "/api/enrol" => json!(context.enrol(&call.json()?).await?),
         "/api/permit" => match context.permit(&call.json()?).await? {
@@ -218,7 +220,10 @@ async fn api(call: &Call) -> Result<Reply> {
         },
         "/api/key" => {
             let device = call.json()?;
-            json!(context.decide(|login| login.moving(&device))?)
+            let mut moving = context.decide(|login| login.moving(&device))?;
+            // A move that keeps the PIN asks nothing of the person, so it may as well be tried.
+            moving.no_shares = moving.new_pin && context.enrolment_outage().await.is_some();
+            json!(moving)
         }
         "/api/phone" if may_use_a_phone(context) => {
             let asked: AskPhone = call.json()?;

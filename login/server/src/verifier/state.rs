@@ -31,6 +31,7 @@ use tokio::time::timeout;
 use super::config::{Config, Loaded};
 use super::database;
 use super::dtas::PermitOutage;
+use super::enrolment_outage::EnrolmentProbes;
 use super::logs::{Logs, Unchecked};
 use super::revocations::Hearing;
 use super::standing::{KEEPS_OUT, Occasion, Standing};
@@ -78,6 +79,7 @@ pub(super) struct Verifier {
     pub(super) at_dtas: Arc<Fair<UserId>>,
     /// The invitations whose shares are being fetched.
     pub(super) enrolling: Mutex<HashSet<String>>,
+    pub(super) enrolment_probes: EnrolmentProbes,
     /// Tells the mailers to look into the outbox.
     pub(super) post: watch::Sender<()>,
     pub(super) logins: IntCounterVec,
@@ -188,6 +190,7 @@ impl Verifier {
             wake: watch::Sender::new(()),
             at_dtas: Fair::new(AT_DTAS),
             enrolling: Mutex::default(),
+            enrolment_probes: EnrolmentProbes::default(),
             post: watch::Sender::new(()),
             logins: counter(
                 "dta_logins_total",

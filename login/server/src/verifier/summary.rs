@@ -102,14 +102,16 @@ pub fn unsuspended(findings: &Findings) -> Option<String> {
 /// What keeps the login from noticing a copy of its key, as far as somebody should know it.
 pub fn blind_spots(logs: &super::Logs) -> Vec<String> {
     let overdue = logs.unchecked.iter().filter(|(_, one)| one.is_overdue());
-    let line = |(dta, one): (&String, &super::Unchecked)| {
-        format!(
-            "the log of {dta} has not been checked since {}: {}",
-            moment(one.since),
-            one.why
-        )
-    };
-    overdue.map(line).collect()
+    overdue.map(|(dta, one)| blind_spot(dta, one)).collect()
+}
+
+/// The warning about one D-TA whose log is overdue for a check.
+pub fn blind_spot(dta: &str, unchecked: &super::Unchecked) -> String {
+    format!(
+        "the log of {dta} has not been checked since {}: {}",
+        moment(unchecked.since),
+        unchecked.why
+    )
 }
 
 /// The login's state in a word.

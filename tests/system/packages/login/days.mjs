@@ -1,4 +1,4 @@
-// Four days of a site whose workers, in both languages, share one store.
+// Some days of a site whose workers, in both languages, share one store.
 // login.rs carries out each line of this program's output at the D-TAs, and answers with an empty line.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -32,6 +32,7 @@ const store = {
   take: (key) => [values.get(key), values.delete(key)][0],
   increment: (key) => values.set(key, (values.get(key) ?? 0) + 1).get(key),
   scan: (prefix) => [...values.keys()].filter((key) => key.startsWith(prefix)),
+  scanValues: (prefix, text) => store.scan(prefix).filter((key) => values.get(key).includes(text)),
 };
 
 const python = spawn(`${process.env.ROOT}/target/clients/bin/python`, ['worker.py'], {
@@ -47,7 +48,7 @@ async function inPython(number, method, ...args) {
     const said = JSON.parse((await fromPython.next()).value);
     if (said.error) throw Object.assign(new Error(), said.error);
     if (!said.store) return said.reply;
-    line = store[said.store](...said.args) ?? null;
+    line = store[said.store.replace('_v', 'V')](...said.args) ?? null;
   }
 }
 
@@ -57,7 +58,7 @@ const languages = [
   async (options = {}, file = 'customer.toml') => {
     const number = (started += 1);
     await inPython(number, 'start', file, options);
-    const methods = ['enrol', 'permit', 'challenge', 'verify', 'renewPermits', 'nameKey', 'hasOtherKey'];
+    const methods = ['enrol', 'permit', 'challenge', 'verify', 'renewPermits', 'nameKey', 'hasOtherKey', 'devices'];
     return Object.fromEntries(methods.map((method) => [method, (...args) => inPython(number, method, ...args)]));
   },
 ];
@@ -121,6 +122,7 @@ async function aWorkerStartsWhileADtaIsLocked() {
     await assert.rejects(logIn(site.late, device), unavailable);
     await assert.rejects(site.late.verify(await device.answer('4711')), unavailable);
     await assert.rejects(server.renewPermits(), { type: 'sealed' });
+    assert.equal((await (await start({ fetchShare: false })).devices('ann')).length, 8);
     assert.ok((await server.permit(old)).permit, 'the permit that 0.6.0 stored bridges the outage');
   }
   assert.deepEqual(store.scan('tries:'), []);
@@ -242,6 +244,61 @@ async function aRotationCostsNoTry() {
   }
 }
 
+async function eachLanguageListsTheDevicesOfBoth() {
+  const user = 'Zoë "🔑"\x7f';
+  const expected = [];
+  for (const site of sites) {
+    site.server = await site.start({ key: 'old' });
+    await TestDevice.enrol('4711', sendTo(site.server, `${user} junior`));
+    expected.push((await TestDevice.enrol('4711', sendTo(site.server, user))).identity);
+  }
+
+  // The record of an earlier release has no time.
+  const key = `device:${expected[0]}`;
+  values.set(key, values.get(key).replace('enrolled_at', 'other'));
+  const seconds = JSON.parse(values.get(`device:${expected[1]}`)).enrolled_at;
+  assert.equal(Math.floor(seconds / 86_400), kept({ identity: expected[1] }).day);
+
+  for (const { server } of sites) {
+    const listed = await server.devices(user);
+    assert.deepEqual(listed.map(({ identity }) => identity), expected);
+    assert.deepEqual(listed.map((one) => +new Date(one.enrolledAt ?? one.enrolled_at ?? 0)), [0, 1000 * seconds]);
+    assert.deepEqual(await server.devices('Zoë'), []);
+  }
+}
+
+async function aDatedRevocationHoldsFromItsDay() {
+  const revoke = ({ identity }, days) => order(`revoke ${identity} ${Math.floor(Date.now() / 86_400_000) + days}`);
+  for (const site of sites) {
+    // The window has three days, so the first one's last permits are out already, and the second one's are not.
+    site.leavers = [await enrol(site.server), await enrol(site.server), await enrol(site.server)];
+    for (const [at, days] of [2, 4, 4].entries()) await revoke(site.leavers[at], days);
+  }
+
+  /** The number of permits that each leaver has after the renewal. */
+  async function nextDayLeaves(expected, { alone }) {
+    await nextNoon();
+    for (const { server, leavers } of sites) {
+      const identities = leavers.map(({ identity }) => identity);
+      for (const some of alone ? identities.map((one) => [one]) : [identities]) await server.renewPermits(some);
+      assert.deepEqual(leavers.map((one) => kept(one).permits.length), expected);
+
+      for (const [at, one] of leavers.entries()) {
+        await (expected[at] ? logIn(server, one) : assert.rejects(logIn(server, one), refusal('revoked', one)));
+      }
+    }
+  }
+
+  await nextDayLeaves([1, 3, 3], { alone: false });
+  for (const { leavers } of sites) {
+    values.delete(`permits:${leavers[1].identity}`);
+    await revoke(leavers[2], 0);
+  }
+  await nextDayLeaves([0, 2, 0], { alone: true });
+  await nextDayLeaves([0, 1, 0], { alone: false });
+  await nextDayLeaves([0, 0, 0], { alone: true });
+}
+
 const sites = languages.map((start) => ({ start }));
 await nextNoon();
 await anEnrolmentKeepsWhatEveryPolicyAllows();
@@ -251,4 +308,6 @@ await keptPermitsBridgeAnOutageButNoSuspension();
 await aDtaThatHangsStopsNoLogin();
 await aFurtherDtaCostsNoTry();
 await aRotationCostsNoTry();
+await eachLanguageListsTheDevicesOfBoth();
+await aDatedRevocationHoldsFromItsDay();
 process.exit();

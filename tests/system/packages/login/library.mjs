@@ -33,7 +33,7 @@ const store = {
 };
 await assert.rejects(client.loginServer(new Map()), /the store has no method take/);
 const logins = await client.loginServer(store);
-await assert.rejects(logins.renewPermits(), /no method scan; add it, or pass the identities/);
+await assert.rejects(logins.renewPermits(), /no method scan; add it, or pass renew/);
 const send = sendTo(logins, 'ann');
 const device = await TestDevice.enrol('4711', send);
 assert.deepEqual(await device.logIn('4711'), { user: 'ann', identity: device.identity });
@@ -79,3 +79,12 @@ const stolen = await TestDevice.enrol('4711', send);
 store.increment = () => 1;
 await assert.rejects(stolen.logIn('4712'), { reason: 'wrong-pin' });
 await assert.rejects(stolen.logIn('4711'), /rolled back/);
+
+// A restored store costs a right PIN no try.
+store.increment = increment;
+const restored = await TestDevice.enrol('4711', send);
+for (let tries = 0; tries < 2; tries++) await assert.rejects(restored.logIn('4712'), { reason: 'wrong-pin' });
+for (const count of ['tries', 'wrong']) values.delete(`${count}:${restored.identity}`);
+await assert.rejects(restored.logIn('4711'), /restored/);
+assert.ok(!values.has(`tries:${restored.identity}`));
+await restored.logIn('4711');

@@ -53,7 +53,7 @@ for error in [
 
 store = Store()
 logins = client.login_server(store)
-check.assertRaisesRegex(TypeError, "no method scan; add it, or pass the identities", logins.renew_permits)
+check.assertRaisesRegex(TypeError, "no method scan; add it, or pass renew", logins.renew_permits)
 send = send_to(logins, "ann")
 device = TestDevice.enrol("4711", send)
 assert logins.verify(device.answer("4711")).user == "ann"
@@ -99,3 +99,13 @@ device = TestDevice.enrol("4711", send)
 with mock.patch.object(store, "increment", return_value=1):
     assert refusal(device.log_in, "4712") == "wrong-pin"
     check.assertRaisesRegex(StoreError, "rolled back", device.log_in, "4711")
+
+# A restored store costs a right PIN no try.
+device = TestDevice.enrol("4711", send)
+backup = dict(store)
+assert [refusal(device.log_in, "4712") for _ in range(2)] == ["wrong-pin"] * 2
+store.clear()
+store.update(backup)
+check.assertRaisesRegex(StoreError, "restored", device.log_in, "4711")
+assert f"tries:{device.identity}" not in store
+device.log_in("4711")

@@ -4,13 +4,14 @@ import json
 import re
 import sys
 import time
+from datetime import datetime
 from typing import Any
 
 from dta_client import Client
 
 
 def say(**message: object) -> None:
-    print(json.dumps(message, default=vars), flush=True)
+    print(json.dumps(message, default=lambda it: it.isoformat() if isinstance(it, datetime) else vars(it)), flush=True)
 
 
 def snake_case(name: str) -> str:

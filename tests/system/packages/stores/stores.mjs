@@ -73,6 +73,24 @@ test('expired keys are hidden and then dropped', async () => {
   assert.deepEqual(await sql('SELECT key FROM expiring ORDER BY key'), ['a_new', 'ab', 'count']);
 });
 
+test('a search takes its text literally', async () => {
+  const store = open('searched');
+  for (const [key, value] of Object.entries({ 'a:1': '"100%_\\ë"', 'a:2': '"100 a\\ë"', 'b:1': '100%_\\ë' })) await store.set(key, value);
+  assert.deepEqual(await store.scanValues('a:', '100%_\\ë'), ['a:1']);
+});
+
+test('a server that holds a call back is given up after one wait', async (context) => {
+  const store = new PostgresStore(pg, `${url}${url.includes('?') ? '&' : '?'}application_name=stalled`, { table: 'held' });
+  await store.increment('count');
+
+  // To the store, this is a pooler that has no free connection. A second attempt would get another one, and succeed.
+  const [server] = await sql("SELECT pid FROM pg_stat_activity WHERE application_name = 'stalled'");
+  process.kill(server, 'SIGSTOP');
+  context.after(() => process.kill(server, 'SIGCONT'));
+  await assert.rejects(store.increment('count'), /StoreError: .* no connection within 10 seconds/);
+  assert.equal(await store.increment('count'), 2);
+});
+
 test('workers make the table at once', async () => {
   const stores = Array.from({ length: 6 }, () => open('raced'));
   const counts = await Promise.all(stores.map((store) => store.increment('count')));

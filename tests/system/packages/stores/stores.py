@@ -2,7 +2,9 @@
 
 import itertools
 import os
+import signal
 import sqlite3
+import subprocess
 import sys
 import threading
 import traceback
@@ -53,6 +55,11 @@ class Sqlite(unittest.TestCase):
 
         self.store.set("a_new", "value", 9000)
         self.assertEqual(sorted(self.sql(f"SELECT key FROM {self.table}")), [("a_new",), ("ab",), ("count",)])
+
+    def test_a_search_takes_its_text_literally(self) -> None:
+        for key, value in (("a:1", '{"user": "100%_\\ë"}'), ("a:2", '{"user": "100 a\\ë"}'), ("b:1", "100%_\\ë")):
+            self.store.set(key, value, None)
+        self.assertEqual(self.store.scan_values("a:", "100%_\\ë"), ["a:1"])
 
     def test_workers_make_the_table_at_once(self) -> None:
         stores = [self.open(table=self.table) for _ in range(6)]
@@ -106,6 +113,29 @@ class Postgres(Sqlite):
         self.store.increment("count")
         self.assertTrue(self.sql("SELECT * FROM end_other_connections"))
         self.assertEqual(self.store.increment("count"), 2)
+
+    def test_a_server_that_holds_the_call_back_is_given_up(self) -> None:
+        store = PostgresStore(f"{URL}{'&' if '?' in URL else '?'}application_name=held", table=self.table)
+        self.addCleanup(store.close)
+        store.increment("count")
+
+        # To the store, this is a pooler that has no free connection.
+        [[server]] = self.sql("SELECT pid FROM pg_stat_activity WHERE application_name = 'held'")
+        os.kill(server, signal.SIGSTOP)
+        self.addCleanup(os.kill, server, signal.SIGCONT)
+        with patch("dta_client._stores._TIMEOUT", 0.2):
+            self.assertRaisesRegex(StoreError, "no connection within", store.increment, "count")
+        self.assertEqual(store.increment("count"), 2)
+
+    def test_greenlets_share_a_store_that_was_made_before_gevent_patched_the_process(self) -> None:
+        worker = f"""if True:
+            from dta_client import PostgresStore
+            store = PostgresStore({URL!r}, table={self.table!r})
+            import gevent.monkey
+            gevent.monkey.patch_all()
+            gevent.joinall([gevent.spawn(store.increment, "count") for _ in range(4)], raise_error=True)"""
+        subprocess.run([sys.executable, "-W", "ignore", "-c", worker], check=True)
+        self.assertEqual(self.store.get("count"), "4")
 
     def test_a_failed_statement_leaves_the_store_usable(self) -> None:
         self.store.set("key", "no number")

@@ -52,6 +52,21 @@ fn the_machine_is_lost_with_the_active_hsm_after_the_spare_has_got_a_new_pin() {
 }
 
 #[test]
+fn the_machine_is_lost_with_the_active_hsm_whose_label_the_spare_has_too() {
+    let mut life = Life::with_a_spare("dta-east");
+    let before = life.customers();
+    let hsms = life.hsms();
+    let serial = &hsms.iter().find(|hsm| hsm["in_use"] == false).unwrap()["serial"];
+
+    life.run(&format!("rm -r ../safe/{TOKENS} ../safe/etc/dta/east/pin"));
+    life.lose_machine("east");
+    life.restore(&format!(
+        "{RESTORE_FROM_COPY} --token-serial {serial} --pin-file ../safe/etc/dta/{SECOND}/pin"
+    ));
+    assert_eq!(life.customers(), before);
+}
+
+#[test]
 fn the_machine_is_lost_after_the_spare_was_wiped() {
     let mut life = Life::with_two_hsms();
     says(life.run("dta status"), &format!("spare {LABEL}, serial"));
@@ -78,7 +93,7 @@ fn the_machine_is_lost_after_an_hsm_was_added_and_before_the_next_copy() {
     life.add_customer();
     life.follow_the_doctor();
     let before = life.customers();
-    life.add_second_hsm();
+    life.add_second_hsm(LABEL);
 
     // The first HSM outlives the machine, and records the later manifest.
     life.copy_at_rest(TOKENS, "../safe");
@@ -148,19 +163,25 @@ fn machine_and_hsm_are_lost_after_a_reshare_and_before_the_hsms_next_backup() {
 
 impl Life {
     fn with_two_hsms() -> Self {
+        Self::with_a_spare(LABEL)
+    }
+
+    fn with_a_spare(label: &str) -> Self {
         let mut life = Self::begin(Sets::Unlock);
         life.add_customer();
-        life.add_second_hsm();
+        life.add_second_hsm(label);
 
         says(life.east.findings("hsm"), "has no socket in authority.toml");
         life.follow_the_doctor();
         life
     }
 
-    fn add_second_hsm(&mut self) {
+    fn add_second_hsm(&mut self, label: &str) {
         self.run(&format!(
             "dta setup {SECOND} --root . --public-authority localhost:8444 --softhsm --self-signed
-             rm etc/dta/{SECOND}/authority.toml etc/dta/{SECOND}/proxy.toml"
+             rm etc/dta/{SECOND}/authority.toml etc/dta/{SECOND}/proxy.toml
+             cd etc/dta/{SECOND}; set -a; . ./hsm.env; sed -i '/^token_label/s/{LABEL}/{label}/' hsm.toml
+             softhsm2-util --init-token --token {LABEL} --label {label} --pin $(cat pin) --so-pin $(cat so-pin)"
         ));
         self.east.servers.push(self.serve_hsm(SECOND));
 

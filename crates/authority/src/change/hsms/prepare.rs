@@ -174,7 +174,7 @@ impl Controller {
             let why = why.collect::<Vec<_>>().join("; ");
             let detail =
                 format!("seal key {label} on HSM {serial} has not been destroyed yet: {why}");
-            let remedy = "fix that, destroy the key with `dta hsm remove --finish --hsm-socket SOCKET`, then add the HSM";
+            let remedy = "fix that, destroy the key with `dta hsm remove --finish --hsm-socket SOCKET`, then add the HSM. If its token was wiped, run `dta hsm gone SERIAL` instead";
             return Err(conflict(detail, Some(remedy)));
         }
         Ok(())
@@ -292,7 +292,10 @@ fn not_new(error: TokenError, token: &TranscriptToken) -> Problem {
     );
     conflict(
         detail,
-        Some("name another token, and find out which machine of this D-TA has used that one"),
+        Some(
+            "name another token, and find out which machine of this D-TA has used that one. If it was this one, \
+ before a restore, initialise the token anew with its vendor's tool",
+        ),
     )
 }
 

@@ -1,6 +1,7 @@
 //! The store believes only what the verifier wrote, and keeps its bounds.
 
 use std::fs;
+use std::time::SystemTime;
 
 use base::Hex;
 
@@ -100,6 +101,41 @@ fn a_copy_in_the_place_of_the_open_file_serves_nobody() {
     fs::write(world.path("copy.db"), world.dump()).unwrap();
     fs::rename(world.path("copy.db"), world.path("login.db")).unwrap();
     refused(world.try_login(), Refusal::Unavailable);
+}
+
+#[test]
+fn no_checkpoint_writes_the_log_into_a_file_that_was_put_over_the_open_one() {
+    let world = World::on_sqlite();
+    world.user("ann");
+    let older = world.dump();
+    world.user("ben");
+    world.database().empty_log().unwrap();
+    world.user("kim");
+
+    // As `cp -p` does it. Otherwise the copy could fall into the same tick as the last checkpoint.
+    world.put_back(&older);
+    let file = fs::File::open(world.path("login.db")).unwrap();
+    file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+
+    world.database().empty_log().unwrap();
+    let is_untouched = fs::read(world.path("login.db")).unwrap() == older;
+    assert!(is_untouched, "the log was mixed into the older file");
+    says(world.try_login(), "was moved, replaced or emptied");
+}
+
+#[test]
+fn an_open_file_that_was_moved_or_emptied_serves_nobody() {
+    let changes: [fn(&World); 2] = [
+        |world| fs::rename(world.path("login.db"), world.path("moved.db")).unwrap(),
+        |world| world.put_back(&[]),
+    ];
+    for change in changes {
+        let world = World::on_sqlite();
+        world.user("kim");
+
+        change(&world);
+        says(world.try_login(), "was moved, replaced or emptied");
+    }
 }
 
 #[test]

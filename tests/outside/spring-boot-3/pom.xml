@@ -4,7 +4,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.2.0</version>
+    <version>3.5.16</version>
     <relativePath/>
   </parent>
   <groupId>example</groupId>
@@ -13,16 +13,16 @@
   <dependencies>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-starter-webmvc</artifactId>
+      <artifactId>spring-boot-starter-web</artifactId>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-starter-security-oauth2-resource-server</artifactId>
+      <artifactId>spring-boot-starter-oauth2-resource-server</artifactId>
     </dependency>
   </dependencies>
   <build>
     <sourceDirectory>.</sourceDirectory>
-    <directory>../../target/spring</directory>
+    <directory>../../../target/spring-boot-3</directory>
     <finalName>orders</finalName>
     <plugins>
       <plugin>

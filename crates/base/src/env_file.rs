@@ -1,0 +1,287 @@
+//! Reads a file of environment variables, such as `hsm.env`.
+//!
+//! The syntax is that of systemd's `EnvironmentFile=`, and a line may also begin with `export`. A value may be a
+//! password, so no warning quotes the file.
+
+use std::path::Path;
+use std::str::Chars;
+
+use crate::files::{self, FileError};
+use crate::text::{self, NotText, Text};
+
+const LONGEST_FILE: u64 = 64 << 10;
+
+/// The variables of a file, and what is wrong with its lines.
+#[derive(Default)]
+pub struct EnvFile {
+    /// Each name once, with its last value.
+    pub variables: std::collections::BTreeMap<String, Text>,
+    pub warnings: Vec<String>,
+}
+
+impl EnvFile {
+    /// A missing file sets nothing. Neither does one that cannot be read, which is a warning.
+    #[must_use]
+    pub fn read(path: &Path) -> Self {
+        let parsed = files::read(path, LONGEST_FILE).and_then(|bytes| {
+            Self::parse(&bytes).map_err(|what| FileError::NotText {
+                path: path.to_owned(),
+                what,
+            })
+        });
+
+        match parsed {
+            Ok(mut file) => {
+                for warning in &mut file.warnings {
+                    *warning = format!("{}, {warning}", path.display());
+                }
+                file
+            }
+            Err(_) if !path.exists() => Self::default(),
+            Err(error) => Self {
+                warnings: vec![format!(
+                    "{}; its variables are not set",
+                    crate::error::causes(&error)
+                )],
+                ..Self::default()
+            },
+        }
+    }
+
+    pub fn parse(bytes: &[u8]) -> Result<Self, NotText> {
+        let text = decode(bytes)?;
+        let mut file = Self::default();
+        let (mut rest, mut number) = (text.as_str(), 1);
+
+        while !rest.is_empty() {
+            let (after, warning) = file.take_line(rest);
+            file.warnings
+                .extend(warning.map(|what| format!("line {number}: {what}")));
+            number += rest[..rest.len() - after.len()].matches('\n').count();
+            rest = after;
+        }
+        Ok(file)
+    }
+
+    /// Reads the first line of `text`, with its continuations. Returns the text after it, and what is wrong with it.
+    fn take_line<'a>(&mut self, text: &'a str) -> (&'a str, Option<&'static str>) {
+        let (line, next) = text.split_once('\n').unwrap_or((text, ""));
+        if trim(line).is_empty() || trim(line).starts_with(['#', ';']) {
+            return (next, None);
+        }
+
+        let (head, _) = line.split_once('=').unwrap_or_default();
+        let (name, is_exported) = match trim(head).split_once(char::is_whitespace) {
+            Some(("export", name)) => (trim(name), true),
+            _ => (trim(head), false),
+        };
+        if !is_name(name) {
+            return (next, Some("expected NAME=VALUE; the line is ignored"));
+        }
+
+        let mut rest = text[head.len() + 1..].chars();
+        let Some(value) = Value::take(&mut rest) else {
+            return (next, Some("a quote is never closed; the line is ignored"));
+        };
+        let warning = match (value.has_shell_syntax, is_exported) {
+            (false, _) => None,
+            (true, false) => Some(
+                "`$` and ` #` are part of the value; if you mean that, put it in single quotes",
+            ),
+            (true, true) => {
+                let what = "only a shell could read its `$` or ` #`; the line is ignored, so write out the value alone";
+                return (rest.as_str(), Some(what));
+            }
+        };
+        self.variables.insert(name.to_owned(), value.text);
+        (rest.as_str(), warning)
+    }
+}
+
+#[derive(Default)]
+struct Value {
+    text: Text,
+    /// Whether a shell would expand a variable in it, or see a comment.
+    has_shell_syntax: bool,
+}
+
+impl Value {
+    /// Reads up to the end of the line. Returns `None` if a quote is never closed.
+    fn take(rest: &mut Chars<'_>) -> Option<Self> {
+        let mut value = Self::default();
+        loop {
+            *rest = rest.as_str().trim_start_matches(is_blank).chars();
+            let ahead = rest.clone();
+            match rest.next() {
+                Some('\'') => value.take_quoted(rest, '\'')?,
+                Some('"') => value.take_quoted(rest, '"')?,
+                // An editor has replaced the quotes.
+                Some('\u{2018}') => value.take_quoted(rest, '\u{2019}')?,
+                Some('\u{201c}') => value.take_quoted(rest, '\u{201d}')?,
+                first => {
+                    value.has_shell_syntax |= first == Some('#') && !value.text.is_empty();
+                    *rest = ahead;
+                    value.take_bare(rest);
+                    return Some(value);
+                }
+            }
+        }
+    }
+
+    fn take_quoted(&mut self, rest: &mut Chars<'_>, closing: char) -> Option<()> {
+        let has_escapes = closing == '"';
+        loop {
+            match rest.next()? {
+                character if character == closing => return Some(()),
+                '\\' if has_escapes => match rest.next()? {
+                    '\n' => {}
+                    escaped @ ('"' | '\\' | '`' | '$') => self.text.push(escaped),
+                    other => self.text.extend(['\\', other]),
+                },
+                character => {
+                    self.has_shell_syntax |= has_escapes && character == '$';
+                    self.text.push(character);
+                }
+            }
+        }
+    }
+
+    fn take_bare(&mut self, rest: &mut Chars<'_>) {
+        let mut without_trailing_blanks = self.text.len();
+        while let Some(character) = rest.next().filter(|character| *character != '\n') {
+            let begins_comment = character == '#' && self.text.ends_with(is_blank);
+            self.has_shell_syntax |= character == '$' || begins_comment;
+
+            match character {
+                '\\' => self.text.extend(rest.next().filter(|next| *next != '\n')),
+                _ => self.text.push(character),
+            }
+            if !is_blank(character) {
+                without_trailing_blanks = self.text.len();
+            }
+        }
+        self.text.truncate(without_trailing_blanks);
+    }
+}
+
+/// Decodes each line by itself, so that one Latin-1 letter in a comment does not garble a path in UTF-8.
+fn decode(bytes: &[u8]) -> Result<Text, NotText> {
+    let whole = text::decode(bytes)?;
+    let is_utf16 = bytes.contains(&0);
+    let pieces = match is_utf16 {
+        true => vec![whole],
+        false => bytes
+            .split_inclusive(|byte| *byte == b'\n')
+            .map(text::decode)
+            .collect::<Result<_, _>>()?,
+    };
+
+    let mut text = Text::default();
+    for line in pieces
+        .iter()
+        .flat_map(|piece| piece.lines())
+        .flat_map(|line| line.split('\r'))
+    {
+        text.extend([line, "\n"]);
+    }
+    Ok(text)
+}
+
+fn is_blank(character: char) -> bool {
+    character != '\n' && (character.is_whitespace() || text::is_invisible(character))
+}
+
+fn trim(text: &str) -> &str {
+    text.trim_matches(is_blank)
+}
+
+fn is_name(name: &str) -> bool {
+    name.starts_with(|first: char| !first.is_ascii_digit())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn read(bytes: &[u8]) -> (Vec<String>, Vec<String>) {
+        let file = EnvFile::parse(bytes).unwrap();
+        let lines = file
+            .variables
+            .iter()
+            .map(|(name, value)| format!("{name}={}", **value));
+        (lines.collect(), file.warnings)
+    }
+
+    #[test]
+    fn a_value_is_read_as_systemd_reads_it() {
+        for (written, meant) in [
+            ("A=/a b ", "A=/a b"),
+            (" export  A = /a#b", "A=/a#b"),
+            ("A=", "A="),
+            ("A=old\nA=new=", "A=new="),
+            (r#"A="say \"\n\" \$1 ""#, r#"A=say "\n" $1 "#),
+            (r"A='$1 \ #'", r"A=$1 \ #"),
+            ("A=it's", "A=it's"),
+            ("A=one\\\ntwo\\ ", "A=onetwo "),
+            ("A='one\ntwo'", "A=one\ntwo"),
+            ("A=\u{201c}/a b\u{201d}", "A=/a b"),
+        ] {
+            assert_eq!(read(written.as_bytes()), (vec![meant.to_owned()], vec![]));
+        }
+    }
+
+    #[test]
+    fn a_file_from_a_windows_editor_reads_like_a_clean_one() {
+        let text = "# Schlüssel\r\nexport A=\"/etc/grün\"\r\n\r\nB=2";
+        let marked = format!("\u{feff}{text}");
+        let utf16 =
+            |encode: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(encode));
+        let ansi = Vec::from_iter(text.chars().map(|letter| letter as u8));
+        let mixed = [b"# gr\xfcn\n", text.as_bytes()].concat();
+
+        let expected = (vec!["A=/etc/grün".to_owned(), "B=2".to_owned()], vec![]);
+        for saved in [
+            utf16(u16::to_le_bytes),
+            utf16(u16::to_be_bytes),
+            ansi,
+            mixed,
+            marked.clone().into(),
+        ] {
+            assert_eq!(read(&saved), expected);
+        }
+    }
+
+    #[test]
+    fn a_bad_line_is_named_by_its_number_and_not_quoted() {
+        for (line, is_set) in [
+            ("hunter2", false),
+            ("set X=hunter2", false),
+            ("1X=hunter2", false),
+            ("X=\"hunter2", false),
+            ("export X=$X:hunter2", false),
+            ("X=$hunter2", true),
+            ("X=hunter2 # the password", true),
+            ("X='hunter2' # the password", true),
+        ] {
+            let (variables, warnings) = read(format!("A='1\n'\n{line}\nB=2\n").as_bytes());
+            assert_eq!(variables.len(), 2 + usize::from(is_set), "{line}");
+
+            let [warning] = <[String; 1]>::try_from(warnings).unwrap();
+            assert!(warning.starts_with("line 3: ") && !warning.contains("hunter2"));
+        }
+    }
+
+    #[test]
+    fn a_file_that_is_no_text_is_named_and_a_missing_one_is_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("hsm.env");
+        assert!(EnvFile::read(&path).warnings.is_empty());
+
+        std::fs::write(&path, br"{\rtf1 A=1}").unwrap();
+        assert!(EnvFile::read(&path).warnings[0].contains("hsm.env"));
+    }
+}
