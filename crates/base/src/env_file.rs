@@ -83,13 +83,18 @@ impl EnvFile {
         let Some(value) = Value::take(&mut rest) else {
             return (next, Some("a quote is never closed; the line is ignored"));
         };
+        let mut later_lines = text[..text.len() - rest.as_str().len()].lines().skip(1);
         let warning = match (value.has_shell_syntax, is_exported) {
+            _ if later_lines.any(is_an_assignment) => Some(
+                "the value runs on into the next variable; close its quote, or remove its last `\\`",
+            ),
             (false, _) => None,
             (true, false) => Some(
-                "`$` and ` #` are part of the value; if you mean that, put it in single quotes",
+                "no shell reads this file, so `$`, `;` and all after a blank are part of the value; if you mean that, put \
+                 it in single quotes",
             ),
             (true, true) => {
-                let what = "only a shell could read its `$` or ` #`; the line is ignored, so write out the value alone";
+                let what = "only a shell could read this line, so it is ignored; write one NAME=VALUE and nothing else";
                 return (rest.as_str(), Some(what));
             }
         };
@@ -101,7 +106,7 @@ impl EnvFile {
 #[derive(Default)]
 struct Value {
     text: Text,
-    /// Whether a shell would expand a variable in it, or see a comment.
+    /// Whether a shell would expand a variable in it, or see a comment, another variable or another command.
     has_shell_syntax: bool,
 }
 
@@ -118,6 +123,7 @@ impl Value {
                 // An editor has replaced the quotes.
                 Some('\u{2018}') => value.take_quoted(rest, '\u{2019}')?,
                 Some('\u{201c}') => value.take_quoted(rest, '\u{201d}')?,
+                Some('\u{201e}') => value.take_quoted(rest, '\u{201c}')?,
                 first => {
                     value.has_shell_syntax |= first == Some('#') && !value.text.is_empty();
                     *rest = ahead;
@@ -149,8 +155,15 @@ impl Value {
     fn take_bare(&mut self, rest: &mut Chars<'_>) {
         let mut without_trailing_blanks = self.text.len();
         while let Some(character) = rest.next().filter(|character| *character != '\n') {
-            let begins_comment = character == '#' && self.text.ends_with(is_blank);
-            self.has_shell_syntax |= character == '$' || begins_comment;
+            self.has_shell_syntax |= match character {
+                '$' | ';' => true,
+                '#' => self.text.ends_with(is_blank),
+                '=' => self
+                    .text
+                    .rsplit_once(is_blank)
+                    .is_some_and(|(_, word)| is_name(word)),
+                _ => false,
+            };
 
             match character {
                 '\\' => self.text.extend(rest.next().filter(|next| *next != '\n')),
@@ -193,6 +206,11 @@ fn is_blank(character: char) -> bool {
 
 fn trim(text: &str) -> &str {
     text.trim_matches(is_blank)
+}
+
+fn is_an_assignment(line: &str) -> bool {
+    let head = line.split_once('=').map(|(head, _)| trim(head));
+    head.is_some_and(|head| is_name(head.trim_start_matches("export ")))
 }
 
 fn is_name(name: &str) -> bool {
@@ -263,6 +281,10 @@ mod tests {
             ("1X=hunter2", false),
             ("X=\"hunter2", false),
             ("export X=$X:hunter2", false),
+            ("export X=hunter2 Y=1", false),
+            ("X=hunter2; export X", true),
+            ("X=\"hunter2\nY=\"1\"", true),
+            ("X=hunter2\\\nY=1", true),
             ("X=$hunter2", true),
             ("X=hunter2 # the password", true),
             ("X='hunter2' # the password", true),

@@ -211,6 +211,9 @@ pub enum HsmError {
 base::into_error!(HsmError => |_| base::Exit::Hsm);
 
 impl HsmError {
+    /// Ends the `problem` of a software token whose files belong to another user.
+    pub const FILE_IS_CLOSED: &str = "and this user cannot open it";
+
     /// What the operator can do about it; printed after `try:`.
     pub fn remedy(&self) -> Option<&'static str> {
         if let Self::Pkcs11 { code: said, .. }
@@ -226,6 +229,10 @@ impl HsmError {
                 "set `module` in hsm.toml to the vendor's PKCS#11 library (SoftHSM2 on Debian: \
                  apt-get install softhsm2, then /usr/lib/softhsm/libsofthsm2.so; on RHEL: \
                  dnf install softhsm, then /usr/lib64/pkcs11/libsofthsm2.so)"
+            }
+            Self::ModuleNotLoadable { problem, .. } if problem.ends_with(Self::FILE_IS_CLOSED) => {
+                "if that is this D-TA's token, its keys are still there: give its folder to the user of `dta hsm` with \
+                 `chown -R`. Otherwise correct `token_label` in hsm.toml"
             }
             Self::ModuleNotLoadable { .. } => {
                 "check that the file is the vendor's PKCS#11 library for this machine, that its own \

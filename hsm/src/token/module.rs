@@ -63,13 +63,13 @@ impl Module {
                 self.running = true;
                 Ok(())
             }
-            Err(_) if let Some(error) = softhsm::inaccessible_files(&self.path) => Err(error),
             Err(e) => {
                 let path = self.path.clone();
-                Err(HsmError::ModuleNotLoadable {
-                    path,
-                    problem: to_error(&e).to_string(),
-                })
+                let problem = to_error(&e).to_string();
+                Err(softhsm::explain(
+                    HsmError::ModuleNotLoadable { path, problem },
+                    &self.path,
+                ))
             }
         }
     }
@@ -121,13 +121,13 @@ impl Module {
             present.into_iter().partition(|(_, id)| is_meant(id));
         match (meant.pop(), meant.is_empty()) {
             (Some(token), true) => Ok(token),
-            (None, _) if let Some(error) = softhsm::inaccessible_files(&self.path) => {
-                Err(Fault::Told(error))
+            (None, _) => {
+                let missing = HsmError::NoSuchToken {
+                    wanted: wanted(label, serial),
+                    present: others.into_iter().map(|(_, id)| id).collect(),
+                };
+                Err(Fault::Told(softhsm::explain(missing, &self.path)))
             }
-            (None, _) => Err(Fault::Told(HsmError::NoSuchToken {
-                wanted: wanted(label, serial),
-                present: others.into_iter().map(|(_, id)| id).collect(),
-            })),
             (Some(last), false) => {
                 meant.push(last);
                 Err(Fault::Told(HsmError::AmbiguousToken {

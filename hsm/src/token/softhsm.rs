@@ -9,28 +9,35 @@ use hsm_client::HsmError;
 
 const DEFAULT_CONFIGS: [&str; 2] = ["/etc/softhsm/softhsm2.conf", "/etc/softhsm2.conf"];
 
-/// The error for a module that is SoftHSM2, if this user may not open some of its tokens' files.
-pub(super) fn inaccessible_files(module: &Path) -> Option<HsmError> {
-    if !module.file_name()?.to_string_lossy().contains("softhsm") {
-        return None;
-    }
-    let tokens = token_directory()?;
-    let closed = first_closed(&tokens, 2)?;
-    let owner = match closed.metadata().ok()?.uid() {
+/// Adds the cause to `error` if the module is SoftHSM2, and this user may not open some of its tokens' files.
+pub(super) fn explain(error: HsmError, module: &Path) -> HsmError {
+    let is_softhsm = module.to_string_lossy().contains("softhsm");
+    let closed = is_softhsm
+        .then(|| first_closed(&token_directory()?, 2))
+        .flatten();
+    let Some((facts, closed)) = closed.and_then(|path| Some((path.metadata().ok()?, path))) else {
+        return error;
+    };
+
+    let owner = match facts.uid() {
         0 => "root".to_owned(),
         uid => format!("the user {uid}"),
     };
+    let seen = match error {
+        HsmError::ModuleNotLoadable { problem, .. } => problem,
+        HsmError::NoSuchToken { wanted, .. } => format!("it shows no token {wanted}"),
+        other => return other,
+    };
 
     // An older authority could not parse a new kind of error.
-    Some(HsmError::ModuleNotLoadable {
+    HsmError::ModuleNotLoadable {
         path: module.to_owned(),
         problem: format!(
-            "{} belongs to {owner}, and this user cannot open it. The token's keys are still there: run `chown -R {}: {}`",
+            "{seen}; {} belongs to {owner}, {}",
             closed.display(),
-            std::env::var("USER").unwrap_or_else(|_| "dta-hsm".to_owned()),
-            tokens.display(),
+            HsmError::FILE_IS_CLOSED
         ),
-    })
+    }
 }
 
 fn token_directory() -> Option<PathBuf> {

@@ -59,7 +59,9 @@ pub(crate) struct LogArgs {
 }
 
 pub(super) fn run(args: &LogArgs) -> Result {
+    let now = Timestamp::from_unix_millis((unix_seconds() + 1) * 1_000);
     check_period(args.since, args.until)?;
+    check_period(args.since, Some(now))?;
     let path = args.target.config();
     let config = Config::load(path).map_err(failure::config)?;
     let own = config.seen_dir.clone();

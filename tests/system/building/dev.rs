@@ -165,6 +165,7 @@ fn two_d_tas_serve_one_customer_whose_requests_need_no_flags() {
         today=$(date -u +%F)
         dta request log --since 2020-01-01 --until "$today" | grep customer-added
         dta request log --since "$(date -Iseconds)" --until 2020-01-01 || echo "empty: $?"
+        dta request log --since 2999-01-01 || echo "future: $?"
         "#,
         identity = "ab".repeat(32)
     );
@@ -176,7 +177,7 @@ fn two_d_tas_serve_one_customer_whose_requests_need_no_flags() {
     ]);
     let said = finish(&mut command).ok();
     assert!(
-        said.contains("locked: 3") && said.contains("empty: 2"),
+        said.contains("locked: 3") && said.contains("empty: 2") && said.contains("future: 2"),
         "{said}"
     );
     desk.assert_clean();

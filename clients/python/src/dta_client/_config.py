@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -67,7 +66,7 @@ class Pins:
 
     name: str
     endpoint: Endpoint
-    tls: ssl.SSLContext
+    roots: _tls.Roots
     authority: str
     node_keys: list[_keys.PublicKey]
     keys: dict[str, MasterKey]
@@ -176,9 +175,9 @@ def _pins(table: Any, directory: Path) -> Pins:
             for text in table.get("more_node_keys", []):
                 node_keys.append(_keys.p256_key(text) if text.startswith("-----BEGIN") else _keys.verifier_key(text))
         with _within("ca_file"):
-            tls = _tls.context((directory / table["ca_file"]).read_bytes() if "ca_file" in table else None)
+            roots = _tls.Roots((directory / table["ca_file"]).read_bytes() if "ca_file" in table else None)
         keys = {version: _master_key(version, key) for version, key in table.get("keys", {}).items()}
-        return Pins(name, endpoint, tls, table["authority"].lower(), node_keys, keys)
+        return Pins(name, endpoint, roots, table["authority"].lower(), node_keys, keys)
 
 
 def _endpoint(url: str) -> Endpoint:

@@ -22,7 +22,7 @@ from typing import Any, TypeVar, cast
 from urllib.parse import unquote
 
 from ._config import Endpoint
-from ._tls import Distrusted, handshake
+from ._tls import Distrusted, Roots, handshake
 
 _T = TypeVar("_T")
 
@@ -38,7 +38,7 @@ class _Proxy:
     fields: dict[str, str] = field(repr=False)
 
 
-def dial(endpoint: Endpoint, tls: ssl.SSLContext, end: float) -> ssl.SSLSocket:
+def dial(endpoint: Endpoint, roots: Roots, end: float) -> ssl.SSLSocket:
     proxy = _proxy_for(endpoint)
 
     def connect(family: int, address: Any) -> ssl.SSLSocket:
@@ -53,7 +53,7 @@ def dial(endpoint: Endpoint, tls: ssl.SSLContext, end: float) -> ssl.SSLSocket:
                     if not 200 <= reply.status < 300:
                         raise OSError(f"the proxy answered {reply.status}")
             tcp.settimeout(_left(end))
-            return handshake(tcp, tls, endpoint.host)
+            return handshake(tcp, roots, endpoint.host)
 
     hop = proxy or endpoint
     try:

@@ -96,7 +96,7 @@ def send(pins: Pins, request: Request, end: float) -> Reply:
     """Gives up at `end`, a time of `time.monotonic()`."""
     line, fields = f"{request.method} {request.path}", {"host": str(pins.endpoint), **request.fields}
     try:
-        with dial(pins.endpoint, pins.tls, end) as stream, exchange(stream, line, fields, request.body, end) as reply:
+        with dial(pins.endpoint, pins.roots, end) as stream, exchange(stream, line, fields, request.body, end) as reply:
             body = reply.read(_LONGEST_REPLY + 1)
             if len(body) > _LONGEST_REPLY:
                 raise _TooLong(f"the reply is longer than {_LONGEST_REPLY} bytes")

@@ -12,7 +12,21 @@ class Distrusted(OSError):
     """The peer's certificate or protocol is refused, and would be refused again."""
 
 
-def context(ca_file: bytes | None) -> ssl.SSLContext:
+class Roots:
+    """The CAs that a D-TA's certificate may come from: those in a file, or else the system's."""
+
+    def __init__(self, ca_file: bytes | None) -> None:
+        self._ca_file = ca_file
+        self._context = _context(ca_file)
+
+    def context(self) -> ssl.SSLContext:
+        # With `gunicorn --preload`, gevent replaces this class after the start, and an older context then fails.
+        if type(self._context) is not ssl.SSLContext:
+            self._context = _context(self._ca_file)
+        return self._context
+
+
+def _context(ca_file: bytes | None) -> ssl.SSLContext:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.minimum_version = ssl.TLSVersion.TLSv1_3
     tls.hostname_checks_common_name = False
@@ -30,9 +44,9 @@ def context(ca_file: bytes | None) -> ssl.SSLContext:
     return tls
 
 
-def handshake(tcp: socket.socket, tls: ssl.SSLContext, host: str) -> ssl.SSLSocket:
+def handshake(tcp: socket.socket, roots: Roots, host: str) -> ssl.SSLSocket:
     try:
-        return tls.wrap_socket(tcp, server_hostname=host.removesuffix("."))
+        return roots.context().wrap_socket(tcp, server_hostname=host.removesuffix("."))
     except (ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError):
         raise
     except ssl.SSLError as error:

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use age::secrecy::{ExposeSecret, SecretString};
-use base::files::FileError;
 #[cfg(unix)]
+use base::files::FileError;
 use base::paste::without_paste_marks;
 use base::words::counted;
 use base::{Exit, text};

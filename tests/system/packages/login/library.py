@@ -2,6 +2,8 @@
 
 import json
 import pickle
+import subprocess
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -109,3 +111,13 @@ store.update(backup)
 check.assertRaisesRegex(StoreError, "restored", device.log_in, "4711")
 assert f"tries:{device.identity}" not in store
 device.log_in("4711")
+
+# A client goes on working after gevent has patched the process, as in a worker of `gunicorn --preload`.
+worker = """if True:
+    from dta_client import Client
+    client = Client()
+    share = client.server_share()
+    import gevent.monkey
+    gevent.monkey.patch_all()
+    assert gevent.spawn(client.server_share).get() == share"""
+subprocess.run([sys.executable, "-W", "ignore", "-c", worker], check=True)
