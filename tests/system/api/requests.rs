@@ -180,9 +180,9 @@ fn days_outside_the_window_are_refused_by_name() {
         let body = json!({ "identities": [new_identity()], "from": from, "days": days });
         world.post("/v1/time-permits", &body)
     };
-    assert_eq!(ask(day(0), 2).status, 200);
+    assert_eq!(ask(day(0), 7).status, 200);
     refused(&ask(day(-1), 1), 422, "wrong-day");
-    refused(&ask(day(1), 2), 422, "wrong-day");
+    refused(&ask(day(1), 7), 422, "wrong-day");
     refused(&ask("2026-02-30".to_owned(), 1), 400, "malformed");
 }
 

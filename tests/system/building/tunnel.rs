@@ -209,7 +209,7 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
             .failed(6)
             .contains("is revoked")
     );
-    fs::write(fleet.0.path("policy.toml"), "permit_window_days = 9").unwrap();
+    fs::write(fleet.0.path("policy.toml"), "permit_window_days = 14").unwrap();
     for dta in [&one, &two] {
         dta.operator(&[
             "customer",
@@ -241,7 +241,7 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
         broker.has_checked(5) && sensor.has_checked(4)
     });
 
-    clock.set(5 * DAY);
+    clock.set(10 * DAY);
     assert!(of_the_lost.read(&mut [0]).is_err() && !lost.serves());
     broker.wait_for_refusal("expired");
     assert!(answers(&mut kept) && broker.get("/health").starts_with("HTTP/1.1 200"));
@@ -249,7 +249,7 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
     fleet.configure("broker", "allow = []\ntls = 'listen'");
     broker.process.signal(Signal::HUP);
     assert!(kept.read(&mut [0]).is_err());
-    clock.set(10 * DAY);
+    clock.set(15 * DAY);
     assert!(sensor.get("/health").contains("pass-expired"));
 }
 
