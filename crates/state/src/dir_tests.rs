@@ -216,7 +216,7 @@ fn a_newer_schema_is_refused_by_number() {
     let error = refused(&path);
     assert_eq!(
         error.to_string(),
-        "state.db has schema version 7, but this program supports version 5"
+        "state.db has schema version 7, but this program supports version 6"
     );
     assert_eq!(
         error.remedy(),

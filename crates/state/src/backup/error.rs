@@ -14,7 +14,7 @@ pub enum BackupError {
     TooLong(usize),
     #[error("it is not a D-TA backup: expected the line `dta backup v1` and two more lines")]
     NotABackup,
-    #[error("its backup format version is not 1, 2 or 3")]
+    #[error("its backup format version is not 1, 2, 3 or 4")]
     Newer,
     #[error("a program has given it Windows line ends")]
     LineEnds,

@@ -347,8 +347,8 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
             "a program has given it Windows line ends",
         ),
         (
-            text.replacen("v1", "v4", 1),
-            "its backup format version is not 1, 2 or 3",
+            text.replacen("v1", "v5", 1),
+            "its backup format version is not 1, 2, 3 or 4",
         ),
         (
             text.replace(document, &document[..document.len() - 1]),
