@@ -292,7 +292,7 @@ fn no_help_hint_or_page_names_a_hidden_command() {
     let found = std::process::Command::new("grep")
         .args(["-rnIF", "--exclude-dir=node_modules", &hidden.join("\n")])
         .args(
-            "README.md ceremony clients crates docs hsm install login packaging src systemd"
+            "README.md authority ceremony clients crates docs hsm install login packaging proxy src systemd"
                 .split(' '),
         )
         .current_dir(env!("CARGO_MANIFEST_DIR"))

@@ -24,7 +24,7 @@ grep -oE '(\\ |[^ ])+' "$target/release/dta-authority.d" | grep '\.rs$' | xargs 
 echo "$(cargo tree --locked --package authority --edges normal,no-proc-macro --prefix none | grep -v ' (/' | cut -d' ' -f1,2 | sort -u | wc -l) outside crates"
 [ "${1:-}" = same ] || exit 0
 
-for file in login/{core,server,console}/src/lib.rs {.,install,ceremony,hsm,crates/proxy}/src/lib.rs; do echo 'pub const CHANGED: u8 = 1;' >>"$file"; done
+for file in login/{core,server,console}/src/lib.rs {.,install,ceremony,hsm,proxy}/src/lib.rs; do echo 'pub const CHANGED: u8 = 1;' >>"$file"; done
 # The copy now names another commit, with a later time.
 printf '%040d %s\n' 1 "$(date +%s)" >packaging/COMMIT
 # All is compiled again, and at the commit's time as in packaging/build.sh.

@@ -26,7 +26,7 @@ GOLDEN = "tests/golden/"
 
 LOGIN = "logins checked_log guided second_day odd_member memory brought::operators install"
 # The code that decides what a login stores, and how.
-STORAGE = """crates/sql/* login/core/src/store/* login/core/src/records.rs login/core/src/ids.rs
+STORAGE = """login/sql/* login/core/src/store/* login/core/src/records.rs login/core/src/ids.rs
     login/core/src/secrets.rs login/core/src/registry* login/server/src/verifier/database.rs
     login/server/src/verifier/standing.rs"""
 EVERY_CEREMONY = """terminal never_asks scripts hardware_keys any_hsm::whole_path brought::holders ceremony/exits
@@ -41,7 +41,7 @@ ADMIN = "admin admin_terminal three_sets ceremony/admin ceremony/sets"
 RECOVERY = "recover recover_terminal dismissed ceremony/recover ceremony/recover_log"
 DRILLS = "drill backup_hsms answer holder_page ceremony/drill"
 REHEARSALS = "rehearsals rehearsed_changes"
-HOLDER_PAGE = """crates/holder-page/* packaging/scripts/holder_page.py login/page/tests/holder*
+HOLDER_PAGE = """ceremony/holder-page/* packaging/scripts/holder_page.py login/page/tests/holder*
     login/page/tests/stage.js login/page/tests/webdriver.js login/page/tests/browsers.js login/page/package*.json
     tests/compat/d784589.tar.gz"""
 # The harness gives the holder's page each request that `dta` refuses in these.
@@ -78,7 +78,7 @@ AREAS = [
     Area("login/server/*", LOGIN, "rdeps(login-server)"),
     Area("login/console/*", "logins::outside guided compat::logins", "rdeps(login-console)"),
     Area("login/page/*", LOGIN, "rdeps(page)"),
-    Area("crates/sql/*", LOGIN, "rdeps(sql)"),
+    Area("login/sql/*", LOGIN, "rdeps(sql)"),
     Area(STORAGE, "compat::logins"),
     Area("login/*/config.rs login/page/web/device.js login/page/web/wrapping.js", "compat"),
     Area("src/login_cli/* install/*", LOGIN + " compat tunnel", "rdeps(install)"),
@@ -99,8 +99,8 @@ AREAS = [
         "rdeps(dta)",
     ),
     Area(HOLDER_PAGE, "holder_page"),
-    Area("crates/holder-page/src/*", REFUSALS, "rdeps(holder-page)"),
-    Area("crates/tunnel/*", "tunnel odd_member logins::group brought::customers compat::logins", "rdeps(tunnel)"),
+    Area("ceremony/holder-page/src/*", REFUSALS, "rdeps(holder-page)"),
+    Area("clients/tunnel/*", "tunnel odd_member logins::group brought::customers compat::logins", "rdeps(tunnel)"),
     Area("clients/python/* clients/javascript/* docs/examples/login/*", "packages"),
     # Only `make test-long` runs these programs.
     Area("tests/outside/*"),

@@ -31,7 +31,7 @@ case ${1:-} in
     (
       tools=$root/login/page
       PATH=$tools/node_modules/.bin:$PATH
-      cd crates/holder-page/web
+      cd ceremony/holder-page/web
       prettier --config "$tools/package.json" --log-level warn --check ./*.js
       tsc --project tsconfig.json
       eslint --config "$tools/eslint.config.js" --max-warnings 0 .

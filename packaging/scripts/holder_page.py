@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Puts the holder's page together from its module and the files in crates/holder-page/web.
+"""Puts the holder's page together from its module and the files in ceremony/holder-page/web.
 
 usage: holder_page.py MODULE PAGE
 """
@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-WEB = ROOT / "crates/holder-page/web"
+WEB = ROOT / "ceremony/holder-page/web"
 
 
 def allowed(inline: str) -> str:

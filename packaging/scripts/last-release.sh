@@ -27,7 +27,7 @@ RUSTC_WORKSPACE_WRAPPER=$target/env cargo build --release --locked --config .car
   --manifest-path "$sources/Cargo.toml" --target-dir "$target" --package dta --package authority
 
 cd "$sources"
-if [ -d crates/holder-page ] && [ ! -e "$target/dta-holder.html" ]; then
+if [ -e packaging/scripts/holder_page.py ] && [ ! -e "$target/dta-holder.html" ]; then
   packaging/scripts/wasm.sh holder
   cp target/dta-holder.html "$target"
 fi

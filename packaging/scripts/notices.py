@@ -60,7 +60,7 @@ def check() -> None:
 def bundled() -> dict[str, Json]:
     """What the tool finds for each crate. It also lists the crates of other systems, and macros."""
     tool = "bundle-licenses --format json --prefer MIT,Apache-2.0"
-    bundles = [json.loads(cargo(tool, folder)) for folder in [".", "crates/holder-page", "clients/wasm"]]
+    bundles = [json.loads(cargo(tool, folder)) for folder in [".", "ceremony/holder-page", "clients/wasm"]]
     found = [one for bundle in bundles for one in bundle["third_party_libraries"]]
     return {f"{one['package_name']} v{one['package_version']}": one for one in found}
 

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::{env, fs};
 
-const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/instructions.toml");
 /// The lowest count of this many rounds is taken. The other rounds may fill a table or seed a generator.
 pub(crate) const ROUNDS: usize = 4;
 
@@ -18,14 +17,19 @@ pub(crate) fn guard(child: &str, names: &[&'static str]) -> BTreeMap<&'static st
     if option_env!("DTA_CHECKED_BUILD").is_none() {
         return counts;
     }
+    let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .map(|root| root.join("tests/instructions.toml"))
+        .find(|file| file.exists())
+        .unwrap();
     let mut figures: BTreeMap<String, BTreeMap<String, u64>> =
-        toml::from_str(&fs::read_to_string(FIGURES).unwrap()).unwrap();
+        toml::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
     if env::var_os("DTA_UPDATE_GOLDEN").is_some() {
         let renewed = counts
             .iter()
             .map(|(name, count)| ((*name).to_owned(), *count));
         figures.entry(processor()).or_default().extend(renewed);
-        fs::write(FIGURES, toml::to_string(&figures).unwrap()).unwrap();
+        fs::write(&file, toml::to_string(&figures).unwrap()).unwrap();
     }
     if let Some(figures) = figures.get(&processor()) {
         for (name, count) in &counts {

@@ -74,7 +74,7 @@ fn the_guide_names_no_release() {
 #[test]
 fn every_page_that_a_message_a_comment_or_a_unit_names_exists() {
     let search = r"grep -rhoIP --exclude-dir=node_modules '(docs|doc/dta)/\K[\w./-]+\.md' \
-        samples examples openapi.json ../{ceremony,clients,crates,hsm,install,login,packaging,src,systemd}";
+        samples examples openapi.json ../{authority,ceremony,clients,crates,hsm,install,login,packaging,proxy,src,systemd}";
     for page in shell(Path::new(DOCS), search).ok().lines() {
         assert!(Path::new(DOCS).join(page).exists(), "docs/{page} is gone");
     }

@@ -117,7 +117,7 @@ fn faults(threat_model: &str, readme: &str, tests: &[&str]) -> Vec<String> {
 
 #[test]
 fn every_row_about_the_d_ta_has_a_test_a_model_or_a_reason() {
-    let all = "find ceremony clients/rust crates hsm install src tests/system -name '*.rs' -exec cat {} +";
+    let all = "find authority ceremony clients/rust clients/tunnel crates hsm install login/sql proxy src tests/system -name '*.rs' -exec cat {} +";
     let sources = shell(Path::new(ROOT), all).output().unwrap().stdout;
     let sources = String::from_utf8(sources).unwrap();
 

@@ -2,7 +2,7 @@
 //! steps the process can crash, an HSM can be lost, or the disk can be rolled back. These faults can repeat, and a
 //! restart can use either HSM.
 //!
-//! The model follows `crates/authority/src/change` step by step. It tracks the state of disk,
+//! The model follows `authority/src/change` step by step. It tracks the state of disk,
 //! token and log, but not their bytes. The system tests kill the real process at the same steps.
 #![allow(clippy::unwrap_used)]
 

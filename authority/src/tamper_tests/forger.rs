@@ -197,7 +197,8 @@ pub(super) fn events(site: &Site) -> Vec<Value> {
     let mut events: Vec<_> = journals
         .flat_map(|path| entries(&fs::read(path).unwrap()))
         .collect();
-    let vectors = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../audit/tests/vectors"));
+    let vectors =
+        files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/audit/tests/vectors"));
     for path in vectors
         .iter()
         .filter(|path| path.extension().is_some_and(|end| end == "ndjson"))

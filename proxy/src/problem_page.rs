@@ -345,7 +345,7 @@ fn markdown() -> String {
          code can match on `type`. Each D-TA also serves a type's section at the path in `type`.\n\
          \n\
          [api.md](../specification/api.md#problems) gives the order in which a D-TA checks for these problems. This page is \
-         generated from `crates/proxy/src/problem_page.rs`.\n\
+         generated from `proxy/src/problem_page.rs`.\n\
          \n\
          | name | status | |\n\
          |---|---|---|\n",

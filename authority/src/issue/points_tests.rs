@@ -11,7 +11,7 @@ const TAG: IdentityTag = base::Hex([7; 32]);
 const AUTHORITY: AuthorityIdHex = AuthorityIdHex::from_bytes([1; 32]);
 
 fn records(name: &str) -> Vec<Value> {
-    let path = format!("{}/../../tests/vectors/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../tests/vectors/{name}", env!("CARGO_MANIFEST_DIR"));
     serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 

@@ -1,7 +1,7 @@
 //! Guards against regressions in the cost of a request.
 #![allow(clippy::unwrap_used)]
 
-#[path = "../../../../tests/instructions/guard.rs"]
+#[path = "../../../tests/instructions/guard.rs"]
 mod instructions;
 
 use std::sync::Arc;

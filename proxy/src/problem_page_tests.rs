@@ -5,17 +5,14 @@ use super::*;
 /// `DTA_UPDATE_GOLDEN=1` regenerates the guide.
 #[test]
 fn the_guide_to_the_problems_says_what_the_pages_say() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/problems.md"
-    );
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/problems.md");
     if std::env::var_os("DTA_UPDATE_GOLDEN").is_some() {
         std::fs::write(path, markdown()).unwrap();
     }
     let guide = std::fs::read_to_string(path).unwrap();
     assert!(
         guide == markdown(),
-        "docs/reference/problems.md is not what crates/proxy/src/problem_page.rs makes: \
+        "docs/reference/problems.md is not what proxy/src/problem_page.rs makes: \
          run `DTA_UPDATE_GOLDEN=1 cargo test -p proxy the_guide_to_the_problems`"
     );
 }

@@ -4,10 +4,8 @@
 /// The path at which the proxy serves the document.
 pub(crate) const OPENAPI_PATH: &str = "/v1/openapi.json";
 
-pub(crate) const OPENAPI: &str = include_str!(concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../docs/openapi.json"
-));
+pub(crate) const OPENAPI: &str =
+    include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json"));
 
 #[cfg(test)]
 #[path = "openapi_tests.rs"]
