@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::usage;
-use site::socket::SocketArgs;
-use site::{BY_PATH, EITHER, Kind, Site, SiteArgs, name_argument};
+use cli_support::socket::SocketArgs;
+use cli_support::{BY_PATH, EITHER, Kind, Site, SiteArgs, name_argument};
 
 use crate::login_cli::{self, Common};
 use crate::operator_cli;

@@ -2,7 +2,7 @@
 //!
 //! Write each example on one line, after `Example: ` or indented under a heading. This module adds the line breaks.
 
-use site::console;
+use cli_support::console;
 
 /// The maximum width of a help line.
 const COLUMNS: usize = 80;

@@ -7,7 +7,7 @@
 
 // Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
 #[macro_use]
-extern crate site;
+extern crate cli_support;
 
 mod any_site;
 mod audit_cli;
@@ -188,16 +188,16 @@ enum HsmCommand {
 
 /// Runs the command that the command line names.
 pub fn main() -> ExitCode {
-    service::process::allow_huge_pages(false);
+    server_support::process::allow_huge_pages(false);
     let cli = read_command_line();
-    service::monitor::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
-    service::monitor::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
+    server_support::monitor::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
+    server_support::monitor::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
     ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();
     if cli.non_interactive {
-        site::console::never_ask();
+        cli_support::console::never_ask();
     }
     if cli.json {
-        site::output::choose_json();
+        cli_support::output::choose_json();
     }
 
     if let Command::Dev(args) = &cli.command {
@@ -207,9 +207,9 @@ pub fn main() -> ExitCode {
         let has_vendor_code = matches!(cli.command, Command::Hsm(_));
         let error = run(cli.command).err();
         let code = error.as_ref().map_or(0, |error| error.exit() as u8);
-        service::logs::finish(move || error.iter().for_each(term::print));
+        server_support::logs::finish(move || error.iter().for_each(term::print));
         if has_vendor_code {
-            service::process::exit_without_handlers(code);
+            server_support::process::exit_without_handlers(code);
         }
         code.into()
     } else {
@@ -251,7 +251,7 @@ fn read_command_line() -> Cli {
     }
 
     for (argument, mode) in ignored_arguments::find(&program, &matches) {
-        site::ignored::warn(&argument, &mode);
+        cli_support::ignored::warn(&argument, &mode);
     }
     cli
 }
@@ -276,7 +276,8 @@ fn full_name(matches: &clap::ArgMatches) -> String {
 
 fn run(command: Command) -> Result {
     // Nearly every command sees a key, a share or a PIN.
-    service::process::forbid_core_dumps().map_err(|error| Error::new(Exit::Failed, error))?;
+    server_support::process::forbid_core_dumps()
+        .map_err(|error| Error::new(Exit::Failed, error))?;
     match command {
         Command::Hsm(args) => match args.command {
             None => run_hsm(&args.config, ceremony::cli::last_try(args.spend_last_try)),
@@ -320,7 +321,7 @@ fn run(command: Command) -> Result {
 
 fn run_hsm(config: &Path, last_try: hsm::LastTry) -> Result {
     hsm::adopt_environment(config)?;
-    service::process::begin(service::reload::name_changes(config))?;
+    server_support::process::begin(server_support::reload::name_changes(config))?;
     Ok(hsm::run_process(config, last_try)?)
 }
 

@@ -8,7 +8,7 @@ use std::fs;
 
 use base::config::field_names;
 use login_server::{portal, verifier};
-use service::reload::{ConfigFile, Reloadable};
+use server_support::reload::{ConfigFile, Reloadable};
 use toml::Table;
 
 /// A file that a server starts with, and new values for its keys.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base::config::field_names;
 use serde::de::DeserializeOwned;
-use service::config::parse;
+use server_support::config::parse;
 
 /// Checks that the sample has every key of `T`, and is valid with and without its commented-out defaults.
 #[track_caller]

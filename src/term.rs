@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use base::{Error, Exit, Result};
-use site::{console, output};
+use cli_support::{console, output};
 
 /// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
 pub(crate) fn print(error: &Error) {

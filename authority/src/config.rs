@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use audit::{Period, ShardPolicy};
 use serde::Deserialize;
-use service::config::{Loopback, PublicAuthority};
+use server_support::config::{Loopback, PublicAuthority};
 
 /// The contents of `authority.toml`. `docs/samples/authority.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]

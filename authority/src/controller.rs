@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 use audit::{Clock, Event, Log, Operator, SystemClock};
 use base::sync::lock;
 use base::time::unix_seconds;
-use control::operator::{Answer, ClockReply, Hindrance, ManifestChainReply, Op, StatusReport};
+use operator_protocol::operator::{
+    Answer, ClockReply, Hindrance, ManifestChainReply, Op, StatusReport,
+};
 use quorum::Timestamp;
-use service::link::{PublicKeyRow, Snapshot};
+use server_support::link::{PublicKeyRow, Snapshot};
 use state::{CustomerId, StateDir};
 use tokio::sync::watch;
 use wire::{Problem, ProblemType};

@@ -45,16 +45,16 @@ use std::time::Duration;
 
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use control::logbook::AUDIT_DIR;
-use service::certificates::Certificate;
-use service::config::Loopback;
-use service::link::Snapshot;
-use service::listen::Inherited;
-use service::monitor;
-use service::owner::refuse_root_in;
-use service::process::{self, Shutdown};
-use service::reload::ConfigFile;
-use service::unix::{AllowedUsers, BoundSocket};
+use operator_protocol::logbook::AUDIT_DIR;
+use server_support::certificates::Certificate;
+use server_support::config::Loopback;
+use server_support::link::Snapshot;
+use server_support::listen::Inherited;
+use server_support::monitor;
+use server_support::owner::refuse_root_in;
+use server_support::process::{self, Shutdown};
+use server_support::reload::ConfigFile;
+use server_support::unix::{AllowedUsers, BoundSocket};
 use tokio::sync::watch;
 use wire::api::AuthorityIdHex;
 

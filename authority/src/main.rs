@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use base::error::{failed, usage};
 use base::{Error, Result};
-use service::{logs, process};
+use server_support::{logs, process};
 
 const USUAL_CONFIG: &str = "/etc/dta/authority.toml";
 const USAGE: &str = "dta-authority [--config FILE | --version | --help]";

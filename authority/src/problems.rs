@@ -1,8 +1,8 @@
 //! Turns errors from the log and the state directory into problems for operators and customers.
 
 use audit::AppendError;
-use control::operator::Hindrance;
-use service::fair::NoPlace;
+use operator_protocol::operator::Hindrance;
+use server_support::fair::NoPlace;
 use state::{ChangeError, StateError};
 use wire::{Problem, ProblemType};
 

@@ -6,7 +6,7 @@ use audit::Event;
 use base::error::failed;
 use base::sync::lock;
 use base::{Hex, Result};
-use service::reload::{ConfigFile, Reloadable, Reread};
+use server_support::reload::{ConfigFile, Reloadable, Reread};
 use tokio::sync::watch;
 
 use crate::config::Config;

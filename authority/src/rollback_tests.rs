@@ -4,8 +4,8 @@
 
 use audit::{Event, HsmEvent};
 use base::Hex;
-use control::logbook::audit_set;
-use control::operator::Op;
+use operator_protocol::logbook::audit_set;
+use operator_protocol::operator::Op;
 use state::PendingObject;
 
 use super::{KeyNames, read_what_was_lost};

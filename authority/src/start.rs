@@ -14,10 +14,10 @@ use audit::{Entry, Event, Log, Options, PendingRestore, Recovered};
 use aws_lc_rs::digest;
 use base::time::unix_seconds;
 use base::{Error, Exit, Hash, Hex};
-use control::logbook::{AUDIT_DIR, verifier_of_all};
 use hsm_client::HsmError;
+use operator_protocol::logbook::{AUDIT_DIR, verifier_of_all};
 use quorum::{ManifestChain, Name};
-use service::process;
+use server_support::process;
 use state::{GenerationCheck, Logged, SessionId, StateDir, StateError};
 use thiserror::Error;
 

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use audit::{Event, Log, LogState, PendingRestore};
 use base::sync::lock;
 use base::time::unix_seconds;
-use control::operator::{
+use operator_protocol::operator::{
     AcceptedShare, AuditReport, AuditState, AuthorityState, Hindrance, HsmCheckpoint, HsmState,
     OpenDrill, SessionReport, SetReport, StatusReport,
 };
-use control::session::QuorumSession;
+use operator_protocol::session::QuorumSession;
 use quorum::ManifestChain;
-use service::link::{ClockReport, Health};
+use server_support::link::{ClockReport, Health};
 use state::StateDir;
 use wire::signature::SKEW_SECONDS;
 

@@ -22,8 +22,8 @@ use quorum::{
     Epoch, Holder, HolderSigningKey, HsmKey, Manifest, NodeAlgorithm, NodeKey, QuorumSecret,
     SetDescription, SetId, SignedManifest, Threshold, Timestamp, Version1, split,
 };
-use service::link::Snapshot;
-use service::routes::Call;
+use server_support::link::Snapshot;
+use server_support::routes::Call;
 use state::{
     Genesis, KHsm, MasterKey, NewCustomer, NewSigningKey, Policy, Registry, Role, SealContext,
     SealingKey, StateDir, Wrap,

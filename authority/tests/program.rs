@@ -17,7 +17,7 @@ fn it_links_exactly_the_outside_crates_in_the_list() {
     let tree = String::from_utf8(tree.stdout).unwrap();
     let outside = tree.lines().filter(|line| !line.contains(" (/"));
     let linked = BTreeSet::from_iter(outside.filter_map(|line| line.split_whitespace().next()));
-    // `control` has words for hashes under its feature `texts`. The same crate reads shares on paper.
+    // `operator-protocol` has words for hashes under its feature `texts`. The same crate reads shares on paper.
     assert!(
         !linked.contains("bip39"),
         "the authority must not link bip39"

@@ -25,13 +25,13 @@
 //! | [`script`], [`verify`] | the parts of every script, and the checks of every verifier |
 //! | [`failure`] | what a stopped ceremony leaves behind |
 //!
-//! The documents that the authority reads too are in the crate `control`. This crate refuses to overwrite anything, to
+//! The documents that the authority reads too are in the crate `operator-protocol`. This crate refuses to overwrite anything, to
 //! trust a share that was not read back, or to answer a session that the holder's own share does not vouch for.
 #![forbid(unsafe_code)]
 
 // Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
 #[macro_use]
-extern crate site;
+extern crate cli_support;
 
 pub mod admin;
 pub mod change;

@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 
 use audit::Log;
-use control::logbook::verifier_key;
-use control::plan::{PlannedHolder, SetPlan};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use operator_protocol::logbook::verifier_key;
+use operator_protocol::plan::{PlannedHolder, SetPlan};
 use quorum::{
     CheckValue, HolderSigningKey, HsmKey, ManifestChain, Name, NodeAlgorithm, NodeKey,
     NodeSignature, Purpose, SetKind, Share, ShareIndex, Threshold,
@@ -182,7 +182,7 @@ pub(crate) fn confirm_with(
 }
 
 /// The recipient of a hardware key.
-pub(crate) fn hardware_recipient() -> control::holder::ShareRecipient {
+pub(crate) fn hardware_recipient() -> operator_protocol::holder::ShareRecipient {
     let text = "age1yubikey1q2w7u3vpya839jxxuq8g0sedh3d740d4xvn639sqhr95ejj8vu3hyfumptt";
     text.parse().unwrap()
 }

@@ -6,11 +6,11 @@
 
 use std::path::{Path, PathBuf};
 
-use control::operator::{HsmStatus, StatusReport};
+use cli_support::Site;
+use cli_support::files::entries;
+use cli_support::settings::is_same_socket;
+use operator_protocol::operator::{HsmStatus, StatusReport};
 use quorum::{HsmKey, Manifest};
-use site::Site;
-use site::files::entries;
-use site::settings::is_same_socket;
 
 /// The modules whose devices never export a key, by a part of their file's name.
 const MODULES_WITHOUT_BACKUPS: [&str; 2] = ["tpm2_pkcs11", "yubihsm_pkcs11"];

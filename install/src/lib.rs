@@ -1,11 +1,11 @@
 //! The life of a D-TA or a login on its machine: set-up, doctor, certificates, the backup folder, and the restore.
 //!
-//! The crate `site` knows where everything lies, and `steps` runs other commands of the program for the guided ones.
+//! The crate `cli-support` knows where everything lies, and `steps` runs other commands of the program for the guided ones.
 #![forbid(unsafe_code)]
 
 // Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
 #[macro_use]
-extern crate site;
+extern crate cli_support;
 
 pub mod backup;
 mod certificate;

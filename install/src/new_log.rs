@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use base::Result;
 use base::error::{causes, refused};
 use base::words::{agreeing, counted};
+use cli_support::VERIFIER;
+use cli_support::consent::confirm;
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
 use client::{Client, Config, LogReview, failure};
 use login::mail::moment;
 use login_server::verifier::operator::Order;
 use login_server::verifier::{self, Status, database};
-use service::owner::GiveBack;
-use service::process::wait;
-use site::VERIFIER;
-use site::consent::confirm;
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
+use server_support::owner::GiveBack;
+use server_support::process::wait;
 use wire::api::LogCause;
 
 use crate::which_login::WhichLogin;
@@ -62,7 +62,7 @@ struct Decision {
 }
 
 pub fn accept_log(args: &CustomerLogArgs) -> Result {
-    let path = site::customer_config(args.config.as_deref());
+    let path = cli_support::customer_config(args.config.as_deref());
     let mut config = Config::load(path).map_err(failure::config)?;
     login_server::web::use_proxy_beside(path);
     config.seen_dir = args.seen_dir.clone().unwrap_or(config.seen_dir);
@@ -91,7 +91,7 @@ pub fn accept_log(args: &CustomerLogArgs) -> Result {
 
 pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
     let site = args.which.set_up()?;
-    site::files::use_usual_umask();
+    cli_support::files::use_usual_umask();
     let config = verifier::Config::read(&site.config("verifier"))?;
     let seen = config.state_dir.join(database::SEEN);
     let reviews = site.as_user(VERIFIER, || {
@@ -115,7 +115,7 @@ pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
 }
 
 /// The D-TAs that answer, and whose log is not the one that this login has seen.
-pub(crate) fn refused_by(site: &site::Site) -> Result<Vec<String>> {
+pub(crate) fn refused_by(site: &cli_support::Site) -> Result<Vec<String>> {
     client::outbound::follow(&site.directory());
     let config = verifier::Config::read(&site.config("verifier"))?;
     site.as_user(VERIFIER, || {

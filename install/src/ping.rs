@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::Result;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use cli_support::{BY_PATH, Site, SiteArgs};
 use login_server::{portal, verifier};
-use service::config::load;
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
-use site::{BY_PATH, Site, SiteArgs};
+use server_support::config::load;
 
 use base::error::failed;
-use service::process::wait;
+use server_support::process::wait;
 
 use crate::steps::START_WITH;
 

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use base::error::{conflict, failed, usage};
 use base::{Exit, Result, files};
 use ceremony::cli::SERVICE_USER;
+use cli_support::console::{self, Needed};
+use cli_support::settings::expect_copy;
+use cli_support::{RootArgs, Site, name, plain_path};
 use hsm::Pin;
 use login::settings::Origin;
-use service::certificates::Certificate;
-use service::config::PublicAuthority;
-use service::process::wait;
-use site::console::{self, Needed};
-use site::settings::expect_copy;
-use site::{RootArgs, Site, name, plain_path};
+use server_support::certificates::Certificate;
+use server_support::config::PublicAuthority;
+use server_support::process::wait;
 use zeroize::Zeroizing;
 
 use crate::certificate::{
@@ -282,7 +282,7 @@ impl CertificateArgs {
             ("--tls-key", self.tls_key.is_some()),
             ("--ca-file", self.ca_file.is_some()),
         ];
-        site::ignored::warn_of_given(&flags, "for a portal that does not speak TLS");
+        cli_support::ignored::warn_of_given(&flags, "for a portal that does not speak TLS");
     }
 
     /// For a service that has no certificate of its own.
@@ -475,7 +475,7 @@ impl ListenArgs {
 }
 
 pub(crate) fn expect_free(address: SocketAddr, remedy: &str) -> Result {
-    match wait(async { service::listen::bind(address).await.map(drop) })? {
+    match wait(async { server_support::listen::bind(address).await.map(drop) })? {
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             Err(conflict(format!("another program listens on {address}")).remedy_is(remedy))
         }

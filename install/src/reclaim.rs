@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use audit::Operator;
 use base::{Error, Exit, Result};
 use ceremony::cli::{STATE_ENTRIES, spawn_hsm};
-use control::operator::{HsmReclaimed, Op};
+use cli_support::Kind;
+use cli_support::consent::confirm;
+use cli_support::console::{self, print_complaint, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, login_uid};
 use hsm::{HsmClient, HsmError};
-use service::owner::GiveBack;
-use site::Kind;
-use site::consent::confirm;
-use site::console::{self, print_complaint, print_wrapped};
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, login_uid};
+use operator_protocol::operator::{HsmReclaimed, Op};
+use server_support::owner::GiveBack;
 
 /// Take the HSMs back after another machine has taken them.
 ///
@@ -31,13 +31,13 @@ pub struct ReclaimArgs {
     #[command(flatten)]
     socket: SocketArgs,
     /// The authority's configuration file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "socket"], help_heading = site::BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["SiteArgs", "root", "socket"], help_heading = cli_support::BY_PATH)]
     config: Option<PathBuf>,
 }
 
 pub fn reclaim(args: &ReclaimArgs) -> Result {
     let socket = match &args.config {
-        Some(file) => service::config::load::<authority::Config>(file)?.operator_socket,
+        Some(file) => server_support::config::load::<authority::Config>(file)?.operator_socket,
         None => args.socket.path()?,
     };
     let is_running = UnixStream::connect(&socket).is_ok();
@@ -84,11 +84,11 @@ pub fn reclaim(args: &ReclaimArgs) -> Result {
 }
 
 fn reclaim_stopped(file: &Path) -> Result<HsmReclaimed> {
-    let mut config: authority::Config = service::config::load(file)?;
+    let mut config: authority::Config = server_support::config::load(file)?;
     let _state = GiveBack::of(&config.state_dir, &STATE_ENTRIES);
 
     // The HSM's process has often stopped with the authority.
-    let hsm_config = match site::Site::configured_by(file) {
+    let hsm_config = match cli_support::Site::configured_by(file) {
         Some(site) => site.active_hsm_instance().config("hsm"),
         None => file.with_file_name("hsm.toml"),
     };

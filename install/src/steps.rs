@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use base::error::{conflict, failed, refused};
 use base::{Error, Exit, Result, files};
-use control::armour::LONGEST_ARMOUR;
+use cli_support::console::{self, print_wrapped};
+use cli_support::files::entries;
+use cli_support::output::is_json;
+use cli_support::{Kind, Site};
 use login_server::verifier;
 use login_server::verifier::operator::Order;
-use site::console::{self, print_wrapped};
-use site::files::entries;
-use site::output::is_json;
-use site::{Kind, Site};
+use operator_protocol::armour::LONGEST_ARMOUR;
 
 use crate::doctor::{self, Finding, Level};
 

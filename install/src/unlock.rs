@@ -6,11 +6,11 @@ use base::error::usage;
 use base::words::counted;
 use base::{Error, Exit, Result};
 use ceremony::keys::sharefile::ShareFileName;
-use control::operator::{AuthorityState, StatusReport};
+use cli_support::consent::confirm;
+use cli_support::console::{self, Needed, print_wrapped};
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{AuthorityState, StatusReport};
 use quorum::AuthorityId;
-use site::consent::confirm;
-use site::console::{self, Needed, print_wrapped};
-use site::socket::SocketArgs;
 
 use crate::questions::{ask, existing};
 use crate::steps::Dta;

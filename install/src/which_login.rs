@@ -2,8 +2,8 @@
 
 use base::Result;
 use base::error::usage;
+use cli_support::{Kind, Site, SiteArgs};
 use login::settings::Origin;
-use site::{Kind, Site, SiteArgs};
 
 use crate::registration::Request;
 use crate::steps;
@@ -47,7 +47,7 @@ impl WhichLogin {
     fn existing_or_new(&self, is_fit: impl Fn(&Site) -> bool) -> Result<Site> {
         let root = &self.site.root;
         let name = match &self.site.name {
-            Some(name) => site::name(name).map_err(|why| usage(format!("--site: {why}")))?,
+            Some(name) => cli_support::name(name).map_err(|why| usage(format!("--site: {why}")))?,
             None if Site::directories(root).iter().any(&is_fit) => self.among(is_fit)?.name,
             None => USUAL_NAME.to_owned(),
         };

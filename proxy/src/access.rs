@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use base::sync::lock;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
-use service::routes::Call;
+use server_support::routes::Call;
 
 /// How many requests a second are logged at level `info`. Refusals have a separate budget of the same size. The rest go
 /// to `debug`, so a flood cannot fill the disk.

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use serde::Deserialize;
-use service::config::{HostPort, Loopback, OTHER_FILES, PublicAuthority, UpTo};
-use service::reload::Reloadable;
+use server_support::config::{HostPort, Loopback, OTHER_FILES, PublicAuthority, UpTo};
+use server_support::reload::Reloadable;
 
 /// `proxy.toml`. `docs/samples/proxy.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]

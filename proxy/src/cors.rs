@@ -14,7 +14,7 @@ use hyper::header::{
     ACCESS_CONTROL_REQUEST_METHOD, CACHE_CONTROL, HeaderMap, HeaderValue, ORIGIN, VARY,
 };
 use hyper::{Method, Response, StatusCode};
-use service::routes::Call;
+use server_support::routes::Call;
 use wire::{Problem, ProblemType};
 
 /// Headers that a page may send beyond the defaults: the ticket, the content type and the version of a proof.

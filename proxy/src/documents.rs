@@ -13,7 +13,7 @@ use hyper::header::{
     X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::{Method, Response, StatusCode};
-use service::http::Reply;
+use server_support::http::Reply;
 use sha2::{Digest, Sha256};
 use wire::{Problem, ProblemType};
 

@@ -23,14 +23,14 @@ use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode, Version};
 use listener::party::Party;
 use listener::{Host, MAX_HEADER_BYTES, Visitor};
-use service::fair::{Fair, Limits, NoPlace, Place};
-use service::http::{
+use server_support::fair::{Fair, Limits, NoPlace, Place};
+use server_support::http::{
     REQUEST_ID, discard_body, is_signed, problem_reply, read_body, request_parts, request_span,
     without_body,
 };
-use service::monitor::RequestMeters;
-use service::refusals::RefusalCounter;
-use service::routes::{Call, Claim};
+use server_support::monitor::RequestMeters;
+use server_support::refusals::RefusalCounter;
+use server_support::routes::{Call, Claim};
 use tokio::sync::watch;
 use tracing::Instrument;
 use wire::signature::{Content, Expected, VerifiedHead, signers_time, verify_head};

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use service::link::{PublicKeyRow, Snapshot};
+use server_support::link::{PublicKeyRow, Snapshot};
 use wire::api::{AuthorityIdHex, CLIENT_SHARES_PATH, IdentityHex, RecipientHex};
 use wire::keys::{Algorithm, SigningKey};
 use wire::signature::{Nonce, RequestToSign, Stamp, sign_request};
@@ -69,7 +69,10 @@ impl World {
             Ok::<_, Infallible>(self.proxy.handle(request, &self.visitor).await)
         });
         let serving = http1::Builder::new().serve_connection(TokioIo::new(far), handle);
-        let (reply, _) = tokio::join!(service::http::exchange(near, request, 1 << 16), serving);
+        let (reply, _) = tokio::join!(
+            server_support::http::exchange(near, request, 1 << 16),
+            serving
+        );
         String::from_utf8_lossy(reply.unwrap().body()).into_owned()
     }
 
@@ -194,7 +197,7 @@ async fn a_signed_request_is_forwarded_only_unaltered_and_from_its_customers_net
             "too-large",
         ),
         (
-            with(|it| *it.uri_mut() = service::link::SEEN_PATH.parse().unwrap()),
+            with(|it| *it.uri_mut() = server_support::link::SEEN_PATH.parse().unwrap()),
             "not-found",
         ),
         (with(|it| drop(it.headers_mut().remove(HOST))), "one `host`"),

@@ -1,4 +1,4 @@
-//! The proxy's end of the [lane](service::lane). It routes each reply to the waiting request.
+//! The proxy's end of the [lane](server_support::lane). It routes each reply to the waiting request.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -9,8 +9,8 @@ use base::sync::lock;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use hyper::{Request, Response, StatusCode};
-use service::lane::{End, Message, is_short};
-use service::routes::Call;
+use server_support::lane::{End, Message, is_short};
+use server_support::routes::Call;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 

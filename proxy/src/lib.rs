@@ -26,12 +26,12 @@ use std::time::Duration;
 
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use service::config::Loopback;
-use service::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
-use service::listen::Inherited;
-use service::monitor;
-use service::process::{self, Shutdown};
-use service::reload::ConfigFile;
+use server_support::config::Loopback;
+use server_support::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
+use server_support::listen::Inherited;
+use server_support::monitor;
+use server_support::process::{self, Shutdown};
+use server_support::reload::ConfigFile;
 use thiserror::Error;
 use tokio::sync::watch;
 use wire::signature::SKEW_SECONDS;

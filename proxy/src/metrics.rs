@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use base::time::unix_seconds;
 use hyper::{Request, StatusCode};
-use service::http::read_body;
-use service::link::{HEALTH_PATH, Health};
-use service::monitor::{Monitored, Scrape};
-use service::reload::ConfigFile;
+use server_support::http::read_body;
+use server_support::link::{HEALTH_PATH, Health};
+use server_support::monitor::{Monitored, Scrape};
+use server_support::reload::ConfigFile;
 use tokio::sync::watch;
 use wire::ProblemType;
 

@@ -14,7 +14,7 @@ use wire::chunk_line::Line;
 use wire::sealed::SealedReply;
 
 use super::*;
-use service::routes::Call;
+use server_support::routes::Call;
 
 fn document() -> Value {
     serde_json::from_str(OPENAPI).unwrap()

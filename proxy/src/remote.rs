@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use base::{Error, Exit};
 use rustls_pki_types::ServerName;
-use service::certificates::Renewed;
-use service::config::HostPort;
-use service::tls::{self, PeerError, Pem, TlsError};
+use server_support::certificates::Renewed;
+use server_support::config::HostPort;
+use server_support::tls::{self, PeerError, Pem, TlsError};
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;

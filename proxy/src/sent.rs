@@ -12,7 +12,7 @@ use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use listener::activity::Activity;
 use listener::party::Party;
-use service::fair::Place;
+use server_support::fair::Place;
 
 /// The largest piece, in bytes.
 const PIECE: usize = 2 * 1024;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use base::Result;
 use listener::Terms;
 use listener::party::Party;
-use service::certificates::{Callers, Certificate, Renewed};
-use service::fair::Fair;
-use service::tls::PublicServer;
+use server_support::certificates::{Callers, Certificate, Renewed};
+use server_support::fair::Fair;
+use server_support::tls::PublicServer;
 
 use crate::config::Config;
 use crate::handler::Memory;
@@ -34,7 +34,7 @@ impl Settings {
             &config.tls_cert,
             &config.tls_key,
             Callers::of("proxy", file, Some(config.public_authority.host())),
-            service::tls::Oldest::Tls13,
+            server_support::tls::Oldest::Tls13,
         )?;
         Ok(Self {
             tls,

@@ -17,7 +17,7 @@ use hyper::body::{Body, Incoming};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use service::link::{REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
+use server_support::link::{REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use audit::{Clock, Progress, SHARD_STAYS_DAYS, SystemClock, Timestamp};
 use auditor::{ArchiveError, Archived};
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use service::owner::GiveBack;
-use site::output::{is_json, print_json};
+use server_support::owner::GiveBack;
 
 use super::out::as_text;
 use super::reading::Bar;

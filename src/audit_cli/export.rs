@@ -7,8 +7,8 @@ use audit::Entry;
 use auditor::Outcome;
 use base::Result;
 use base::files::{self, Draft, Privacy};
+use cli_support::output::{is_json, print_json};
 use serde_json::{Map, Value, json};
-use site::output::{is_json, print_json};
 
 use super::filter::FilterArgs;
 use super::out::as_text;

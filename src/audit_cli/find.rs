@@ -8,10 +8,10 @@ use audit::{Entry, Event, IdentityTag, LogKey};
 use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
 use base::words::{agreeing, counted};
 use base::{Error, Exit, Hex, Result};
+use cli_support::console::{self, Needed};
+use cli_support::output::{is_json, print_json};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
-use site::console::{self, Needed};
-use site::output::{is_json, print_json};
 use zeroize::Zeroizing;
 
 use super::input::{self, MAX_IDENTITY_FILE};

@@ -10,16 +10,16 @@ use base::time::unix_seconds;
 use base::words::{agreeing, counted};
 use base::{Error, Exit, Result};
 use bytes::Bytes;
+use cli_support::output::{is_json, print_json};
 use client::{ClientError, DtaError, Follower, Unproved, failure};
 use http::Response;
 use http::header::CONTENT_TYPE;
 use login::settings::is_safe;
 use login_server::web::Agent;
 use serde_json::json;
-use service::certificates::{pem_of, read_certificates};
-use service::process::wait;
-use service::tls::Pem;
-use site::output::{is_json, print_json};
+use server_support::certificates::{pem_of, read_certificates};
+use server_support::process::wait;
+use server_support::tls::Pem;
 use url::Url;
 
 use super::input;
@@ -101,7 +101,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
         let explained = |error| explained(&args.url, error);
         if args.accept_new_log {
             let kept = follower.begin_anew().await.map_err(explained)?;
-            site::console::print_complaint(
+            cli_support::console::print_complaint(
                 "note: ",
                 &format!("the old evidence is in {}", kept.display()),
             );

@@ -7,8 +7,8 @@ use auditor::{ConsistencyProof, InclusionProof, ProofError, ProveError};
 use base::files::{self, Privacy};
 use base::words::counted;
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use site::output::{is_json, print_json};
 
 use super::which_log::WhichLog;
 use super::{input, seen, words};

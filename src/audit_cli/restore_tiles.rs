@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use audit::{OpenError, Progress};
 use auditor::RestoreTilesError;
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use service::owner::refuse_root_in;
-use site::output::{is_json, print_json};
+use server_support::owner::refuse_root_in;
 
 use super::reading::Bar;
 use super::which_log::WhichLog;

@@ -8,8 +8,8 @@ use base::files::raw::read_regular;
 use base::words::counted;
 use base::{Error, Exit, Hash, Result};
 use ceremony::unlock::{SeenError, SeenFile, history};
+use cli_support::console;
 use quorum::AuthorityId;
-use site::console;
 
 use super::ended_log::EndedLog;
 use super::input;

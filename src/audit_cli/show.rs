@@ -10,9 +10,9 @@ use std::time::Duration;
 use audit::{Entry, Timestamp};
 use auditor::{Entries, Filter, Outdated, VerifiedEntries, VerifyError};
 use base::{Error, Exit, Result};
+use cli_support::console;
+use cli_support::output::is_json;
 use serde_json::{Map, Value};
-use site::console;
-use site::output::is_json;
 
 use super::filter::FilterArgs;
 use super::reading::{Bar, OUTDATED, refusal, refusal_with, said_of, said_of_tail, signed_entries};
@@ -83,7 +83,7 @@ pub(super) fn show(args: ShowArgs) -> Result {
         }
         // The reader, such as `head`, has seen enough.
         Err(ShowError::Out(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        Err(ShowError::Out(error)) => Err(site::output::not_written(&error)),
+        Err(ShowError::Out(error)) => Err(cli_support::output::not_written(&error)),
         Err(ShowError::PutBack(outdated)) => {
             let _ = out.flush();
             Err(put_back(&outdated))

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use audit::{Log, OpenError, Operator, Options};
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use service::owner::refuse_root_in;
-use site::output::{is_json, print_json};
+use server_support::owner::refuse_root_in;
 
 use super::which_log::WhichLog;
 
@@ -36,7 +36,7 @@ pub(super) fn unblock(args: UnblockArgs) -> Result {
     };
     let operator = Operator {
         uid: rustix::process::getuid().as_raw(),
-        claimed_login_uid: site::socket::login_uid(),
+        claimed_login_uid: cli_support::socket::login_uid(),
     };
     let cleared = Log::unblock(&log, &key, options, operator).map_err(|error| {
         let exit = match error {

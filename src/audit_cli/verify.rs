@@ -6,8 +6,8 @@ use audit::{Checkpoint, Progress, Timestamp, TreeHead};
 use auditor::{CosignatureError, Impossible, VerifyError, VerifyOptions, WitnessKey};
 use base::words::{agreeing, counted};
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use serde_json::{Value, json};
-use site::output::{is_json, print_json};
 
 use super::ended_log::Comparison;
 use super::out::as_text;

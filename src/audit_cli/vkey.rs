@@ -1,10 +1,10 @@
 //! `dta audit vkey`: the verifier key of a running authority, from the manifests that its holders signed.
 
 use base::Result;
-use control::logbook::verifier_of_all;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, manifest_chain};
+use operator_protocol::logbook::verifier_of_all;
 use serde_json::json;
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, manifest_chain};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct VkeyArgs {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use audit::VerifierKey;
 use base::Result;
 use base::error::usage;
-use control::logbook::AUDIT_DIR;
-use site::{Kind, Site, SiteArgs};
+use cli_support::{Kind, Site, SiteArgs};
+use operator_protocol::logbook::AUDIT_DIR;
 
 use super::input;
 

@@ -13,9 +13,9 @@ use auditor::{ConsistencyProof, WitnessKey, WitnessKeyError, WitnessSecret};
 use base::files::{self, Privacy};
 use base::words::counted;
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use service::owner::GiveBack;
-use site::output::{is_json, print_json};
+use server_support::owner::GiveBack;
 
 use super::input;
 use super::out::as_text;

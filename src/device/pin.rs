@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use base::{Error, Exit, Result};
+use cli_support::console::{self, Needed};
 use mpin::Pin;
-use site::console::{self, Needed};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 

@@ -48,7 +48,7 @@ pub(super) fn run(args: ServerArgs) -> Result {
     };
     let share = files::read_server_share(&args.server_share)?;
     if let Err(error) = base::files::check_secret(&args.server_share) {
-        site::console::print_complaint("warning: ", &error.to_string());
+        cli_support::console::print_complaint("warning: ", &error.to_string());
     }
     let listener =
         TcpListener::bind(args.listen).map_err(|error| Error::new(Exit::Failed, error))?;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use base::error::refused;
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
+use cli_support::output;
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::{App, ClaimRule, ScopeRule};
 use login_server::verifier::standing::behind;
 use serde_json::json;
-use site::output;
 
 use super::app_apply;
 use super::app_change::{Changed, change, in_force};

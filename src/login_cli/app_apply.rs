@@ -3,9 +3,9 @@
 //! The command holds no lock while it waits for an answer. The verifier refuses if anything has changed meanwhile.
 
 use base::Result;
+use cli_support::output;
 use login::registry::Comparison;
 use serde_json::json;
-use site::output;
 
 use super::app_change::{agree_to, apply_tables, compare_tables};
 use super::link::Common;

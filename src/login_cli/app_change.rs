@@ -9,14 +9,14 @@ use std::path::Path;
 use base::error::{causes, failed, refused};
 use base::files::{Draft, Privacy};
 use base::{Hash, Result};
+use cli_support::consent::is_watched;
+use cli_support::console;
 use login::registry::{AppChange, AppCommand, Comparison, Difference};
 use login::settings::{App, Origin};
 use login_server::verifier::operator::{Apps, Order, UNKNOWN_ORDER};
 use login_server::verifier::{Config, Loaded, database};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde::de::DeserializeOwned;
-use site::consent::is_watched;
-use site::console;
 use toml_edit::{DocumentMut, Table, value};
 
 use super::link::{Common, ask};

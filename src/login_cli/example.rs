@@ -13,7 +13,7 @@ use login::settings::Origin;
 use login_console::party::{Entered, Party};
 use login_server::link::HTML;
 use login_server::portal::files::FILES;
-use service::http::{Reply, reply, see_other, serve_one};
+use server_support::http::{Reply, reply, see_other, serve_one};
 use tokio::net::TcpListener;
 
 use crate::request::wait;

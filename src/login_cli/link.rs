@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::usage;
+use cli_support::output::{self};
+use cli_support::{Kind, SiteArgs};
 use login_server::verifier::Config;
 pub(super) use login_server::verifier::ask;
 use login_server::verifier::operator::Order;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use site::output::{self};
-use site::{Kind, SiteArgs};
 
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("site", |flag| flag.global(true)), mut_arg("root", |flag| flag.global(true)))]
@@ -18,7 +18,7 @@ pub(crate) struct Common {
     #[command(flatten)]
     site: SiteArgs,
     /// The login's verifier.toml [default: $DTA_LOGIN_CONFIG].
-    #[arg(long, value_name = "FILE", global = true, help_heading = site::BY_PATH)]
+    #[arg(long, value_name = "FILE", global = true, help_heading = cli_support::BY_PATH)]
     config: Option<PathBuf>,
 }
 

@@ -6,14 +6,14 @@ use base::error::{failed, refused};
 use base::files;
 use base::{Error, Exit, Result};
 use clap::Subcommand as _;
+use cli_support::consent::is_watched;
+use cli_support::console::{self};
+use cli_support::output;
 use login::mail::PhoneNumber;
 use login::roster::Roster;
 use login::users::Person;
 use login::{HOUR, Seconds, roster};
 use login_server::verifier::operator::{Delivery, Order, Outcome, Owner, UNKNOWN_ORDER};
-use site::consent::is_watched;
-use site::console::{self};
-use site::output;
 
 use super::link::{Common, ask};
 use super::report;

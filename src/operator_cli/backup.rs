@@ -4,11 +4,11 @@ use std::path::Path;
 
 use base::Result;
 use ceremony::cli::backup::{make, read_backup, refused};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use cli_support::words;
 use serde_json::{Value, json};
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
-use site::words;
 use state::backup::Backup;
 use state::{CustomerStatus, KeyState, Registry};
 

@@ -1,10 +1,10 @@
 //! Code shared by the commands that change a customer.
 
 use base::Result;
-use control::operator::{CustomerReport, MasterKeyReport, MasterKeyState, Op};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{CustomerReport, MasterKeyReport, MasterKeyState, Op};
 use quorum::Timestamp;
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
 use wire::api::Role;
 
 pub(super) fn change(socket: &SocketArgs, op: Op) -> Result {

@@ -1,9 +1,9 @@
 //! `dta clock confirm`.
 
 use base::Result;
-use control::operator::{ClockReply, Op};
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{ClockReply, Op};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClockCommand {

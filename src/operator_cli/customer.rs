@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use control::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
+use cli_support::console::{self, Needed};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
 use quorum::Timestamp;
-use site::console::{self, Needed};
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
 use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
 

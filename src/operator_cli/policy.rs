@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::operator::{CustomerReport, Op};
-use service::config;
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{CustomerReport, Op};
+use server_support::config;
 use state::{Operation, Policy};
 
 /// `dta customer policy ...`

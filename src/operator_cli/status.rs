@@ -2,20 +2,20 @@
 
 use base::words::counted;
 use base::{Error, Exit, Result};
-use control::operator::{
+use cli_support::consent::{confirm, is_watched};
+use cli_support::console;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{
     AuditState, AuthorityState, DrillStatus, Hindrance, HsmCheckpoint, HsmHealth, HsmState, Op,
     OpenDrill, OwedKey, StatusReport,
 };
 use quorum::Timestamp;
-use service::link::{Health, clock_warning};
-use site::consent::{confirm, is_watched};
-use site::console;
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
+use server_support::link::{Health, clock_warning};
 
 /// Wipe the secrets from memory and seal the authority.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta lock east", arg = site::name_argument(site::ONE_DTA))]
+#[command(after_help = "Example: dta lock east", arg = cli_support::name_argument(cli_support::ONE_DTA))]
 pub(crate) struct LockArgs {
     #[command(flatten)]
     socket: SocketArgs,
@@ -254,7 +254,7 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use control::operator::{AcceptedShare, AuditReport, SessionReport, SetReport};
+    use operator_protocol::operator::{AcceptedShare, AuditReport, SessionReport, SetReport};
 
     fn report(state: AuthorityState) -> StatusReport {
         StatusReport {

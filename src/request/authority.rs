@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use base::error::causes;
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
+use cli_support::output::is_json;
 use client::config::KeyPin;
 use client::{Client, ClientError, Config, DtaError, Offer, Unproved, Wait};
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
-use site::output::is_json;
 use wire::api::{
     AuthorityIdHex, CustomerStatus, KeyVersion, MasterKeyInfo, Operation, Role, Suite,
 };

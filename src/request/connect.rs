@@ -5,9 +5,9 @@ use std::sync::{Arc, Once};
 
 use base::Result;
 use base::error::causes;
+use cli_support::{Site, console};
 use client::{Client, Config, Note, NoteFiles, Notebook, failure};
 use login_server::verifier::ThroughVerifier;
-use site::{Site, console};
 
 /// The client for the `customer.toml` at `path`.
 pub(crate) fn open(path: &Path) -> Result<Client> {

@@ -2,8 +2,8 @@
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
+use cli_support::output::is_json;
 use client::mpin_id::MpinId;
-use site::output::is_json;
 use wire::api::IdentityHex;
 
 use super::outcome::print_json;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use site::output::is_json;
+use cli_support::output::is_json;
 use wire::keys::{Algorithm, SigningKey};
 
 use super::outcome::print_json;

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::{Hex, Result};
+use cli_support::{console, output};
 use client::{Client, DayRange, Issued, Permit, Source, Wait};
 use mpin::pass::{CUSTOMER_SUFFIX, SUITE};
 use mpin::{ClientShare, Commitment, Identity, ServerShare};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use site::{console, output};
 use tunnel::pass::{Name, Pass, today};
 use wire::api::{IdentityHex, MAX_DAYS, PermitDate, Role};
 use wire::keys::Algorithm;
@@ -489,7 +489,7 @@ impl MachineCommand {
             return Err(failed(problem).remedy_is("remove a copy, or give the file its name back"));
         }
         let remedy = "restore it from your backup, or remove it and add the machine again; meanwhile `deny` stops a lost machine";
-        let machine = service::config::load(&path);
+        let machine = server_support::config::load(&path);
         Ok(Some(machine.map_err(|error| {
             base::Error::from(error).remedy_is(remedy)
         })?))

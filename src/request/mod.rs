@@ -24,11 +24,11 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::usage;
+use cli_support::console;
+use cli_support::output::is_json;
 use client::{Client, Source, Unproved, Which};
 use mpin::Encoding;
-pub(crate) use service::process::wait;
-use site::console;
-use site::output::is_json;
+pub(crate) use server_support::process::wait;
 use wire::api::KeyVersion;
 
 pub(crate) use self::outcome::print_usage_error;
@@ -155,7 +155,7 @@ struct Target {
 
 impl Target {
     fn config(&self) -> &std::path::Path {
-        site::customer_config(self.config.as_deref())
+        cli_support::customer_config(self.config.as_deref())
     }
 
     fn source(&self) -> Source<'_> {

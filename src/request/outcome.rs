@@ -8,8 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::error::{causes, usage};
 use base::{Error, Result};
+use cli_support::output;
 use serde_json::{Value, json};
-use site::output;
 
 use super::failure::Facts;
 

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use base::Result;
 use base::files::{self, Privacy};
+use cli_support::output::is_json;
 use serde_json::json;
-use site::output::is_json;
 use zeroize::Zeroizing;
 
 use super::{Form, outcome};

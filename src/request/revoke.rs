@@ -2,10 +2,10 @@
 
 use base::Result;
 use base::error::{causes, conflict};
+use cli_support::console;
+use cli_support::output::is_json;
 use client::{Answered, Client, ClientError, Group, MOST_SYNCED, Synced};
 use serde_json::json;
-use site::console;
-use site::output::is_json;
 use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use base::files::{self, Privacy};
 use base::{Error, Exit, Hex, Result};
 use ceremony::cli::key_order::date;
+use cli_support::output::is_json;
 use client::{Config, Note, Notebook};
-use site::output::is_json;
 use wire::key_order::SignedKeyOrder;
 
 use super::outcome::print_json;
@@ -78,7 +78,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
                 let text = format!(
                     "the login has no note of this order, and will raise an alarm for it: {why}"
                 );
-                site::console::print_complaint("warning: ", &text);
+                cli_support::console::print_complaint("warning: ", &text);
             }
         }
     }

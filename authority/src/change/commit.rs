@@ -6,8 +6,8 @@
 
 use audit::{Event, Roots};
 use base::Hex;
-use control::operator::Papers;
-use control::transcript::{Account, CeremonyKind, Signed};
+use operator_protocol::operator::Papers;
+use operator_protocol::transcript::{Account, CeremonyKind, Signed};
 use quorum::{ManifestChain, SignedManifest};
 use state::{SealingKey, Succession, Wrap};
 use wire::{Problem, ProblemType};

@@ -17,11 +17,11 @@ pub(crate) mod signatures;
 use std::time::Instant;
 
 use audit::{Event, Roots};
-use control::apart::ApartError;
-use control::change::ChangePlan;
-use control::operator::SessionReport;
-use control::session::QuorumSession;
-use control::transcript::{Account, CeremonyKind, Signed};
+use operator_protocol::apart::ApartError;
+use operator_protocol::change::ChangePlan;
+use operator_protocol::operator::SessionReport;
+use operator_protocol::session::QuorumSession;
+use operator_protocol::transcript::{Account, CeremonyKind, Signed};
 use quorum::Manifest;
 use state::StateDir;
 use wire::{Problem, ProblemType};

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use control::approval::{Approved, NotApproved, SignedApproval};
-use control::change::{ChangePlan, ExamineError, SignedProposal, steps};
-use control::operator::ChangeReply;
-use control::plan::Approvable;
-use control::session::QuorumSession;
-use control::steps::{Step, Steps};
-use control::transcript::TranscriptToken;
 use hsm_client::HsmClient;
+use operator_protocol::approval::{Approved, NotApproved, SignedApproval};
+use operator_protocol::change::{ChangePlan, ExamineError, SignedProposal, steps};
+use operator_protocol::operator::ChangeReply;
+use operator_protocol::plan::Approvable;
+use operator_protocol::session::QuorumSession;
+use operator_protocol::steps::{Step, Steps};
+use operator_protocol::transcript::TranscriptToken;
 use wire::{Problem, ProblemType};
 
 use super::Kind;

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use audit::Event;
-use control::change::hsms::node_on;
-use control::operator::OwedKey;
+use operator_protocol::change::hsms::node_on;
+use operator_protocol::operator::OwedKey;
 use quorum::{HsmKey, Manifest, ManifestChain, SetKind};
 
 use crate::hsm::other_hsms::Member;

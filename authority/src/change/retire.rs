@@ -8,7 +8,7 @@
 use std::time::Instant;
 
 use audit::Event;
-use control::operator::DestroyedKey;
+use operator_protocol::operator::DestroyedKey;
 use quorum::{HsmKey, ManifestChain, Name};
 use state::{SEAL_KEY_PREFIX, StateDir};
 use wire::Problem;

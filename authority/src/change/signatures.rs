@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use base::Hash;
-use control::operator::{AcceptedShare, HsmProgress};
-use control::session::{QuorumSession, SignedSession};
+use operator_protocol::operator::{AcceptedShare, HsmProgress};
+use operator_protocol::session::{QuorumSession, SignedSession};
 use quorum::{ManifestSignature, Purpose, SetDescription, ShareIndex};
 use wire::{Problem, ProblemType};
 

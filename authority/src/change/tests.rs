@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use base::Hex;
-use control::operator::{HsmPapersReply, Op};
-use control::plan::PlannedChange::{Add, Remove};
+use operator_protocol::operator::{HsmPapersReply, Op};
+use operator_protocol::plan::PlannedChange::{Add, Remove};
 
 use super::*;
 use crate::testing::Flaw::Missigns;

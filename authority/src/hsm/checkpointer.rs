@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use audit::{Checkpoint, CheckpointError, Log, RotateError};
 use base::error::causes;
 use base::sync::lock;
-use control::operator::HsmCheckpoint;
+use operator_protocol::operator::HsmCheckpoint;
 use wire::{Problem, ProblemType};
 
 use super::token::{self, Token, TokenError, compare_log, with_remedy};

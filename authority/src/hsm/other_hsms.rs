@@ -29,7 +29,7 @@ impl Member {
     pub(crate) fn all(chain: &ManifestChain) -> Vec<Self> {
         let manifest = chain.current();
         let member = |key: &HsmKey| {
-            let node = control::change::hsms::node_on(manifest, &key.hsm)?;
+            let node = operator_protocol::change::hsms::node_on(manifest, &key.hsm)?;
             Some(Self {
                 key: key.clone(),
                 node: node.clone(),

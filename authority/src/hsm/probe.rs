@@ -8,9 +8,9 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::sync::lock;
-use control::change::hsms::node_on;
-use control::operator::{HsmHealth, HsmStatus};
 use hsm_client::HsmClient;
+use operator_protocol::change::hsms::node_on;
+use operator_protocol::operator::{HsmHealth, HsmStatus};
 use quorum::{HsmKey, ManifestChain, Name};
 use state::{StateDir, Wrap};
 

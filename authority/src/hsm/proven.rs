@@ -6,8 +6,8 @@
 //! elsewhere at any time, so a proof holds for one connection. Each step of a change proves afresh.
 #![allow(clippy::disallowed_methods)]
 
-use control::operator::HsmCheckpoint;
 use hsm_client::{HsmClient, HsmError, Pinned};
+use operator_protocol::operator::HsmCheckpoint;
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name, NodeKey, Purpose};
 use state::{
     AnchorCheck, AnchorObject, KHsm, PendingObject, SEAL_KEY_PREFIX, SealContext, StateDir, Wrap,

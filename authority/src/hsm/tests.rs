@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
-use control::operator::{HsmHealth, Op, StatusReport};
-use control::plan::PlannedChange;
+use operator_protocol::operator::{HsmHealth, Op, StatusReport};
+use operator_protocol::plan::PlannedChange;
 use quorum::Name;
 
 use super::node::ThisNode;

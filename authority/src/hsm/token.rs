@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use audit::{Log, OpenError};
 use base::error::causes;
-use control::logbook::check_kept;
 use hsm_client::{HsmClient, HsmError, Timeouts, TokenId};
+use operator_protocol::logbook::check_kept;
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
 use state::{AnchorCheck, AnchorError, OpenKHsmError, checkpoint_label, compare_anchor, seal_key};
 use thiserror::Error;

@@ -1,13 +1,13 @@
 //! Streams that are read, read slowly, or not at all.
 #![allow(clippy::unwrap_used)]
 
-use control::operator::Op;
 use http_body_util::{BodyExt as _, Full};
 use hyper::HeaderMap;
 use hyper::header::ACCEPT;
 use hyper::http::request::Parts;
-use service::http::request_parts;
-use service::routes::Call;
+use operator_protocol::operator::Op;
+use server_support::http::request_parts;
+use server_support::routes::Call;
 use state::{PermitWindow, Policy};
 use wire::api::{NDJSON_MEDIA_TYPE, PermitChunk, TimePermitReply};
 use wire::chunk_line::{ChunkLine, Line};

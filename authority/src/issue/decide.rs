@@ -13,8 +13,8 @@ use base::{Hash, Hex};
 use hyper::header::ORIGIN;
 use hyper::http::request::Parts;
 use mpin::IdentityPoint;
-use service::http::{is_signed, request_parts};
-use service::routes::{Call, Claim};
+use server_support::http::{is_signed, request_parts};
+use server_support::routes::{Call, Claim};
 use state::{CustomerStatus, Operation, Policy, Role};
 use wire::api::{
     AuthorityIdHex, ClientShareRequest, CustomerInfo, KeyVersion, PageQuery, ProofQuery,

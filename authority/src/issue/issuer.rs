@@ -12,25 +12,25 @@ use base::Hex;
 use base::sync::lock;
 use base::time::unix_seconds;
 use bytes::Bytes;
-use control::operator::Hindrance;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body_util::Either;
 use hyper::body::Body;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
+use operator_protocol::operator::Hindrance;
 use prometheus::IntCounterVec;
 use quorum::NodeKey;
-use service::fair::{Fair, Limits, Place, Turn};
-use service::http::{
+use server_support::fair::{Fair, Limits, Place, Turn};
+use server_support::http::{
     REQUEST_ID, Reply, ReplyBody, is_signed, problem_reply, read_body, request_parts, request_span,
     without_body,
 };
-use service::link::RefusalReport;
-use service::monitor::{RequestMeters, counter};
-use service::process::cores;
-use service::refusals::RefusalCounter;
-use service::routes::{Call, Claim};
+use server_support::link::RefusalReport;
+use server_support::monitor::{RequestMeters, counter};
+use server_support::process::cores;
+use server_support::refusals::RefusalCounter;
+use server_support::routes::{Call, Claim};
 use state::CustomerId;
 use tracing::{Instrument, Span};
 use wire::api::{

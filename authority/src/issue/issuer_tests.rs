@@ -381,7 +381,7 @@ async fn devices_with_tickets_keep_neither_the_servers_of_their_customer_nor_oth
 
 #[test]
 fn an_order_is_refused_if_its_sender_lost_the_right_while_it_waited() {
-    use control::operator::Op;
+    use operator_protocol::operator::Op;
 
     let office = World::new().into_office();
     let order = order(&office, &"ab".repeat(32));

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use audit::{Event, RefusedRequest, Request as LoggedRequest, SignedRequest};
 use base::time::unix_seconds;
-use service::http::Reply;
-use service::routes::Call;
+use server_support::http::Reply;
+use server_support::routes::Call;
 use wire::Problem;
 
 use super::decide::Arrived;

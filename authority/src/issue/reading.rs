@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use audit::{Entry, Log, Read};
-use service::fair::Place;
-use service::http::Reply;
+use server_support::fair::Place;
+use server_support::http::Reply;
 use state::CustomerId;
 use wire::api::{DayCount, LogPage, LogProof, LogProofs, PageQuery, PermitDate, ProofQuery};
 use wire::{Problem, ProblemType};

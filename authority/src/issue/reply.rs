@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Response, StatusCode};
-use service::http::Reply;
+use server_support::http::Reply;
 use wire::api::{Introduction, JSON_MEDIA_TYPE, NDJSON_MEDIA_TYPE};
 use wire::keys::SigningKey;
 use wire::problem::MEDIA_TYPE;

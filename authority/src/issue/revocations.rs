@@ -1,8 +1,8 @@
 //! Decisions on revoked identities: refusing permits, revoking, lifting and listing.
 
 use audit::{IdentityTag, LogKey};
-use control::operator::{Answer, REVOCATIONS_AT_ONCE};
 use mpin::{IdentityPoint, Suite};
+use operator_protocol::operator::{Answer, REVOCATIONS_AT_ONCE};
 use serde_json::Value;
 use state::{CustomerId, PointMark, Revocation, RevocationStart, Revocations, Role};
 use wire::api::{

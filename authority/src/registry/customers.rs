@@ -7,7 +7,7 @@
 
 use audit::{CustomerChange, Event, Operator, Roots};
 use base::{Hash, Hex};
-use control::operator::{
+use operator_protocol::operator::{
     Answer, CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport, malformed,
 };
 use quorum::{Manifest, ManifestChain, Name, Timestamp};

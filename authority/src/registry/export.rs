@@ -4,8 +4,8 @@
 use audit::{Event, Operator};
 use base::Hex;
 use base::time::unix_seconds;
-use control::operator::BackupReply;
-use control::transcript::TOOL;
+use operator_protocol::operator::BackupReply;
+use operator_protocol::transcript::TOOL;
 use state::backup::{Backup, BackupFacts, MakeBackupError};
 use wire::api::{AuthorityIdHex, RecipientHex};
 use wire::sealed::{ReplyContext, SealedReply};

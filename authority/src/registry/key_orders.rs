@@ -8,10 +8,10 @@
 
 use audit::Event;
 use base::Hex;
-use control::approval::{Approved, Paper};
-use control::held_by::HeldBy;
-use control::operator::{Answer, OrderApproval, malformed};
-use control::plan::{self, Plan};
+use operator_protocol::approval::{Approved, Paper};
+use operator_protocol::held_by::HeldBy;
+use operator_protocol::operator::{Answer, OrderApproval, malformed};
+use operator_protocol::plan::{self, Plan};
 use quorum::{Name, Timestamp};
 use state::{KeyValidity, NewSigningKey, Role, SigningKey};
 use wire::key_order::{KeyOrder, KeyOrderError, SignedKeyOrder};

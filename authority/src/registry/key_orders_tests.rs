@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use base::time::unix_seconds;
-use control::operator::{Op, ReshareDone};
-use control::transcript::SignedTranscript;
+use operator_protocol::operator::{Op, ReshareDone};
+use operator_protocol::transcript::SignedTranscript;
 use wire::api::Role::{Enrol, Lift, Permit, Ticket};
 use wire::api::{AuthorityIdHex, Suite};
 use wire::keys::{Algorithm, SigningKey};
@@ -213,7 +213,7 @@ fn a_key_order_is_approved_only_by_the_approvers_of_the_last_ceremony() {
         rig.controller().shared.plans.note(&Event::CeremonyInit {
             authority: Hex([7; 32]),
             name: "Test".to_owned(),
-            set: control::logbook::audit_set(&rig.genesis.current().unlock),
+            set: operator_protocol::logbook::audit_set(&rig.genesis.current().unlock),
             holders: Vec::new(),
             transcript,
         });

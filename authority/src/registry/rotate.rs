@@ -1,6 +1,6 @@
 //! Rotates a customer's master keys: makes a new one, serves it alongside the old, and retires an old one.
 
-use control::operator::{Answer, malformed};
+use operator_protocol::operator::{Answer, malformed};
 use state::{NewMasterKey, StateDir};
 use wire::Problem;
 use wire::api::{KeyVersion, Suite};

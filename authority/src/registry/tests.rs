@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
-use control::operator::Op;
-use service::routes::Call;
+use operator_protocol::operator::Op;
+use server_support::routes::Call;
 use state::Policy;
 use wire::api::{Role, Suite};
 use wire::keys::{Algorithm, SigningKey};
@@ -113,7 +113,10 @@ fn nothing_is_exported_or_opened_without_its_log_entry() {
         Op::LogKey {
             recipient: RecipientKey::derive(&[1; 32]).public(),
         },
-        rig.hsm_order(control::plan::PlannedChange::Add, &rig.spare.choice()),
+        rig.hsm_order(
+            operator_protocol::plan::PlannedChange::Add,
+            &rig.spare.choice(),
+        ),
         rig.reshare_order(&rig.hsm.choice()),
         Op::HsmReclaim {},
     ] {

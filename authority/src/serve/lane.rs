@@ -1,4 +1,4 @@
-//! The authority's end of the [lane](service::lane). It trusts a lane no more than any other proxy connection.
+//! The authority's end of the [lane](server_support::lane). It trusts a lane no more than any other proxy connection.
 
 use std::convert::Infallible;
 use std::io;
@@ -10,8 +10,8 @@ use futures_util::future::{Either, select};
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use rustix::net::{RecvFlags, recv};
-use service::lane::{End, GREETING, Message, Reader, is_short};
-use service::process::Shutdown;
+use server_support::lane::{End, GREETING, Message, Reader, is_short};
+use server_support::process::Shutdown;
 use tokio::io::{AsyncRead, Interest};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::Sender;

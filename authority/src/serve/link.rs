@@ -17,14 +17,14 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use serde::de::DeserializeOwned;
-use service::http::{Frames, ReplyBody, problem_reply, read_body, reply};
-use service::link::{
+use server_support::http::{Frames, ReplyBody, problem_reply, read_body, reply};
+use server_support::link::{
     CLOCK_PATH, HEALTH_PATH, INTERNAL_PREFIX, REFUSALS_PATH, REGISTRY_PATH, SEEN_PATH, SeenReport,
     Snapshot,
 };
-use service::monitor::health_reply;
-use service::process::Shutdown;
-use service::unix::{AllowedUsers, BoundSocket};
+use server_support::monitor::health_reply;
+use server_support::process::Shutdown;
+use server_support::unix::{AllowedUsers, BoundSocket};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};

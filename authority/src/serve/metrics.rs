@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time::unix_seconds;
-use control::logbook::AUDIT_DIR;
-use control::operator::StatusReport;
-use service::backups::FolderMetrics;
-use service::certificates::Renewed;
-use service::link::Health;
-use service::monitor::{Monitored, Scrape};
-use service::process::free_bytes;
-use service::reload::ConfigFile;
+use operator_protocol::logbook::AUDIT_DIR;
+use operator_protocol::operator::StatusReport;
+use server_support::backups::FolderMetrics;
+use server_support::certificates::Renewed;
+use server_support::link::Health;
+use server_support::monitor::{Monitored, Scrape};
+use server_support::process::free_bytes;
+use server_support::reload::ConfigFile;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 

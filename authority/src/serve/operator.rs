@@ -9,9 +9,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use audit::Operator;
-use control::operator::{Answer, MAX_LINE, Op, Reply, Request};
-use service::process::Shutdown;
-use service::unix::{AllowedUsers, BoundSocket};
+use operator_protocol::operator::{Answer, MAX_LINE, Op, Reply, Request};
+use server_support::process::Shutdown;
+use server_support::unix::{AllowedUsers, BoundSocket};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};

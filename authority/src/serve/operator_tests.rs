@@ -68,7 +68,8 @@ fn a_foreign_user_is_turned_away_from_both_sockets_whatever_their_mode() {
         let caller = std::thread::spawn(move || {
             rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(uid)).unwrap();
             let mut stream = std::os::unix::net::UnixStream::connect(path).unwrap();
-            stream.write_all(service::lane::GREETING).is_ok() && stream.read_exact(&mut [0]).is_ok()
+            stream.write_all(server_support::lane::GREETING).is_ok()
+                && stream.read_exact(&mut [0]).is_ok()
         });
         caller.join().unwrap()
     };

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use base::time::unix_seconds;
 use base::{Error, Exit};
 use hyper_util::server::graceful::GracefulShutdown;
-use service::certificates::Renewed;
-use service::fair::{Fair, Limits};
-use service::listen::not_accepted;
-use service::seldom::Seldom;
-use service::tls::{self, PeerError, Pem, TlsError};
+use server_support::certificates::Renewed;
+use server_support::fair::{Fair, Limits};
+use server_support::listen::not_accepted;
+use server_support::seldom::Seldom;
+use server_support::tls::{self, PeerError, Pem, TlsError};
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
@@ -80,7 +80,9 @@ impl Setup {
             address: self.listen,
             source,
         };
-        let listener = service::listen::bind(self.listen).await.map_err(listen)?;
+        let listener = server_support::listen::bind(self.listen)
+            .await
+            .map_err(listen)?;
         let address = listener.local_addr().map_err(listen)?;
         tracing::info!(%address, "listening for proxies on other hosts");
         Ok(RemoteProxies {

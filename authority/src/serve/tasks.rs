@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use audit::{Clock, Event, Log, Reading, SystemClock};
 use base::error::causes;
-use control::operator::Hindrance;
-use service::process::Shutdown;
+use operator_protocol::operator::Hindrance;
+use server_support::process::Shutdown;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::controller::Controller;

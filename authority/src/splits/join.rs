@@ -4,9 +4,9 @@
 
 use audit::{Event, Operator};
 use base::{Hash, Hex};
-use control::consent::{CONSENT, consent_hash};
-use control::operator::{Answer, ConsentReport, JoinedSplit, Op, SplitReport};
-use control::session::{LONGEST_LIFETIME, QuorumSession, SessionPurpose};
+use operator_protocol::consent::{CONSENT, consent_hash};
+use operator_protocol::operator::{Answer, ConsentReport, JoinedSplit, Op, SplitReport};
+use operator_protocol::session::{LONGEST_LIFETIME, QuorumSession, SessionPurpose};
 use quorum::ManifestSignature;
 use split::{Order, Vouched};
 use state::{CustomerId, MasterKey};

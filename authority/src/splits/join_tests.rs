@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use control::plan::PlannedChange;
+use operator_protocol::plan::PlannedChange;
 use wire::api::Suite;
 use wire::keys::{Algorithm, SigningKey};
 

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use audit::{Event, SignedRequest};
 use base::Hash;
-use control::operator::malformed;
 use mpin::MasterSecret;
+use operator_protocol::operator::malformed;
 use split::{Answer, OldKey, Order, Part, Recalled, Request, Says, Step};
 use state::{CustomerId, NewMasterKey};
 use wire::Problem;

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use audit::{Event, Log, Options};
-use control::logbook::verifier_key;
 use hsm_client::HsmError;
+use operator_protocol::logbook::verifier_key;
 use quorum::ManifestHash;
 use state::{AnchorObject, checkpoint_label};
 

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base::sync::lock;
-use control::plan::TokenChoice;
 use hsm_client::protocol::{Reply, Request, receive, send};
 use hsm_client::types::random;
 use hsm_client::{
     HsmClient, HsmError, KeyLabel, NodeKey, NodeKeyAlg, PinState, Pinned, Timeouts, TokenInfo,
 };
+use operator_protocol::plan::TokenChoice;
 
 pub(crate) struct MockHsm {
     pub(crate) socket: PathBuf,

@@ -10,20 +10,24 @@ use ceremony::keys::HolderSecrets;
 use ceremony::keys::sharefile::{self, OpenedShare};
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
-use control::approval::{Approved, SignedApproval};
-use control::change::reshare::{CONFIRMATION, Confirmation};
-use control::holder::HolderPublic;
-use control::operator::{Answer, HsmChangeReply, Op, ReshareDone, ReshareReply, SessionReply};
-use control::plan::{
+use http_body_util::{BodyExt, Full};
+use operator_protocol::approval::{Approved, SignedApproval};
+use operator_protocol::change::reshare::{CONFIRMATION, Confirmation};
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::operator::{
+    Answer, HsmChangeReply, Op, ReshareDone, ReshareReply, SessionReply,
+};
+use operator_protocol::plan::{
     self, Approvable, HsmTemplate, PlannedChange, Predecessor, TemplateInput, TemplateSet,
     TokenChoice,
 };
-use control::session::{ENVELOPE, Envelope, QuorumSession, SessionPurpose, SignedSession, sealing};
-use http_body_util::{BodyExt, Full};
+use operator_protocol::session::{
+    ENVELOPE, Envelope, QuorumSession, SessionPurpose, SignedSession, sealing,
+};
 use quorum::{Manifest, ManifestChain, ManifestSignature, Version1};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use service::routes::Call;
+use server_support::routes::Call;
 use state::StateDir;
 use wire::Problem;
 use wire::api::{AuthorityIdHex, Suite};

@@ -11,13 +11,13 @@ use audit::{Event, Participant};
 use base::Hex;
 use base::error::causes;
 use base::time::unix_seconds;
-use control::drill::{DrillReport, ProvenKey, SignedReport};
-use control::logbook::{audit_set, participant};
-use control::operator::{
+use operator_protocol::drill::{DrillReport, ProvenKey, SignedReport};
+use operator_protocol::logbook::{audit_set, participant};
+use operator_protocol::operator::{
     AcceptedShare, Answer, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE,
     StatusReport,
 };
-use control::session::{Envelope, SessionPurpose, SignedSession};
+use operator_protocol::session::{Envelope, SessionPurpose, SignedSession};
 use quorum::SetKind;
 use state::backup::{Backup, LONGEST_BACKUP};
 use state::{Registry, SealContext, SealingKey, open_k_hsm};
@@ -272,7 +272,7 @@ impl Controller {
 
     /// Checks and logs the domain set's drill report, which was uploaded in pieces.
     fn record(&self, controller: &mut ControllerState) -> Result<StatusReport, Problem> {
-        let refused = |error: control::drill::DrillError| {
+        let refused = |error: operator_protocol::drill::DrillError| {
             let problem = Problem::new(ProblemType::ShareRefused, error.to_string());
             with_remedy(problem, error.remedy())
         };

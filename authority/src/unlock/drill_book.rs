@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use audit::Event;
-use control::operator::DrillStatus;
+use operator_protocol::operator::DrillStatus;
 use quorum::{ManifestChain, SetDescription, SetKind};
 
 const DAY: u64 = 24 * 60 * 60;

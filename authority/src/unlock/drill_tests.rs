@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
-use control::drill::{DRILL, DrillSignature};
-use control::operator::BackupReply;
-use control::plan::PlannedChange;
+use operator_protocol::drill::{DRILL, DrillSignature};
+use operator_protocol::operator::BackupReply;
+use operator_protocol::plan::PlannedChange;
 use quorum::{SetId, Timestamp, Version1};
 use wire::api::Suite;
 

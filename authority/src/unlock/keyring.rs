@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use audit::LogKey;
-use control::operator::{MasterKeyReport, MasterKeyState};
 use mpin::MasterSecret;
+use operator_protocol::operator::{MasterKeyReport, MasterKeyState};
 use quorum::Timestamp;
 use state::{
     Customer, CustomerId, KeyState, KeyValidity, MasterKey, Operation, Policy, Registry,

@@ -12,8 +12,8 @@ pub(crate) mod vault;
 use audit::{Event, Log, LogKey, Roots};
 use base::Hex;
 use base::error::causes;
-use control::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
-use control::session::{Envelope, QuorumSession, SessionPurpose, SignedSession};
+use operator_protocol::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
+use operator_protocol::session::{Envelope, QuorumSession, SessionPurpose, SignedSession};
 use quorum::CombineError;
 use state::{
     LockMemoryError, OpenKHsmError, Registry, SealContext, SealError, SealingKey, StateDir,

@@ -8,7 +8,7 @@
 //! | [`Unlocked`] | [`Sealed`] | `lock` |
 //! | any | [`Phase::Stopping`] | shutdown |
 
-use control::operator::AuthorityState;
+use operator_protocol::operator::AuthorityState;
 use state::SealingKey;
 use wire::{Problem, ProblemType};
 

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use audit::{Event, Participant, Set};
 use base::Hex;
 use base::sync::lock;
-use control::logbook::participant;
-use control::operator::SessionReply;
-use control::session::{
+use operator_protocol::logbook::participant;
+use operator_protocol::operator::SessionReply;
+use operator_protocol::session::{
     Checkpoint, Envelope, OpenError, Opening, QuorumSession, Refused, SessionPurpose, SignedSession,
 };
 use quorum::Verdict;

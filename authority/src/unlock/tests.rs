@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
-use control::operator::Op;
-use control::plan::PlannedChange;
+use operator_protocol::operator::Op;
+use operator_protocol::plan::PlannedChange;
 use wire::sealed::RecipientKey;
 
 use super::*;

@@ -6,12 +6,6 @@ use std::iter;
 use std::rc::Rc;
 
 use base::error::refused;
-use control::armour::ArmourError;
-use control::change::ChangeRequest;
-use control::change::reshare::check_waivable;
-use control::plan::{AnyPlan, Plan};
-use control::session::{RequestError, SessionPurpose};
-use control::words;
 use holder::hsms::HsmChange;
 use holder::keys::HolderSecrets;
 use holder::keys::sharefile::OpenedShare;
@@ -21,6 +15,12 @@ use holder::reshare::{self, Part, Proposed, UnheardPart};
 use holder::session::{self, Answerable, Question, Recognised, Seen};
 use holder::splits::Dealing;
 use holder::{Agreed, Line, Matter, Request};
+use operator_protocol::armour::ArmourError;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::reshare::check_waivable;
+use operator_protocol::plan::{AnyPlan, Plan};
+use operator_protocol::session::{RequestError, SessionPurpose};
+use operator_protocol::words;
 use quorum::{ChainError, ManifestHash, SetKind, ShareHeader, Timestamp};
 
 use crate::files::{self, KeyFile, OPENING, ShareFile};

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use base::{Hex, text};
-use control::approval::SignedApproval;
-use control::plan::{AnyPlan, Approvable};
 use holder::keys::HolderSecrets;
 use holder::plan::{Approving, is_saved_differently};
 use holder::{Agreed, Line, Matter};
+use operator_protocol::approval::SignedApproval;
+use operator_protocol::plan::{AnyPlan, Approvable};
 
 use crate::files::{self, KeyFile, OPENING};
 use crate::screen::Step;

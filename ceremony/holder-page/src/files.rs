@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use base::text;
-use control::armour::LONGEST_ARMOUR;
-use control::plan::{self, AnyPlan, LONGEST_PLAN};
 use holder::keys::pin::SharePin;
 use holder::keys::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
 use holder::keys::{HolderSecrets, HolderSecretsError, Passphrase};
 use holder::session::Seen;
+use operator_protocol::armour::LONGEST_ARMOUR;
+use operator_protocol::plan::{self, AnyPlan, LONGEST_PLAN};
 
 use crate::screen::Step;
 use crate::{Download, Field, Form, Problem, Screen};

@@ -18,7 +18,7 @@ mod own_files;
 mod problem;
 mod screen;
 
-use control::session::SessionPurpose;
+use operator_protocol::session::SessionPurpose;
 
 pub use form::{Form, Value};
 pub use problem::Problem;

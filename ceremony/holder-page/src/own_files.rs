@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use control::holder::{HolderName, HolderPublic};
 use holder::keys::sharefile::OpenedShare;
 use holder::keys::{HolderSecrets, Passphrase};
 use holder::{Line, shown};
+use operator_protocol::holder::{HolderName, HolderPublic};
 
 use crate::files::{self, KeyFile, OPENING, ShareFile};
 use crate::screen::{Kind, Step};

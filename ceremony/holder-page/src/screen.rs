@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-use control::words;
 use holder::Line;
+use operator_protocol::words;
 use serde::{Serialize, Serializer};
 
 use crate::{Form, Problem};

@@ -1,8 +1,8 @@
 //! What admin holders see before they give a share or sign.
 
-use control::holder::HolderPublic;
-use control::plan::Plan;
 use holder::{Line, shown};
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::Plan;
 use quorum::{AdminRecord, AdminSignature, Name, NotAHolder, SetDescription, confirm_admin_share};
 
 use crate::terminal::{Agreed, Matter};

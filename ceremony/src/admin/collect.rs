@@ -3,8 +3,8 @@
 use audit::Participant;
 use base::error::{failed, refused};
 use base::{Error, Result};
-use control::logbook::participant;
-use control::steps::{Step, Steps};
+use operator_protocol::logbook::participant;
+use operator_protocol::steps::{Step, Steps};
 use quorum::{AdminChain, Collector, QuorumSecret};
 
 use crate::terminal::{self, Agreed, Matter, Prompter};

@@ -9,19 +9,19 @@ use std::path::{Path, PathBuf};
 use base::error::{Context, conflict, failed, refused, usage};
 use base::words::agreeing;
 use base::{Error, Result, files};
-use control::apart::keep_from_approvers;
-use control::approval::Approved;
-use control::change::HOLDER_APPROVES_REMEDY;
-use control::change::reshare::holder_who_approves;
-use control::plan::{Plan, SetPlan};
+use cli_support::console::ConsoleError;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use operator_protocol::apart::keep_from_approvers;
+use operator_protocol::approval::Approved;
+use operator_protocol::change::HOLDER_APPROVES_REMEDY;
+use operator_protocol::change::reshare::holder_who_approves;
+use operator_protocol::plan::{Plan, SetPlan};
 use quorum::{
     AdminChain, AdminRecord, AdminSignature, Collector, Name, NotAHolder, QuorumSecret,
     SetDescription, SetId, SetKind, Share, ShareIndex, ShareValue, SignedAdminRecord, Version1,
     split,
 };
-use site::console::ConsoleError;
 use state::StateDir;
 
 use super::asked::{Authorising, Renewal, confirm_share, sign_record};

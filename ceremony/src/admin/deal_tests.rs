@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
-use control::plan::PlannedHolder;
-use control::transcript::StepRecord;
+use operator_protocol::plan::PlannedHolder;
+use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
 
 use super::*;

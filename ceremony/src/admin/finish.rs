@@ -9,8 +9,8 @@
 use audit::{Event, Log};
 use base::Result;
 use base::error::usage;
-use control::logbook::audit_set;
 use hsm::{HsmError, LastTry, Pin};
+use operator_protocol::logbook::audit_set;
 use quorum::AdminChain;
 use state::StateDir;
 

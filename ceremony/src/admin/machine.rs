@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use audit::{Event, Log, Options};
 use base::error::{Context, conflict, usage};
 use base::{Exit, Result};
-use control::logbook::{AUDIT_DIR, verifier_of_all};
+use cli_support::console;
 use hsm::{Config, HsmError, PinState, TokenId};
+use operator_protocol::logbook::{AUDIT_DIR, verifier_of_all};
 use quorum::{ManifestChain, NodeKey};
-use site::console;
 use state::{StateDir, StateError};
 
 use super::AdminHsm;
@@ -28,7 +28,7 @@ pub(super) struct MachineArgs {
     #[arg(long = "also-hsm-config", value_name = "FILE")]
     also: Vec<PathBuf>,
     /// Where the authority keeps the last checkpoint of its log, as in authority.toml.
-    #[arg(long, value_name = "DIR", help_heading = site::BY_PATH)]
+    #[arg(long, value_name = "DIR", help_heading = cli_support::BY_PATH)]
     anchor_dir: Option<PathBuf>,
 }
 

@@ -12,10 +12,10 @@ use std::path::Path;
 
 use base::error::{conflict, refused};
 use base::{Error, Result};
-use control::logbook::check_kept;
+use cli_support::console;
 use hsm::{CHECKPOINT_PREFIX, Config, HsmClient, HsmError, LastTry, PinState};
+use operator_protocol::logbook::check_kept;
 use quorum::{AuthorityId, ManifestChain};
-use site::console;
 use state::{AnchorError, checkpoint_label, compare_anchor};
 
 use super::AdminHsm;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::Result;
-use site::output::is_json;
+use cli_support::output::is_json;
 
 use crate::cli::copy_args::{self, Dealt, ForCopies};
 use crate::cli::share_args::{at_hand, share_pins};

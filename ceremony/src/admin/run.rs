@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use audit::{Event, Log};
 use base::error::{Context, conflict, failed, refused};
 use base::{Error, Hash, Result};
-use control::apart::{keep_from_others, same_again};
-use control::logbook::{audit_set, participant};
-use control::plan::{PlannedHolder, SetPlan};
 use hsm::{LastTry, Pin};
+use operator_protocol::apart::{keep_from_others, same_again};
+use operator_protocol::logbook::{audit_set, participant};
+use operator_protocol::plan::{PlannedHolder, SetPlan};
 use quorum::{
     AdminChain, AuthorityId, Holder, Name, NameError, QuorumSecret, SetDescription, SetId,
     SignedAdminRecord, SoPin,

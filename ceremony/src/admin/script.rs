@@ -1,7 +1,7 @@
 //! The script for `dta ceremony admin reset-pin` and `renew`, which use the SO PIN. Its lines come from its
 //! steps, as the commands' output does.
 
-use control::plan::{ApprovalPlan, Plan, SetPlan};
+use operator_protocol::plan::{ApprovalPlan, Plan, SetPlan};
 use quorum::{Manifest, SetKind};
 
 use super::steps::{self, UserPin};

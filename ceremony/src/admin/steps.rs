@@ -2,11 +2,11 @@
 
 use std::fmt::Display;
 
-use control::approval::approved;
-use control::plan::{ApprovalPlan, SetPlan};
-use control::steps::Step;
+use cli_support::words::BLANK;
+use operator_protocol::approval::approved;
+use operator_protocol::plan::{ApprovalPlan, SetPlan};
+use operator_protocol::steps::Step;
 use quorum::{AdminChain, Manifest, ShareIndex, Threshold};
-use site::words::BLANK;
 
 /// The name of the step that the holders come to the keyboard for.
 pub(super) const SHARES: &str = "shares";

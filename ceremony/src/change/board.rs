@@ -1,8 +1,8 @@
 //! The parts of a change's screens that both kinds share.
 
-use control::change::ChangeRequest;
-use control::operator::AcceptedShare;
-use control::steps::{Step, Steps};
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::operator::AcceptedShare;
+use operator_protocol::steps::{Step, Steps};
 use quorum::{Holder, SetDescription};
 
 use crate::terminal::screens;

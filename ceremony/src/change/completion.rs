@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
-use control::change::{ChangePlan, ChangeRequest};
-use control::operator::ChangeDone;
+use cli_support::socket::verify_chain;
+use operator_protocol::change::{ChangePlan, ChangeRequest};
+use operator_protocol::operator::ChangeDone;
 use quorum::ManifestChain;
-use site::socket::verify_chain;
 
 use super::driver::Change;
 use super::outputs::{self, make_directory};
@@ -52,7 +52,7 @@ impl<'a, C: Change> Completion<'a, C> {
         }
         C::verify(&reply.papers.transcript, &chain, &self.plan)?;
 
-        if let Some(touched) = site::socket::touched() {
+        if let Some(touched) = cli_support::socket::touched() {
             let epoch = chain.current().unlock.epoch().number();
             last_plan::keep(&touched.site, epoch.into(), &self.request.plan);
         }

@@ -4,18 +4,18 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result, files};
-use control::armour::Armoured;
-use control::change::{ChangePlan, ChangeRequest};
-use control::operator::{Aborted, AcceptedShare, ChangeReply, Op, Papers};
-use control::plan::LONGEST_PLAN;
-use control::transcript::{Account, Signed};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::{ChangePlan, ChangeRequest};
+use operator_protocol::operator::{Aborted, AcceptedShare, ChangeReply, Op, Papers};
+use operator_protocol::plan::LONGEST_PLAN;
+use operator_protocol::transcript::{Account, Signed};
 use quorum::ManifestChain;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
 use wire::ProblemType;
 
 use super::outputs::{self, PaperKind, make_directory};
@@ -142,7 +142,7 @@ fn submit<C: Change>(change: &C, values: &[PathBuf]) -> Result {
     let mut answers = Vec::new();
     for file in values {
         if !answers.is_empty() && looks_like_a_plan(file) {
-            site::ignored::warn(&format!("PLAN ({})", file.display()), "with --submit");
+            cli_support::ignored::warn(&format!("PLAN ({})", file.display()), "with --submit");
         } else {
             answers.push(file.clone());
         }
@@ -287,7 +287,7 @@ fn warn_of_keys(aborted: &Aborted) {
             "{left}. If M holders have signed, reshare: until then, holders' tools up to 0.6.0 would give that HSM their \
              shares."
         );
-        site::console::print_complaint("warning: ", &warning);
+        cli_support::console::print_complaint("warning: ", &warning);
     }
 }
 

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use control::operator::Papers;
-use control::transcript::Account;
+use operator_protocol::operator::Papers;
+use operator_protocol::transcript::Account;
 use quorum::{Holder, ManifestChain, Name, SetDescription, SetKind};
 
 use crate::cli::dealt_shares::LiveSets;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use base::Error;
-use site::console;
+use cli_support::console;
 
 use crate::failure::{Failure, InTheWay};
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, FileError};
 use base::{Error, Exit, Result};
-use control::approval::{LONGEST_APPROVAL, SignedApproval};
+use operator_protocol::approval::{LONGEST_APPROVAL, SignedApproval};
 
 /// Reads every approval with its path. A directory may also hold approvals of earlier plans. These are skipped if any
 /// approval there matches `is_wanted`. Otherwise they are kept, so that the refusal can name them.

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use control::operator::{BackupReply, Op};
+use cli_support::console::print_wrapped;
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{BackupReply, Op};
 use quorum::canonical_json;
 use serde_json::Value;
-use site::console::print_wrapped;
-use site::socket::SocketArgs;
 use state::backup::{Backup, BackupError, LONGEST_BACKUP};
 
 /// Reads a backup and checks everything except its MAC, which needs a secret.
@@ -73,7 +73,7 @@ pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first back
 /// Follows a change that outdates all earlier backups, and `why` says how. A D-TA that has a backup folder gets its backup
 /// when the command ends.
 pub(crate) fn say_to_back_up(why: &str) {
-    if site::socket::touched().is_some() {
+    if cli_support::socket::touched().is_some() {
         print_wrapped("note: ", why);
     } else {
         print_wrapped("Next: ", &format!("run `dta backup --out FILE` now; {why}"));

@@ -6,10 +6,10 @@ use std::str::FromStr;
 
 use base::files::FileError;
 use base::{Error, Exit, Result};
-use control::holder::HolderName;
-use control::plan::{Plan, SetPlan};
+use cli_support::console::{self, print_wrapped};
+use operator_protocol::holder::HolderName;
+use operator_protocol::plan::{Plan, SetPlan};
 use quorum::{HolderKey, SetKind, ShareIndex};
-use site::console::{self, print_wrapped};
 
 use crate::keys::hand_over::{self, HandOverError, NewCopy, Printed};
 use crate::keys::paper::{Page, PaperError};

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use base::Result;
-use control::plan::Plan;
-use control::transcript::StepRecord;
-use site::output::is_json;
+use cli_support::output::is_json;
+use operator_protocol::plan::Plan;
+use operator_protocol::transcript::StepRecord;
 
 use super::copy_args::{self, Dealt, ForCopy, Medium};
 use super::share_args::{AtHand, at_hand};

@@ -8,9 +8,9 @@ use std::path::Path;
 
 use base::error::{causes, failed};
 use base::{Result, files};
+use cli_support::console::{self, ConsoleError, print_complaint, print_wrapped};
+use cli_support::files::entries;
 use quorum::{Epoch, ManifestChain, Name, SetId, SetKind};
-use site::console::{self, ConsoleError, print_complaint, print_wrapped};
-use site::files::entries;
 
 use crate::change::outputs::make_directory;
 use crate::keys::paper::place_of;
@@ -49,7 +49,7 @@ pub(crate) fn may_drill(share: &Path, turn: Turn) -> Result<bool, ConsoleError> 
          reads.",
         share.display()
     );
-    if turn == Turn::AtTerminal && site::consent::is_watched() {
+    if turn == Turn::AtTerminal && cli_support::consent::is_watched() {
         print_complaint("", &fact);
         return console::ask_yes("Is it the holder's own copy?");
     }

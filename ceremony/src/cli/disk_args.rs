@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::Result;
-use site::{BY_PATH, Kind, Site, SiteArgs};
+use cli_support::{BY_PATH, Kind, Site, SiteArgs};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DiskArgs {

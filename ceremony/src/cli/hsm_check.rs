@@ -7,14 +7,14 @@ use std::path::{self, Path, PathBuf};
 use base::error::{failed, usage};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result, User};
-use control::plan::TokenChoice;
+use cli_support::SiteArgs;
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
 use hsm::fitness::{Finding, Fitness, Level};
 use hsm::{ADMIN_NOTE_PREFIX, Config, HsmChild, HsmError, LastTry, Pin, PinSource, TokenInfo};
+use operator_protocol::plan::TokenChoice;
 use quorum::SoPin;
 use serde_json::json;
-use site::SiteArgs;
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
 
 use super::spawn::{last_try, spawn_for_trial, spawn_officer};
 use crate::cli::disk_args::hsm_config_of;
@@ -51,7 +51,7 @@ pub struct CheckArgs {
     #[arg(long, value_name = "FILE", requires = "module")]
     pin_file: Option<PathBuf>,
     /// Take module, token and PIN file from this hsm.toml.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "SiteArgs"], help_heading = site::BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file", "SiteArgs"], help_heading = cli_support::BY_PATH)]
     config: Option<PathBuf>,
     #[command(flatten)]
     site: SiteArgs,

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
-use control::plan::{self, Plan};
+use cli_support::Site;
+use cli_support::files::entries;
+use operator_protocol::plan::{self, Plan};
 use quorum::ManifestChain;
-use site::Site;
-use site::files::entries;
 
 fn copy_at(site: &Site, epoch: u64) -> PathBuf {
     site.etc(&format!("epoch-{epoch}.plan"))
@@ -19,7 +19,7 @@ fn copy_at(site: &Site, epoch: u64) -> PathBuf {
 /// Keeps the plan that has begun `epoch`, if it names approvers.
 pub fn keep(site: &Site, epoch: u64, text: &str) {
     if plan::check(text).is_ok_and(|plan| plan.approval.is_some()) {
-        site::files::use_usual_umask();
+        cli_support::files::use_usual_umask();
         // An operator without root cannot write there. A recovery then asks for the plan.
         let _ = files::replace(&copy_at(site, epoch), text.as_bytes(), Privacy::Public);
     }

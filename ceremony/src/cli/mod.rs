@@ -21,7 +21,7 @@ pub use spawn::{last_try, spawn_hsm};
 
 /// What a ceremony may create in a state directory.
 pub const STATE_ENTRIES: [&str; 5] = [
-    control::logbook::AUDIT_DIR,
+    operator_protocol::logbook::AUDIT_DIR,
     "state.lock",
     "state.db",
     "state.db-wal",

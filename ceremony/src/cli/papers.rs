@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base::{Error, Exit, Result, files};
-use control::transcript::CeremonyKind;
+use operator_protocol::transcript::CeremonyKind;
 use quorum::{Manifest, ManifestChain, SignedManifest};
 
 /// The size limit of a manifest or transcript, in bytes.

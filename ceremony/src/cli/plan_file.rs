@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use base::files::FileError;
 use base::{Error, Exit, Hash, Result, files, sha256, text};
-use control::approval::Approved;
-use control::holder::{HolderPublic, LONGEST_PUBLIC_FILE};
-use control::plan::{self, AnyPlan, Approvable, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::print_json;
+use operator_protocol::approval::Approved;
+use operator_protocol::holder::{HolderPublic, LONGEST_PUBLIC_FILE};
+use operator_protocol::plan::{self, AnyPlan, Approvable, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
 use serde_json::json;
-use site::console::{self, print_wrapped};
-use site::output::print_json;
 
 use super::approvals;
 
@@ -165,5 +165,5 @@ fn read_public(path: &Path) -> Result<HolderPublic> {
 #[error("cannot use {}", path.display())]
 struct PublicFile {
     path: PathBuf,
-    source: control::holder::HolderPublicError,
+    source: operator_protocol::holder::HolderPublicError,
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::transcript::StepRecord;
+use operator_protocol::transcript::StepRecord;
 use quorum::{SetId, Timestamp};
 
 use super::dealt_shares::{BRING_OWN_COPY, may_drill};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::Result;
-use control::operator::AcceptedShare;
+use cli_support::console::{self, Quiet};
+use operator_protocol::operator::AcceptedShare;
 use quorum::{HolderKey, SetDescription, Timestamp};
-use site::console::{self, Quiet};
 
 use super::share_args::{Arrival, Arrivals};
 use crate::keys::HolderSecrets;

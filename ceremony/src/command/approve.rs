@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use base::files::{self, Privacy};
 use base::time::unix_seconds;
 use base::{Error, Exit, Hex, Result};
-use control::approval::{Paper, SignedApproval};
-use control::plan::{AnyPlan, Approvable, PlanHash};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::words;
 use holder::plan::Approving;
+use operator_protocol::approval::{Paper, SignedApproval};
+use operator_protocol::plan::{AnyPlan, Approvable, PlanHash};
 use serde_json::json;
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::words;
 use wire::key_order::KeyOrder;
 
 use crate::cli::key_order::{read_order_text, with_dates};

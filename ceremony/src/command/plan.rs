@@ -4,19 +4,19 @@ use std::path::{Path, PathBuf};
 
 use base::seal::SealWay;
 use base::{Error, Exit, Result};
-use control::apart::same_again;
-use control::operator::{Op, StatusReport};
-use control::plan::template::recovery_template;
-use control::plan::{
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use cli_support::{SiteArgs, words};
+use holder::plan::{hsm_summary, summary};
+use operator_protocol::apart::same_again;
+use operator_protocol::operator::{Op, StatusReport};
+use operator_protocol::plan::template::recovery_template;
+use operator_protocol::plan::{
     self, AnyPlan, HsmPlan, Plan, Predecessor, SetPlan, TemplateInput, TemplateSet, TokenChoice,
 };
-use holder::plan::{hsm_summary, summary};
 use quorum::Name;
 use serde_json::json;
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
-use site::{SiteArgs, words};
 
 use crate::cli::backup::read_backup;
 use crate::cli::disk_args::hsm_config_of;
@@ -64,7 +64,7 @@ pub struct PlanArgs {
     approvers: Vec<PathBuf>,
     /// The machine's hsm.toml, which names the token. The token is tested as in `dta hsm check`. If the file sets
     /// token_serial, the token need not be reachable.
-    #[arg(long, value_name = "FILE", conflicts_with = "SiteArgs", help_heading = site::BY_PATH)]
+    #[arg(long, value_name = "FILE", conflicts_with = "SiteArgs", help_heading = cli_support::BY_PATH)]
     hsm_config: Option<PathBuf>,
     #[command(flatten)]
     site: SiteArgs,
@@ -231,7 +231,7 @@ fn try_plugins(plan: &Plan) -> Result<Vec<String>> {
 
 fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
     if args.socket.is_given() {
-        site::ignored::warn("--site, --root or --socket", "for a change of HSMs");
+        cli_support::ignored::warn("--site, --root or --socket", "for a change of HSMs");
     }
 
     if is_json() {

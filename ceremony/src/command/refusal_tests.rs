@@ -4,12 +4,12 @@
 use base::files::{self, Privacy};
 use base::time::unix_seconds;
 use clap::Subcommand;
-use control::approval::Approved;
-use control::armour::Armoured;
-use control::change::ChangeRequest;
-use control::change::reshare::SignedReshareTranscript;
-use control::plan::{HsmTemplate, PlannedChange, hsm_template};
-use control::session::SessionPurpose;
+use operator_protocol::approval::Approved;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::reshare::SignedReshareTranscript;
+use operator_protocol::plan::{HsmTemplate, PlannedChange, hsm_template};
+use operator_protocol::session::SessionPurpose;
 use quorum::SignedManifest;
 use serde_json::{Value, json};
 use wire::api::{AuthorityIdHex, Role};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::plan::{AnyPlan, Plan};
+use operator_protocol::plan::{AnyPlan, Plan};
 use quorum::{Manifest, SetKind};
 
 use crate::admin::OfficerUse;
@@ -92,7 +92,7 @@ impl ScriptArgs {
             AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(ceremony_of(&plan)) {
                 Scripted::Run => {
                     if self.manifest.is_some() {
-                        site::ignored::warn("--manifest", "for a founding");
+                        cli_support::ignored::warn("--manifest", "for a founding");
                     }
                     Ok(Script::of_founding(&plan)?)
                 }

@@ -1,9 +1,9 @@
 #![allow(clippy::unwrap_used)]
 
 use base::Exit;
-use control::change::ExamineError;
-use control::holder::HolderPublic;
-use control::plan::{Plan, TemplateInput, TemplateSet, TokenChoice, check, template};
+use operator_protocol::change::ExamineError;
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::{Plan, TemplateInput, TemplateSet, TokenChoice, check, template};
 use quorum::SetKind;
 
 use crate::admin::steps::UserPin;

@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 
 use audit::VerifierKey;
 use base::{Error, Exit, Hex, Result, files};
-use control::change::hsms::SignedHsmTranscript;
-use control::change::reshare::SignedReshareTranscript;
-use control::plan::{AnyPlan, Approvable, HsmPlan};
-use control::transcript::{Account, CeremonyKind, SignedTranscript};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::words;
+use operator_protocol::change::hsms::SignedHsmTranscript;
+use operator_protocol::change::reshare::SignedReshareTranscript;
+use operator_protocol::plan::{AnyPlan, Approvable, HsmPlan};
+use operator_protocol::transcript::{Account, CeremonyKind, SignedTranscript};
 use quorum::{AuthorityId, ManifestChain, ManifestHash, SignedManifest};
 use serde_json::json;
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::words;
 
 use crate::change::hsms::HsmPapers;
 use crate::change::reshare::ResharePapers;

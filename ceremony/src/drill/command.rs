@@ -9,14 +9,14 @@ use base::error::{failed, refused, usage};
 use base::files::{self, Privacy};
 use base::words::counted;
 use base::{Error, Result};
-use control::operator::{
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, problem_error, share_refused};
+use operator_protocol::operator::{
     DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
 };
-use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
+use operator_protocol::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use serde_json::json;
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, problem_error, share_refused};
 use wire::Problem;
 
 use crate::cli::backup::read_backup;

@@ -6,10 +6,10 @@ use base::Result;
 use base::error::usage;
 use base::files::{self, Privacy};
 use base::words::counted;
-use control::drill::{LONGEST_REPORT, SignedReport};
-use control::operator::{Op, StatusReport};
-use site::console::{self, Needed, Quiet, print_wrapped};
-use site::output::{is_json, print_json};
+use cli_support::console::{self, Needed, Quiet, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use operator_protocol::drill::{LONGEST_REPORT, SignedReport};
+use operator_protocol::operator::{Op, StatusReport};
 use state::backup::Backup;
 
 use super::DomainDrill;

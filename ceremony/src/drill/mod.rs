@@ -17,9 +17,9 @@ use std::fmt::Display;
 
 use base::words::counted;
 use base::{Hex, Result, json};
-use control::holder::HolderPublic;
 use holder::person::FalseEntry;
 use holder::{Line, shown};
+use operator_protocol::holder::HolderPublic;
 use quorum::{Collector, ManifestChain, SetDescription, SetKind, Timestamp, Version1};
 use state::backup::Backup;
 
@@ -27,7 +27,9 @@ use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
 use crate::terminal::{self, Agreed, Judgement, Matter, Prompter, PrompterError, Turn};
 
-pub use control::drill::{DRILL, DrillError, DrillReport, DrillSignature, ProvenKey, SignedReport};
+pub use operator_protocol::drill::{
+    DRILL, DrillError, DrillReport, DrillSignature, ProvenKey, SignedReport,
+};
 
 /// Shown when the unlock set and the HSM have opened the backup.
 pub const OPENED_WITH_THE_HSM: &str =

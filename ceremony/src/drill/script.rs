@@ -1,7 +1,7 @@
 //! The script for a drill of the unlock set or the domain set. Its lines are the ones that the command shows.
 
+use cli_support::words::BLANK;
 use quorum::{Manifest, SetDescription, SetKind};
-use site::words::BLANK;
 
 use super::{NOTHING_CHANGED, OPENED_ALONE, OPENED_WITH_THE_HSM, RECORDED, WIPED, judged};
 use crate::script::page::{Entry, Section, to_do};

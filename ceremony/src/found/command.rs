@@ -4,14 +4,14 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use control::plan::Plan;
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::words;
 use hsm::{HsmClient, Pin, PinSource};
+use operator_protocol::plan::Plan;
 use quorum::SetKind;
 use serde_json::json;
-use service::owner::GiveBack;
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
-use site::words;
+use server_support::owner::GiveBack;
 
 use super::{Dealt, FirstOfficer, Init, Purpose, Report};
 use crate::admin::AdminHsm;
@@ -102,7 +102,7 @@ pub(crate) fn run(args: RunArgs) -> Result {
 fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
     if plan.admin.is_none() {
         if args.so_pin_file.is_some() {
-            site::ignored::warn("--so-pin-file", "for a plan without an admin set");
+            cli_support::ignored::warn("--so-pin-file", "for a plan without an admin set");
         }
         return Ok(None);
     }

@@ -11,8 +11,8 @@ use std::path::Path;
 use audit::{Event, Log, OpenError, Options, VerifierKey};
 use base::error::{Context, usage};
 use base::{Error, Exit, Hash, Hex, Result};
-use control::logbook::{AUDIT_DIR, audit_set, participant, verifier_key};
 use hsm::{HsmClient, LastTry, Pin};
+use operator_protocol::logbook::{AUDIT_DIR, audit_set, participant, verifier_key};
 use quorum::{ManifestChain, Name, SetKind, SoPin};
 use state::{AnchorObject, StateDir, StateError};
 

@@ -10,10 +10,10 @@
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base::error::{failed, refused};
 use base::{Error, Result};
-use control::change::reshare::Facts;
-use control::confirmation::SetConfirmation;
-use control::holder::ShareRecipient;
-use control::plan::{Plan, PlannedHolder, SetPlan};
+use operator_protocol::change::reshare::Facts;
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::holder::ShareRecipient;
+use operator_protocol::plan::{Plan, PlannedHolder, SetPlan};
 use quorum::{
     AuthorityId, CheckValue, Collector, Commitments, DomainPublicKey, DomainSecretKey, DomainSet,
     Epoch, HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey, NodeSignature,
@@ -639,7 +639,7 @@ mod tests {
     ) -> Result<Founded> {
         let (model, holders, _) = testing::genesis(2, 3);
         let model = model.manifest;
-        let plan = control::apart::same_again(&model.unlock, 1).unwrap();
+        let plan = operator_protocol::apart::same_again(&model.unlock, 1).unwrap();
         let further = [(SetKind::Domain, &plan), (SetKind::Admin, &plan)];
         let mut dealing = Dealing::deal(&plan, further, &mut UnwrapErr(SysRng));
         after_dealing(&mut dealing);

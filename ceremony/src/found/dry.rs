@@ -8,11 +8,11 @@ use std::path::Path;
 
 use base::error::Context;
 use base::{Exit, Result, files};
-use control::holder::HolderName;
-use control::plan::{Plan, PlannedHolder};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::TokenInfo;
+use operator_protocol::holder::HolderName;
+use operator_protocol::plan::{Plan, PlannedHolder};
 use quorum::{SetKind, ShareIndex};
 use state::{KHsm, SealContext, SealingKey, wrap_k_hsm};
 

@@ -1,10 +1,10 @@
 //! What the holders of a founding or a recovery see before they sign.
 
 use base::Hex;
-use control::change::reshare::SetChange;
-use control::holder::HolderPublic;
-use control::plan::Plan;
 use holder::{Line, shown};
+use operator_protocol::change::reshare::SetChange;
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::Plan;
 use quorum::{Manifest, Name, SetKind};
 use state::backup::Backup;
 

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use base::error::Context;
 use base::files::{self, FileError, Privacy};
 use base::{Error, Hex, Result};
-use control::holder::HolderName;
-use control::plan::Plan;
-use control::transcript::{
+use operator_protocol::holder::HolderName;
+use operator_protocol::plan::Plan;
+use operator_protocol::transcript::{
     Account, Attendance, CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, TranscriptSet,
     TranscriptToken,
 };

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 use base::error::{Context, conflict, failed};
 use base::{Error, Exit, Hex, Result};
-use control::approval::Approved;
-use control::logbook::verifier_key;
-use control::plan::Plan;
-use control::steps::{Step, Steps};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::{HsmClient, HsmError};
+use operator_protocol::approval::Approved;
+use operator_protocol::logbook::verifier_key;
+use operator_protocol::plan::Plan;
+use operator_protocol::steps::{Step, Steps};
 use quorum::{
     AuthorityId, Epoch, HolderSignature, Manifest, ManifestHash, Name, NodeKey, NodeSignature,
     SetId, SetKind, ShareIndex, Threshold,

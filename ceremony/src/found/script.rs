@@ -2,8 +2,8 @@
 //! follows.
 
 use base::Result;
-use control::plan::{Plan, SetPlan};
-use control::steps::Step;
+use operator_protocol::plan::{Plan, SetPlan};
+use operator_protocol::steps::Step;
 use quorum::SetKind;
 
 use super::run::check_founding;

@@ -6,11 +6,11 @@
 use std::fmt::Display;
 
 use base::words::{agreeing, counted};
-use control::approval::approved_by;
-use control::plan::{Plan, SetPlan};
-use control::steps::Step;
+use cli_support::words::BLANK;
+use operator_protocol::approval::approved_by;
+use operator_protocol::plan::{Plan, SetPlan};
+use operator_protocol::steps::Step;
 use quorum::{SetKind, ShareIndex, Threshold};
-use site::words::BLANK;
 
 /// The names of the step that a holder comes to the keyboard for, by set.
 pub(super) const SHARE: [&str; 3] = ["share", "admin-share", "domain-share"];

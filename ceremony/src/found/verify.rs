@@ -1,8 +1,10 @@
 //! Verifies the public files of a founding.
 
 use audit::VerifierKey;
-use control::plan::Plan;
-use control::transcript::{CeremonyKind, SignedTranscript, Transcript, TranscriptSet, clock_note};
+use operator_protocol::plan::Plan;
+use operator_protocol::transcript::{
+    CeremonyKind, SignedTranscript, Transcript, TranscriptSet, clock_note,
+};
 use quorum::{ManifestChain, SetKind, SignedManifest};
 
 use super::steps;

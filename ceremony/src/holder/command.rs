@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result, files};
-use control::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE, ShareRecipient};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
 use holder::person::Person;
 use holder::shown;
+use operator_protocol::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE, ShareRecipient};
 use quorum::{ManifestChain, SetKind, ShareHeader, SignedManifest};
 use serde_json::{Value, json};
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
 
 use crate::cli::share_args::read_page;
 use crate::keys::sharefile::{self, ShareFileName, Unsealed};

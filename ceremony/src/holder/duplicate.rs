@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
 
 use crate::cli::copy_args::{Medium, make_own};
 use crate::cli::share_args::ShareArgs;
@@ -66,7 +66,7 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
             ("--without-key", args.without_key),
             ("--paper-readback", args.paper_readback.is_some()),
         ];
-        site::ignored::warn_of_given(&for_paper, "without --onto paper");
+        cli_support::ignored::warn_of_given(&for_paper, "without --onto paper");
     }
 
     if args.passphrase_file.is_none() {

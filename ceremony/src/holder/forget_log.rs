@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use base::words::counted;
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use quorum::AuthorityId;
 use serde_json::json;
-use site::output::{is_json, print_json};
 
 use crate::unlock::SeenFile;
 

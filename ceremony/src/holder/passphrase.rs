@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use base::Result;
+use cli_support::console::Needed;
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use site::console::Needed;
-use site::output::{is_json, print_json};
 
 use crate::keys::Passphrase;
 use crate::terminal::screens;

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use base::Result;
-use control::consent::{Consent, ConsentRequest};
+use cli_support::words;
 use holder::splits::Dealing;
+use operator_protocol::consent::{Consent, ConsentRequest};
 use quorum::ShareHeader;
 use serde_json::{Value, json};
-use site::words;
 
 use crate::keys::HolderSecrets;
 use crate::terminal::{Turn, screens};

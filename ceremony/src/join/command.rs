@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{refused, usage};
-use control::consent::{Consent, ConsentRequest};
-use control::operator::{ConsentReport, JoinedSplit, Op, SplitReport};
+use cli_support::console::{self, Needed, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, manifest_chain};
+use cli_support::words::{self, Typed};
 use holder::{Line, splits};
-use site::console::{self, Needed, print_wrapped};
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, manifest_chain};
-use site::words::{self, Typed};
+use operator_protocol::consent::{Consent, ConsentRequest};
+use operator_protocol::operator::{ConsentReport, JoinedSplit, Op, SplitReport};
 use split::{Order, Vouched};
 
 use super::answer::Signer;
@@ -273,7 +273,10 @@ impl JoinArgs {
     }
 
     fn give_files(&self, files: &[PathBuf]) -> Result {
-        site::ignored::warn_of_given(&[("--out", self.out.is_some())], "with several answers");
+        cli_support::ignored::warn_of_given(
+            &[("--out", self.out.is_some())],
+            "with several answers",
+        );
         submit_several(
             files,
             |file| self.give_file(file),

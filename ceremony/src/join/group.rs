@@ -5,7 +5,7 @@ use std::path::Path;
 use audit::VerifierKey;
 use base::error::refused;
 use base::{Result, files, text};
-use control::logbook::verifier_of_all;
+use operator_protocol::logbook::verifier_of_all;
 use quorum::ManifestChain;
 use split::{NodeKey, Vouched};
 use wire::keys::VerifyingKey;

@@ -5,8 +5,8 @@
 
 use base::error::{refused, usage};
 use base::{Hash, Result, sha256};
-use site::console::{self, Needed};
-use site::words::Typed;
+use cli_support::console::{self, Needed};
+use cli_support::words::Typed;
 use split::{Member, Order, Vouched};
 
 /// How many words an operator types: 132 bits.
@@ -146,7 +146,7 @@ mod tests {
     fn words_vouch_for_one_other_party_of_one_order() {
         let (order, own) = order();
         let hear = |received: &Order, speaker: usize| {
-            let words = site::words::of_hash(&hash_of(&order, &order.members[speaker]).0);
+            let words = cli_support::words::of_hash(&hash_of(&order, &order.members[speaker]).0);
             parties(received, own.clone(), &[("west".to_owned(), words)])
         };
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::files::{self, FileError};
 use base::{Error, Exit};
-use control::holder::ShareRecipient;
+use operator_protocol::holder::ShareRecipient;
 use quorum::{Share, ShareIndex};
 
 use super::HolderSecrets;

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use control::holder::ShareRecipient;
-use control::plan::SetPlan;
+use operator_protocol::holder::ShareRecipient;
+use operator_protocol::plan::SetPlan;
 use quorum::SetDescription;
 
 use super::HolderSecrets;

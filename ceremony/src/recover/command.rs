@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 
 use base::error::{refused, usage};
 use base::{Error, Result, files};
-use control::change::reshare::SetChange;
-use control::holder::HolderName;
-use control::plan::Plan;
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::words;
+use operator_protocol::change::reshare::SetChange;
+use operator_protocol::holder::HolderName;
+use operator_protocol::plan::Plan;
 use quorum::{AuthorityId, Manifest};
 use serde_json::json;
-use service::owner::GiveBack;
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::words;
+use server_support::owner::GiveBack;
 
 use super::{LONGEST_NOTE, LONGEST_PINS, Pins, Recover, Recovered};
 use crate::cli::backup::read_backup;
@@ -108,7 +108,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     let follows_a_recovery = fits
         && super::refuse_living_token(&hsm, backup.chain(), &plan.token.serial).unwrap_or(false);
     if follows_a_recovery {
-        site::consent::confirm_or_warn(
+        cli_support::consent::confirm_or_warn(
             args.yes || !args.deal.passphrase_files.is_empty(),
             "An earlier recovery of this D-TA has used this token. This recovery takes the HSM from that machine.",
             "Is every other one off for good?",

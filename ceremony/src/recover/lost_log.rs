@@ -10,7 +10,7 @@ use auditor::VerifyOptions;
 use base::error::{Context, refused};
 use base::words::counted;
 use base::{Exit, Result, files};
-use control::logbook::verifier_of_all;
+use operator_protocol::logbook::verifier_of_all;
 use state::backup::Backup;
 
 use crate::restore::checkpoint_of;

@@ -23,17 +23,17 @@ use std::path::{Path, PathBuf};
 use audit::{Checkpoint, Event, TreeHead};
 use base::error::{Context, refused};
 use base::{Error, Exit, Hash, Hex, Result};
-use control::apart::{ApartError, keep_from_recovered};
-use control::approval::Approved;
-use control::change::HOLDER_APPROVES_REMEDY;
-use control::change::hsms::node_labels;
-use control::change::reshare::{Facts, holder_who_approves};
-use control::logbook::{audit_set, participant, verifier_key};
-use control::plan::Plan;
-use control::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::{HsmClient, HsmError, TokenInfo};
+use operator_protocol::apart::{ApartError, keep_from_recovered};
+use operator_protocol::approval::Approved;
+use operator_protocol::change::HOLDER_APPROVES_REMEDY;
+use operator_protocol::change::hsms::node_labels;
+use operator_protocol::change::reshare::{Facts, holder_who_approves};
+use operator_protocol::logbook::{audit_set, participant, verifier_key};
+use operator_protocol::plan::Plan;
+use operator_protocol::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
 use quorum::{
     AuthorityId, Collector, DomainSecretKey, Epoch, Holder, Manifest, ManifestChain, ManifestHash,
     Name, SetDescription, SetId, SetKind, Threshold,

@@ -2,7 +2,7 @@
 //! follows.
 
 use base::Result;
-use control::plan::Plan;
+use operator_protocol::plan::Plan;
 use quorum::{Manifest, SetDescription, SetKind};
 
 use super::check_plan;

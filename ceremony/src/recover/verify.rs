@@ -1,9 +1,11 @@
 //! Checks that a recovery's transcript, manifest chain and plan belong together.
 
 use audit::VerifierKey;
-use control::logbook::verifier_key;
-use control::plan::Plan;
-use control::transcript::{CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, clock_note};
+use operator_protocol::logbook::verifier_key;
+use operator_protocol::plan::Plan;
+use operator_protocol::transcript::{
+    CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, clock_note,
+};
 use quorum::{Manifest, ManifestChain, SetDescription, SetKind, SignedManifest};
 
 use crate::found::steps;

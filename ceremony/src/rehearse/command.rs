@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{failed, refused, usage};
-use control::change::ChangePlan;
-use control::plan::Plan;
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::words;
+use operator_protocol::change::ChangePlan;
+use operator_protocol::plan::Plan;
 use quorum::{HolderKey, Manifest, SetKind};
 use serde_json::json;
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
-use site::words;
 
 use super::Founding;
 use super::stage::Stage;

@@ -16,11 +16,11 @@ use std::path::{Path, PathBuf};
 
 use base::error::{Context, failed};
 use base::{Error, Result};
-use control::approval::Approved;
-use control::plan::{Plan, PlannedHolder};
-use control::steps::{Step, Steps};
-use control::transcript::StepRecord;
 use hsm::{HsmClient, LastTry};
+use operator_protocol::approval::Approved;
+use operator_protocol::plan::{Plan, PlannedHolder};
+use operator_protocol::steps::{Step, Steps};
+use operator_protocol::transcript::StepRecord;
 use quorum::{Collector, ManifestChain, QuorumSecret, SetId, SetKind, ShareIndex, Timestamp};
 use state::{SealContext, SealingKey, StateDir};
 
@@ -139,7 +139,7 @@ fn screen(json: bool) -> Screen {
 /// Runs every step of the ceremony, then a drill in which M holders open the result.
 ///
 /// # Errors
-/// The error that would have stopped the ceremony, or [`site::console::ConsoleError::Signalled`] after a signal.
+/// The error that would have stopped the ceremony, or [`cli_support::console::ConsoleError::Signalled`] after a signal.
 pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
     let Rehearsal {
         plan,

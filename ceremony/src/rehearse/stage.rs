@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use base::Result;
 use base::error::failed;
 use base::files::{self, Privacy};
+use cli_support::console::{REHEARSAL_VARIABLE, print_wrapped};
+use cli_support::socket::SocketArgs;
 use hsm::HsmChild;
 use rustix::process::{Pid, Signal, kill_process};
-use service::process::LIFETIME_VARIABLE;
-use site::console::{REHEARSAL_VARIABLE, print_wrapped};
-use site::socket::SocketArgs;
+use server_support::process::LIFETIME_VARIABLE;
 
 use super::token::Token;
 use crate::cli::again;

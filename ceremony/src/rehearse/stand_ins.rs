@@ -6,8 +6,8 @@
 
 use std::collections::HashSet;
 
-use control::holder::{HolderName, HolderPublic};
-use control::plan::{
+use operator_protocol::holder::{HolderName, HolderPublic};
+use operator_protocol::plan::{
     ApprovalPlan, Plan, SOME_HOLD_TWO, SetPlan, TemplateError, TemplateInput, TemplateSet,
     TokenChoice, template,
 };
@@ -156,9 +156,9 @@ mod tests {
     use super::*;
     use crate::change::reshare::testroom::plan_with_domain;
     use crate::testing::Dealt;
-    use control::change::ChangePlan;
-    use control::change::reshare::SetChange;
-    use control::plan::check;
+    use operator_protocol::change::ChangePlan;
+    use operator_protocol::change::reshare::SetChange;
+    use operator_protocol::plan::check;
 
     fn holder(name: &str) -> HolderSecrets {
         HolderSecrets::generate(&name.parse().unwrap()).unwrap()

@@ -6,11 +6,11 @@ use std::path::Path;
 use base::error::{failed, refused};
 use base::files::{self, Privacy};
 use base::{Error, Result};
-use control::operator::{AuthorityState, Op, StatusReport};
-use control::plan::{self, Plan, TokenChoice};
+use cli_support::socket::manifest_chain;
 use holder::plan::Approving;
+use operator_protocol::operator::{AuthorityState, Op, StatusReport};
+use operator_protocol::plan::{self, Plan, TokenChoice};
 use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
-use site::socket::manifest_chain;
 
 use super::stage::{Stage, within};
 use super::stand_ins::StandIns;

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use base::Result;
-use control::steps::Steps;
+use cli_support::console::{print_complaint, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use operator_protocol::steps::Steps;
 use serde_json::json;
-use service::owner::GiveBack;
-use site::console::{print_complaint, print_wrapped};
-use site::output::{is_json, print_json};
+use server_support::owner::GiveBack;
 
 use super::{LaterChanges, LogFate, MOVE_CHECKPOINT_FILES, Restore, Restored, steps};
 use crate::cli::STATE_ENTRIES;

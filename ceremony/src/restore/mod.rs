@@ -21,10 +21,10 @@ use auditor::{Filter, VerifyOptions, anchored_checkpoint, copy_log};
 use base::error::{Context, conflict, failed, refused};
 use base::files::raw::{self, Owner};
 use base::{Error, Hex, Result};
-use control::change::hsms::node_on;
-use control::logbook::{AUDIT_DIR, audit_set, check_kept, verifier_of_all};
-use control::steps::Step;
 use hsm::{HsmClient, HsmError};
+use operator_protocol::change::hsms::node_on;
+use operator_protocol::logbook::{AUDIT_DIR, audit_set, check_kept, verifier_of_all};
+use operator_protocol::steps::Step;
 use quorum::{Epoch, HsmKey, ManifestChain, Name, NodeKey};
 use state::backup::Backup;
 use state::{
@@ -342,7 +342,7 @@ impl Run<'_> {
                 log.last_checkpoint().note().as_bytes(),
                 Owner::OfDirectory,
             )
-            .map_err(site::files::at(&path))?;
+            .map_err(cli_support::files::at(&path))?;
         }
 
         let before = Before {

@@ -2,9 +2,9 @@
 
 use std::fmt::Display;
 
-use control::steps::Step;
+use cli_support::words::BLANK;
+use operator_protocol::steps::Step;
 use quorum::Manifest;
-use site::words::BLANK;
 
 pub(crate) const COUNT: usize = 6;
 

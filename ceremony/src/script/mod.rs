@@ -6,9 +6,9 @@
 pub(crate) mod page;
 pub(crate) mod parts;
 
-use control::plan::Plan;
+use cli_support::words;
+use operator_protocol::plan::Plan;
 use quorum::{Manifest, Name, SetKind};
-use site::words;
 
 use self::page::Section;
 

@@ -1,6 +1,6 @@
 //! The parts that all scripts share: the attendees, the first checks, numbered screens, and troubleshooting sheets.
 
-use control::plan::{ApprovalPlan, SetPlan};
+use operator_protocol::plan::{ApprovalPlan, SetPlan};
 use quorum::{SetDescription, SetKind};
 
 use super::page::{Entry, Section, exception_sheets, tick, to_do};
@@ -19,7 +19,7 @@ fn crew() -> [Entry; 3] {
 /// The holders of a set that is dealt.
 pub(crate) fn people(head: &str, set: &SetPlan) -> Vec<Entry> {
     let numbered = (1..).zip(&set.holders);
-    let line = |(number, holder): (u8, &control::plan::PlannedHolder)| {
+    let line = |(number, holder): (u8, &operator_protocol::plan::PlannedHolder)| {
         tick(
             format!("{head} {number}"),
             format!("{}, signing key {}", holder.name, holder.sign_key),

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use control::holder::HolderName;
-use control::transcript::StepRecord;
+use cli_support::console::{self, Needed, Quiet, print_wrapped};
+use operator_protocol::holder::HolderName;
+use operator_protocol::transcript::StepRecord;
 use quorum::{ShareIndex, Timestamp};
-use site::console::{self, Needed, Quiet, print_wrapped};
 
 use super::bring::{Asked, Brought, Judgement};
 use super::error::{AskError, PrompterError};

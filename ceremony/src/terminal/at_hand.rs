@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use control::holder::HolderName;
-use control::plan::{PlannedHolder, SetPlan};
-use control::transcript::StepRecord;
+use cli_support::console::{Quiet, print_wrapped};
+use operator_protocol::holder::HolderName;
+use operator_protocol::plan::{PlannedHolder, SetPlan};
+use operator_protocol::transcript::StepRecord;
 use quorum::{SetKind, ShareIndex, Timestamp};
-use site::console::{Quiet, print_wrapped};
 
 use super::bring::{Asked, Brought, Judgement};
 use super::error::{AskError, PrompterError};

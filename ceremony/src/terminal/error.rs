@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use base::Exit;
 use base::words::counted;
-use control::holder::HolderName;
-use site::console::ConsoleError;
+use cli_support::console::ConsoleError;
+use operator_protocol::holder::HolderName;
 
 use crate::keys::HolderSecretsError;
 use crate::keys::paper::PaperError;

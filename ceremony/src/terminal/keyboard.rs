@@ -7,9 +7,9 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use base::words::agreeing;
-use control::holder::HolderName;
+use cli_support::console::{self, Needed, print_wrapped};
+use operator_protocol::holder::HolderName;
 use quorum::{HolderKey, ShareIndex};
-use site::console::{self, Needed, print_wrapped};
 
 use super::bring::{Asked, Brought};
 use super::error::AskError;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use site::console::{self, Needed, complain};
+use cli_support::console::{self, Needed, complain};
 
 use super::error::{AskError, PrompterError};
 use super::prompter::CopyName;
@@ -67,7 +67,7 @@ impl OnPaper {
 /// Waits up to 10 minutes for somebody to print and scan the page, which creates the file.
 ///
 /// # Errors
-/// [`PrompterError::NoScan`] on timeout, [`site::console::ConsoleError::BrokenOff`] on the interrupt key.
+/// [`PrompterError::NoScan`] on timeout, [`cli_support::console::ConsoleError::BrokenOff`] on the interrupt key.
 pub fn wait_for_scan(scan: &Path) -> Result<(), PrompterError> {
     let begun = Instant::now();
     while !scan.exists() {

@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use control::holder::HolderName;
-use site::console::{self, Needed, print_wrapped};
+use cli_support::console::{self, Needed, print_wrapped};
+use operator_protocol::holder::HolderName;
 use zeroize::Zeroizing;
 
 use super::error::{AskError, PrompterError};

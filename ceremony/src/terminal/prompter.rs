@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use base::Result;
-use control::holder::HolderName;
-use control::plan::PlannedHolder;
-use control::transcript::StepRecord;
 use holder::{Agreed, Matter};
+use operator_protocol::holder::HolderName;
+use operator_protocol::plan::PlannedHolder;
+use operator_protocol::transcript::StepRecord;
 use quorum::{Collector, SetKind, ShareIndex, Threshold, Timestamp};
 
 use super::bring::{Asked, Brought, Judgement};

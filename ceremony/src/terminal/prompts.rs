@@ -4,7 +4,7 @@
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
 
-use site::console::{self, ConsoleError, Needed, Quiet};
+use cli_support::console::{self, ConsoleError, Needed, Quiet};
 
 use super::bring::Brought;
 use super::error::{AskError, PrompterError};

@@ -6,12 +6,12 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use control::holder::HolderName;
-use control::transcript::StepRecord;
+use cli_support::console::{self, Needed, Quiet, complain, print_wrapped, wrapped};
+use cli_support::words::{hash_lines, print_hash};
 use holder::Line;
+use operator_protocol::holder::HolderName;
+use operator_protocol::transcript::StepRecord;
 use quorum::{SetKind, Timestamp};
-use site::console::{self, Needed, Quiet, complain, print_wrapped, wrapped};
-use site::words::{hash_lines, print_hash};
 use zeroize::Zeroizing;
 
 use super::AskError;

@@ -6,8 +6,8 @@
 use std::io::{self, Write};
 
 use base::{Error, Result};
+use cli_support::console;
 use holder::{Agreed, Line, Matter};
-use site::console;
 
 use super::error::PrompterError;
 use super::screens;

@@ -1,8 +1,8 @@
 //! The holder's side: every session that must not be answered.
 #![allow(clippy::unwrap_used)]
 
-use control::session::*;
 use holder::Line;
+use operator_protocol::session::*;
 use quorum::{Epoch, ManifestChain, ManifestHash, Timestamp};
 
 use super::testpage::examine;

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use control::logbook::verifier_of_all;
-use control::session::{Envelope, SessionPurpose, SessionRequest};
+use cli_support::output::print_json;
+use operator_protocol::logbook::verifier_of_all;
+use operator_protocol::session::{Envelope, SessionPurpose, SessionRequest};
 use serde_json::{Value, json};
-use site::output::print_json;
 
 use super::asking::tell;
 use super::{AnswerError, Question, Recognised, SeenFile, examine};
@@ -166,7 +166,7 @@ pub(crate) fn signed_note(recognised: &Recognised<'_>) -> Option<String> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use base::Hex;
-    use control::session::{Checkpoint, SessionDocument};
+    use operator_protocol::session::{Checkpoint, SessionDocument};
 
     use super::*;
     use crate::testing::{new_log, sign_as_node};

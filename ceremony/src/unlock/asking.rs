@@ -5,14 +5,14 @@ use std::path::Path;
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use control::armour::LONGEST_ARMOUR;
-use control::operator::{Op, SessionReply, ShareReply};
-use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
+use cli_support::console;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, manifest_chain, problem_error};
+use operator_protocol::armour::LONGEST_ARMOUR;
+use operator_protocol::operator::{Op, SessionReply, ShareReply};
+use operator_protocol::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use quorum::Timestamp;
 use serde_json::json;
-use site::console;
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, manifest_chain, problem_error};
 use wire::{Problem, ProblemType};
 
 /// Joins the open session, or opens one. Returns it with the manifests that authenticate the authority.

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result, files};
 use clap::builder::Resettable;
-use control::operator::{AuthorityState, Op, ShareReply};
-use control::session::{Envelope, SessionPurpose, SessionRequest};
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
+use operator_protocol::operator::{AuthorityState, Op, ShareReply};
+use operator_protocol::session::{Envelope, SessionPurpose, SessionRequest};
 use quorum::Name;
 use serde_json::{Value, json};
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
 use wire::Problem;
 
 use super::answering::{Outbox, ShareHolder};
@@ -33,7 +33,7 @@ use crate::terminal::{AskError, Brought, Echo, Turn, screens};
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta unlock east\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
-    arg = site::name_argument(site::ONE_DTA),
+    arg = cli_support::name_argument(cli_support::ONE_DTA),
     mut_arg("share", |share| share.required_unless_present(Resettable::Reset))
 )]
 pub struct UnlockArgs {

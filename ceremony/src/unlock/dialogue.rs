@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::operator::{AuthorityState, StatusReport};
+use cli_support::console::{self, Needed, Quiet, print_wrapped};
+use cli_support::socket::{SocketArgs, manifest_chain};
+use operator_protocol::operator::{AuthorityState, StatusReport};
 use quorum::{Collector, Holder, ManifestChain};
-use site::console::{self, Needed, Quiet, print_wrapped};
-use site::socket::{SocketArgs, manifest_chain};
 
 use super::command::UnlockArgs;
 use super::search;

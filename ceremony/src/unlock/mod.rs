@@ -1,4 +1,4 @@
-//! `dta unlock` and `dta session`: the holder's and the operator's side of a session. `control::session` has the protocol.
+//! `dta unlock` and `dta session`: the holder's and the operator's side of a session. `operator_protocol::session` has the protocol.
 //!
 //! The crate `holder` has the holder's checks. This module adds the terminal and the files.
 

@@ -9,7 +9,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use control::session::*;
+use operator_protocol::session::*;
 use quorum::{Collector, ManifestChain, ShareIndex};
 use stateright::{Checker, Model, Property};
 use zeroize::Zeroizing;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use control::session::*;
+use operator_protocol::session::*;
 use proptest::prelude::*;
 use quorum::Share;
 use zeroize::Zeroizing;

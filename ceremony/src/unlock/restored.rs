@@ -2,10 +2,10 @@
 //! a practice.
 
 use base::Result;
-use control::operator::{AuthorityState, StatusReport};
+use cli_support::consent::confirm_or_warn;
+use cli_support::console::print_complaint;
+use operator_protocol::operator::{AuthorityState, StatusReport};
 use quorum::Timestamp;
-use site::consent::confirm_or_warn;
-use site::console::print_complaint;
 
 const TAKES: &str = "This restored machine takes the HSM.";
 

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use control::operator::{AuthorityState, Op, SessionReply, ShareReply, StatusReport};
-use control::session::{Envelope, SessionRequest};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, problem_error};
+use operator_protocol::operator::{AuthorityState, Op, SessionReply, ShareReply, StatusReport};
+use operator_protocol::session::{Envelope, SessionRequest};
 use quorum::Name;
 use serde_json::json;
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, problem_error};
 use wire::Problem;
 
 use super::asking::{self, read_text};

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use base::error::causes;
 use base::{Error, Result};
+use cli_support::console::{complain, print_wrapped};
+use cli_support::output::{is_json, print_json};
 use serde::Serialize;
 use serde_json::json;
-use site::console::{complain, print_wrapped};
-use site::output::{is_json, print_json};
 
 /// Submits each file in turn. Names each that fails, goes on with the others, and fails with the first one's exit code.
 ///

@@ -4,9 +4,9 @@
 use std::fs;
 use std::path::Path;
 
-use control::session::SessionRequest;
 use holder::session::Answerable;
 use holder_page::{Form, Value, Visit};
+use operator_protocol::session::SessionRequest;
 
 use super::{AnswerError, Question};
 use crate::keys::passphrase::Passphrase;

@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use control::session::*;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use operator_protocol::session::*;
 use quorum::{
     Epoch, Holder, Name, QuorumSecret, SetDescription, SetId, Share, ShareIndex, ShareValue,
     SignedManifest, Timestamp, Version1, split,

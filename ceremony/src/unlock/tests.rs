@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use control::session::*;
+use operator_protocol::session::*;
 use proptest::prelude::*;
 use quorum::{Name, ShareIndex, Verdict};
 
@@ -277,8 +277,8 @@ proptest! {
     fn no_bytes_make_the_parsers_panic(bytes in proptest::collection::vec(any::<u8>(), 0..512)) {
         let _ = SignedSession::parse(&bytes);
         let _ = Envelope::parse(&bytes);
-        let _ = control::holder::HolderPublic::parse(&bytes);
-        let _ = control::plan::check(&String::from_utf8_lossy(&bytes));
+        let _ = operator_protocol::holder::HolderPublic::parse(&bytes);
+        let _ = operator_protocol::plan::check(&String::from_utf8_lossy(&bytes));
     }
 
     #[test]

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use base::{Error, Result};
+use cli_support::console;
 use quorum::{ManifestChain, SetId, ShareHeader};
-use site::console;
 
 use super::search::{self, is_named_for};
 use crate::cli::share_args::{Given, ShareArgs, open_keys};

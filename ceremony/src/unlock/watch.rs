@@ -7,10 +7,10 @@ use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use base::{Error, Exit, Result};
-use control::operator::{AuthorityState, Op, StatusReport};
-use control::session::SessionRequest;
-use site::console;
-use site::socket::SocketArgs;
+use cli_support::console;
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{AuthorityState, Op, StatusReport};
+use operator_protocol::session::SessionRequest;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Seconds between reminders while a session is quiet.

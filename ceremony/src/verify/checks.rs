@@ -1,11 +1,11 @@
 //! Checks that the verifiers of several ceremonies share.
 
 use audit::VerifierKey;
-use control::approval::{Approved, SignedApproval};
-use control::confirmation::SetConfirmation;
-use control::logbook::verifier_key;
-use control::plan::{Approvable, Plan, SetPlan};
-use control::transcript::{Account, Attendance, Signed, StepRecord, Transcript};
+use operator_protocol::approval::{Approved, SignedApproval};
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::logbook::verifier_key;
+use operator_protocol::plan::{Approvable, Plan, SetPlan};
+use operator_protocol::transcript::{Account, Attendance, Signed, StepRecord, Transcript};
 use quorum::{
     AuthorityId, Holder, Manifest, ManifestChain, ManifestHash, ManifestSignature, Name, NodeKey,
     SetDescription, SetKind,

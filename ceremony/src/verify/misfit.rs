@@ -1,8 +1,8 @@
 //! The first mismatch found in a ceremony's documents.
 
 use base::words::{agreeing, counted};
-use control::approval::NotApproved;
-use control::change::ExamineError;
+use operator_protocol::approval::NotApproved;
+use operator_protocol::change::ExamineError;
 use quorum::{ChainError, SetKind};
 
 /// The first mismatch.

@@ -4,10 +4,10 @@ use base::Exit;
 use ceremony::admin::AdminUse;
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
-use control::apart::{keep_from_admin, keep_from_approvers};
-use control::plan::{ApprovalPlan, Approver, PlannedHolder, SetPlan};
 use hsm::harness::SoftHsm;
 use hsm::{HsmError, LastTry, Pin};
+use operator_protocol::apart::{keep_from_admin, keep_from_approvers};
+use operator_protocol::plan::{ApprovalPlan, Approver, PlannedHolder, SetPlan};
 use quorum::Threshold;
 use zeroize::Zeroizing;
 

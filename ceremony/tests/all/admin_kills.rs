@@ -15,8 +15,8 @@ use ceremony::admin::{AdminHsm, AdminUse, Order, perform, standing};
 use ceremony::keys::{HolderSecrets, Passphrase};
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
-use control::logbook::AUDIT_DIR;
 use hsm::LastTry;
+use operator_protocol::logbook::AUDIT_DIR;
 use rustix::process::{Pid, test_kill_process};
 use state::StateDir;
 

@@ -15,11 +15,11 @@ use ceremony::rehearse::{Rehearsal, Screen, rehearse};
 use ceremony::terminal::interrupt::Interrupt;
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{Judgement, KeysAtHand};
-use control::approval::Approved;
-use control::logbook::AUDIT_DIR;
-use control::plan::{Plan, PlannedHolder, SetPlan};
 use hsm::harness::SoftHsm;
 use hsm::{LastTry, Pin};
+use operator_protocol::approval::Approved;
+use operator_protocol::logbook::AUDIT_DIR;
+use operator_protocol::plan::{Plan, PlannedHolder, SetPlan};
 use quorum::{SetDescription, Threshold};
 use state::{AdminNote, StateDir};
 use zeroize::Zeroizing;
@@ -406,7 +406,7 @@ impl Room {
             .iter()
             .map(|name| same_key(self.machine.key(name)))
             .collect();
-        let report: fn(&control::transcript::StepRecord, u32) = |step, _| {
+        let report: fn(&operator_protocol::transcript::StepRecord, u32) = |step, _| {
             REPORTED.with_borrow_mut(|steps| steps.push(step.detail.clone()));
             if let Some(path) = REFUSING.take() {
                 refuse_records(&path);

@@ -8,8 +8,8 @@ use ceremony::found::{self, Report};
 use ceremony::keys::sharefile;
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
-use control::plan;
-use control::transcript::SignedTranscript;
+use operator_protocol::plan;
+use operator_protocol::transcript::SignedTranscript;
 use quorum::{Collector, ManifestChain, SignedManifest};
 use state::{AnchorObject, SealContext, SealingKey, StateDir, open_k_hsm, seal_key_label};
 
@@ -138,7 +138,9 @@ fn the_audit_log_begins_with_the_ceremony_and_is_signed() {
         key.origin().as_str(),
         format!("dta/{}", report.authority_id)
     );
-    let directory = machine.path("a-state").join(control::logbook::AUDIT_DIR);
+    let directory = machine
+        .path("a-state")
+        .join(operator_protocol::logbook::AUDIT_DIR);
     let mut events = Vec::new();
     let (log, recovered) =
         audit::Log::open_with(&directory, &key, audit::Options::default(), |entry, _| {

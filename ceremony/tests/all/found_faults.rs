@@ -8,10 +8,10 @@ use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
-use control::approval::Approved;
-use control::plan;
-use control::transcript::StepRecord;
 use hsm::HsmClient;
+use operator_protocol::approval::Approved;
+use operator_protocol::plan;
+use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
 use state::StateDir;
 

@@ -15,10 +15,10 @@ use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::{HolderSecrets, Passphrase, key_path, sharefile};
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
-use control::approval::Approved;
-use control::plan;
-use control::transcript::StepRecord;
 use hsm::{HsmClient, HsmError};
+use operator_protocol::approval::Approved;
+use operator_protocol::plan;
+use operator_protocol::transcript::StepRecord;
 use quorum::{Collector, Timestamp};
 use state::{SealContext, SealingKey, StateDir, StateError, open_k_hsm};
 

@@ -9,11 +9,11 @@ use ceremony::found::{self, FirstOfficer, Init, Purpose, Report};
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
-use control::approval::Approved;
-use control::plan::{self, Plan, TemplateInput, TemplateSet, TokenChoice};
-use control::transcript::StepRecord;
 use hsm::harness::SoftHsm;
 use hsm::{HsmClient, LastTry};
+use operator_protocol::approval::Approved;
+use operator_protocol::plan::{self, Plan, TemplateInput, TemplateSet, TokenChoice};
+use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
 
 /// A machine with a token, holders with their key files, and a plan.

@@ -9,10 +9,12 @@ use base::Hex;
 use base::seal::SealWay;
 use ceremony::found::{self, FoundingPapers};
 use ceremony::recover::{RecoveryPapers, verify_recovery};
-use control::confirmation::SetConfirmation;
-use control::plan::{Plan, SetPlan};
-use control::transcript::{Account, CeremonyKind, RecoveryRecord, SignedTranscript, Transcript};
 use hsm::harness::SoftHsm;
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::plan::{Plan, SetPlan};
+use operator_protocol::transcript::{
+    Account, CeremonyKind, RecoveryRecord, SignedTranscript, Transcript,
+};
 use quorum::{Epoch, Manifest, SetDescription, SetKind, SignedManifest, Threshold};
 
 use crate::lost::{Lost, chain_of};

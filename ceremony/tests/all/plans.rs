@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use ceremony::recover::check_plan;
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
-use control::plan::{Plan, PlannedHolder};
+use operator_protocol::plan::{Plan, PlannedHolder};
 
 use crate::admin_room::Room;
 use crate::lost::Lost;

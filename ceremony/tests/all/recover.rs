@@ -9,11 +9,11 @@ use base::Hex;
 use ceremony::failure::Failure;
 use ceremony::recover::{Pins, RecoveryPapers, check_plan, verify_recovery};
 use ceremony::terminal::Judgement;
-use control::change::ChangePlan;
-use control::change::hsms::node_name;
-use control::holder::HolderName;
-use control::plan::{self, HOLDERS_APPROVE, Plan, SOME_HOLD_TWO};
-use control::transcript::{Account, SignedTranscript, StepRecord, Transcript};
+use operator_protocol::change::ChangePlan;
+use operator_protocol::change::hsms::node_name;
+use operator_protocol::holder::HolderName;
+use operator_protocol::plan::{self, HOLDERS_APPROVE, Plan, SOME_HOLD_TWO};
+use operator_protocol::transcript::{Account, SignedTranscript, StepRecord, Transcript};
 use quorum::SetKind;
 use state::{AnchorObject, StateDir, StateError};
 

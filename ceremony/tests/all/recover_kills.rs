@@ -12,10 +12,10 @@ use ceremony::keys::{HolderSecrets, Passphrase};
 use ceremony::recover::{self, Pins, Recover};
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
-use control::approval::Approved;
-use control::plan;
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
+use operator_protocol::approval::Approved;
+use operator_protocol::plan;
 use state::backup::Backup;
 use state::{StateDir, StateError};
 

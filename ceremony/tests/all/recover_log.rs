@@ -49,7 +49,7 @@ fn recover(
 /// The transcript's line for the comparison step.
 fn compared(recovered: &Recovered) -> String {
     let bytes = fs::read(&recovered.transcript).unwrap();
-    let signed = control::transcript::SignedTranscript::parse(&bytes).unwrap();
+    let signed = operator_protocol::transcript::SignedTranscript::parse(&bytes).unwrap();
     let mut steps = signed.transcript.steps.into_iter();
     let step = steps.find(|step| step.step == "compare").unwrap();
     step.detail
@@ -140,7 +140,7 @@ fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_d
     let text = script.to_text();
     let recovered = lost.recover("b").unwrap();
     let bytes = fs::read(&recovered.transcript).unwrap();
-    let signed = control::transcript::SignedTranscript::parse(&bytes).unwrap();
+    let signed = operator_protocol::transcript::SignedTranscript::parse(&bytes).unwrap();
     // Three steps follow the recorded ones: closing the transcript, writing the files, and the commit.
     let total = signed.transcript.steps.len() + 3;
     for step in &signed.transcript.steps {

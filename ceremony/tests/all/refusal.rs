@@ -8,9 +8,9 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::str::FromStr;
 
-use control::operator::Reply;
-use control::plan::{ApprovalPlan, Approver};
 use holder::keys::HolderSecrets;
+use operator_protocol::operator::Reply;
+use operator_protocol::plan::{ApprovalPlan, Approver};
 use serde_json::Value;
 use wire::{Problem, ProblemType};
 

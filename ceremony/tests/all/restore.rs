@@ -7,10 +7,10 @@ use base::{Hex, Result};
 use ceremony::drill::DomainDrill;
 use ceremony::restore::{self, LaterChanges, LogFate, Restore, Restored, expect_entries_since};
 use ceremony::terminal::screens::wall_clock;
-use control::logbook::verifier_key;
+use cli_support::socket::SocketArgs;
+use operator_protocol::logbook::verifier_key;
 use quorum::Epoch;
 use serde_json::{Value, json};
-use site::socket::SocketArgs;
 use state::backup::Backup;
 use state::{AnchorObject, checkpoint_label};
 

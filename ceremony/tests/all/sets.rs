@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use base::Hex;
 use ceremony::found::{FoundingPapers, Report, verify};
 use ceremony::keys::sharefile;
-use control::transcript::{Account, SignedTranscript, Transcript};
+use operator_protocol::transcript::{Account, SignedTranscript, Transcript};
 use quorum::{Collector, ManifestChain, SetKind, SignedManifest, Threshold};
 
 use crate::machine::Machine;

@@ -11,8 +11,8 @@ use ceremony::terminal::interrupt::Interrupt;
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{Echo, Matter, Turn};
 use ceremony::verify::{Misfit, Proven};
-use control::plan::{self, Plan};
-use control::transcript::{Account, CeremonyKind, SignedTranscript, Transcript};
+use operator_protocol::plan::{self, Plan};
+use operator_protocol::transcript::{Account, CeremonyKind, SignedTranscript, Transcript};
 use quorum::{HolderSignature, SetKind, SignedManifest};
 
 use crate::machine::{Machine, plan_text, token_of};
@@ -206,7 +206,7 @@ fn a_rehearsal_needs_neither_the_plans_token_nor_its_holders() {
 struct Forgery;
 
 impl Matter for Forgery {
-    fn lines(&self, _: &control::holder::HolderPublic) -> Vec<holder::Line> {
+    fn lines(&self, _: &operator_protocol::holder::HolderPublic) -> Vec<holder::Line> {
         Vec::new()
     }
 }

@@ -7,8 +7,8 @@ use base::Result;
 use base::error::usage;
 use mpin::ServerShare;
 use serde::Deserialize;
-use service::config::{HostPort, Loopback, UpTo};
-use service::reload::Reloadable;
+use server_support::config::{HostPort, Loopback, UpTo};
+use server_support::reload::Reloadable;
 use url::Url;
 use wire::keys::{KEYID_LEN, VerifyingKey};
 

@@ -119,7 +119,7 @@ impl Judge {
             identity: Mutex::default(),
             known: Mutex::default(),
             open: Mutex::default(),
-            checks: service::monitor::counter(
+            checks: server_support::monitor::counter(
                 "dta_tunnel_pass_checks_total",
                 "Passes that were new, and cost a pairing.",
                 &[],

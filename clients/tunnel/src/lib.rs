@@ -18,11 +18,11 @@ use std::time::Duration;
 use base::Result;
 use base::error::{causes, failed};
 use base::sync::lock;
-use service::link::Health;
-use service::listen::Inherited;
-use service::monitor::{self, Monitored, Scrape};
-use service::process::{self, Shutdown};
-use service::reload::ConfigFile;
+use server_support::link::Health;
+use server_support::listen::Inherited;
+use server_support::monitor::{self, Monitored, Scrape};
+use server_support::process::{self, Shutdown};
+use server_support::reload::ConfigFile;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
@@ -138,7 +138,7 @@ impl Tunnel {
     fn needed_files(&self) -> u64 {
         2 * u64::from(self.config.max_connections.get())
             + relay::MOST_OPENING as u64
-            + service::config::OTHER_FILES
+            + server_support::config::OTHER_FILES
     }
 
     /// By looking, since no timer notices that the clock was set or that the machine slept.

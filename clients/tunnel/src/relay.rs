@@ -10,9 +10,9 @@ use prometheus::IntCounterVec;
 use rustix::net::sockopt;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, CommonState};
-use service::listen::Listeners;
-use service::monitor::{Scrape, counter};
-use service::seldom::Seldom;
+use server_support::listen::Listeners;
+use server_support::monitor::{Scrape, counter};
+use server_support::seldom::Seldom;
 use tokio::io::{
     AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy_bidirectional_with_sizes,
 };

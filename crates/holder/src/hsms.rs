@@ -1,10 +1,10 @@
-//! A holder signs for a change of HSMs. `control::change::hsms` has the protocol.
+//! A holder signs for a change of HSMs. `operator_protocol::change::hsms` has the protocol.
 
 use base::Result;
-use control::change::hsms::HsmAnswer;
-use control::change::{ChangeRequest, ExamineError, Examined, examine};
-use control::holder::HolderPublic;
-use control::plan::{HsmPlan, PlannedChange};
+use operator_protocol::change::hsms::HsmAnswer;
+use operator_protocol::change::{ChangeRequest, ExamineError, Examined, examine};
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::{HsmPlan, PlannedChange};
 use quorum::{ShareHeader, Timestamp, Version1};
 
 use crate::keys::HolderSecrets;

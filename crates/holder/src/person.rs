@@ -7,9 +7,9 @@ use std::fmt;
 
 use base::error::{refused, usage};
 use base::{Hash, Hex, Result};
-use control::holder::{HolderName, HolderPublic, ShareRecipient};
-use control::plan::{Approver, Plan, PlannedHolder};
-use control::words::{self, Typed};
+use operator_protocol::holder::{HolderName, HolderPublic, ShareRecipient};
+use operator_protocol::plan::{Approver, Plan, PlannedHolder};
+use operator_protocol::words::{self, Typed};
 use quorum::{Epoch, Holder, HolderKey, ManifestChain, SetKind};
 
 use crate::keys::cheap;

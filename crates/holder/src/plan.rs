@@ -4,9 +4,11 @@
 //! forms: as it is, and tidied back to what `dta ceremony plan` wrote.
 
 use base::text::{self, NotText};
-use control::approval::{CannotApprove, Paper, SignedApproval};
-use control::holder::HolderPublic;
-use control::plan::{self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, Plan, PlannedChange};
+use operator_protocol::approval::{CannotApprove, Paper, SignedApproval};
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::{
+    self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, Plan, PlannedChange,
+};
 use quorum::{Name, SetKind, Timestamp};
 
 use crate::person::Person;

@@ -3,11 +3,11 @@
 use std::error::Error as _;
 
 use base::{Error, Result};
-use control::armour::{ArmourError, Armoured, UNKNOWN_KIND};
-use control::change::ChangeRequest;
-use control::consent::ConsentRequest;
-use control::plan::PlannedChange;
-use control::session::{RequestError, SessionPurpose, SessionRequest, SignedSession};
+use operator_protocol::armour::{ArmourError, Armoured, UNKNOWN_KIND};
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::consent::ConsentRequest;
+use operator_protocol::plan::PlannedChange;
+use operator_protocol::session::{RequestError, SessionPurpose, SessionRequest, SignedSession};
 use quorum::{ManifestChain, Timestamp};
 
 use crate::session::{Asked, Seen};

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use control::holder::HolderPublic;
-use control::plan::Plan;
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::Plan;
 use quorum::{Holder, ShareHeader};
 use serde::Serialize;
 

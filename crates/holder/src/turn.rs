@@ -3,7 +3,7 @@
 //! Only [`Agreed::ask`] makes an [`Agreed`], and only an [`Agreed`] gives out a holder's signing key. So a "no" cannot
 //! sign anything. Each ceremony keeps the methods that sign its matter beside the lines that show it.
 
-use control::holder::HolderPublic;
+use operator_protocol::holder::HolderPublic;
 
 use crate::Line;
 use crate::keys::HolderSecrets;

@@ -32,14 +32,14 @@ use tokio_rustls::server::TlsStream;
 use crate::activity::{Activity, GRACE, Work};
 use crate::eager::eagerly;
 use crate::party::Party;
-use service::boxed::{self, BoxError, BoxedResponse, ResponseBody, Transport};
-use service::certificates::{Callers, Renewed};
-use service::config::OTHER_FILES;
-use service::fair::{Fair, Limits, Place};
-use service::listen::Listeners;
-use service::process::{Shutdown, check_file_limit, cores, file_limit};
-use service::seldom::Seldom;
-use service::tls::{Identity, Oldest, Pem, PublicServer, TlsError};
+use server_support::boxed::{self, BoxError, BoxedResponse, ResponseBody, Transport};
+use server_support::certificates::{Callers, Renewed};
+use server_support::config::OTHER_FILES;
+use server_support::fair::{Fair, Limits, Place};
+use server_support::listen::Listeners;
+use server_support::process::{Shutdown, check_file_limit, cores, file_limit};
+use server_support::seldom::Seldom;
+use server_support::tls::{Identity, Oldest, Pem, PublicServer, TlsError};
 
 /// How long requests in flight may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -92,7 +92,7 @@ impl<H: Host> Host for Arc<H> {
     }
 }
 
-/// A [`Host`] of any type, so that the listener is compiled once. See [`service::boxed`].
+/// A [`Host`] of any type, so that the listener is compiled once. See [`server_support::boxed`].
 trait AnyHost: Send + Sync {
     fn respond<'a>(
         &'a self,

@@ -8,11 +8,11 @@ use std::process::Command;
 
 use base::Result;
 use base::error::{causes, failed};
+use cli_support::console::{self, print_wrapped};
+use cli_support::socket::{Touched, touched};
+use cli_support::{Kind, Site, SiteArgs};
 use rustix::process::geteuid;
-use service::backups::Stamp;
-use site::console::{self, print_wrapped};
-use site::socket::{Touched, touched};
-use site::{Kind, Site, SiteArgs};
+use server_support::backups::Stamp;
 
 use super::freshness::{Freshness, Present};
 use super::{add_set, copy, with_folder};

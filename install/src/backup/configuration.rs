@@ -5,9 +5,9 @@ use std::path::{Component, Path, PathBuf};
 
 use base::error::refused;
 use base::{Hash, Result};
+use cli_support::{Kind, PLACES, Site, name, settings};
 use quorum::Version1;
 use serde::{Deserialize, Serialize};
-use site::{Kind, PLACES, Site, name, settings};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
 pub(super) const UNITS: &str = "etc/systemd/system";

@@ -11,11 +11,11 @@ use base::files::{self, Privacy};
 use base::paths::shell_word;
 use base::text::LONGEST_FILE;
 use base::time::unix_seconds;
+use cli_support::console::print_complaint;
+use cli_support::files::at;
+use cli_support::{COPY_COMMAND, Kind, Site, SiteArgs, output};
 use rustix::fs::{major, statfs};
-use service::backups::{LONGEST_STAMP, Stamp, Stamped};
-use site::console::print_complaint;
-use site::files::at;
-use site::{COPY_COMMAND, Kind, Site, SiteArgs, output};
+use server_support::backups::{LONGEST_STAMP, Stamp, Stamped};
 
 use super::capture::{name_of, real};
 use super::{Set, kept, with_folder};
@@ -33,7 +33,7 @@ const LOCAL_WITHOUT_DEVICE: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0x794c_7630];
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta backup copied east\n  dta backup copied east --kept pin",
-    arg = site::name_argument(site::EITHER)
+    arg = cli_support::name_argument(cli_support::EITHER)
 )]
 pub struct CopiedArgs {
     /// The folder's file `last-backup`, as you saved it before the copy. A later backup then does not count as copied.

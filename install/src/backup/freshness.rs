@@ -6,12 +6,12 @@ use std::path::Path;
 
 use base::Hash;
 use ceremony::cli::backup::read_backup;
-use control::operator::AuthorityState;
+use cli_support::socket::{SocketArgs, manifest_chain};
+use cli_support::{Kind, Site};
 use login_server::verifier;
+use operator_protocol::operator::AuthorityState;
 use quorum::ManifestChain;
-use service::backups::Stamp;
-use site::socket::{SocketArgs, manifest_chain};
-use site::{Kind, Site};
+use server_support::backups::Stamp;
 
 use super::Set;
 

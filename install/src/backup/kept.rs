@@ -13,12 +13,12 @@ use base::files::{self, Privacy};
 use base::paths::shell_word;
 use base::text::LONGEST_FILE;
 use ceremony::cli::backup::read_backup;
-use control::operator::StatusReport;
+use cli_support::console::{self, print_wrapped};
+use cli_support::socket::{SocketArgs, manifest_chain};
+use cli_support::{Kind, Site};
+use operator_protocol::operator::StatusReport;
 use quorum::Manifest;
-use service::backups::Stamp;
-use site::console::{self, print_wrapped};
-use site::socket::{SocketArgs, manifest_chain};
-use site::{Kind, Site};
+use server_support::backups::Stamp;
 
 use super::capture::{files_for_the_hsm, real};
 use super::{Configuration, LONGEST_CONFIGURATION, Set, lock_folder, recovery_key};

@@ -24,17 +24,17 @@ use base::files::{self, Privacy, raw};
 use base::time::unix_seconds;
 use base::{Hash, Hex, Result};
 use ceremony::cli::backup::read_backup;
-use control::logbook::{AUDIT_DIR, verifier_of_all};
+use cli_support::console::print_wrapped;
+use cli_support::files::{at, entries};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, site_with_new_manifest};
+use cli_support::{COPIER, Kind, Site, SiteArgs};
 use login_server::verifier;
+use operator_protocol::logbook::{AUDIT_DIR, verifier_of_all};
 use rustix::process::geteuid;
-use service::backups::{Stamp, Stamped};
-use service::config::load;
+use server_support::backups::{Stamp, Stamped};
+use server_support::config::load;
 use sha2::{Digest, Sha256};
-use site::console::print_wrapped;
-use site::files::{at, entries};
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, site_with_new_manifest};
-use site::{COPIER, Kind, Site, SiteArgs};
 use zeroize::Zeroizing;
 
 use self::capture::ADDED_FILES;
@@ -68,7 +68,7 @@ fn with_folder(args: &SiteArgs) -> Result<(Site, Kind)> {
         ))
         .remedy_is("write its state to a file with --out"));
     }
-    site::files::use_usual_umask();
+    cli_support::files::use_usual_umask();
     Ok((site, kind))
 }
 
@@ -102,7 +102,7 @@ pub fn after_a_command() {
     catch_up::after_a_command();
 
     if let Some(site) = site_with_new_manifest() {
-        site::console::stand_aside();
+        cli_support::console::stand_aside();
         say_what_to_keep(&site, Kind::Dta);
     }
 }
@@ -145,7 +145,7 @@ pub(crate) fn make(site: &Site, kind: Kind) -> Result<Made> {
 }
 
 fn add_set(site: &Site, kind: Kind) -> Result<Made> {
-    site::files::use_usual_umask();
+    cli_support::files::use_usual_umask();
     let folder = site.folder(kind);
     // The folder may be a link to another disk.
     let real_folder = folder.canonicalize().unwrap_or_else(|_| folder.clone());

@@ -15,9 +15,9 @@ use base::Result;
 use base::error::{failed, refused, usage};
 use base::files::{self, Draft, Privacy, raw};
 use base::text::{self, Text};
-use service::backups::Stamp;
-use site::console::{self, Needed, Quiet, print_wrapped};
-use site::{Kind, Site};
+use cli_support::console::{self, Needed, Quiet, print_wrapped};
+use cli_support::{Kind, Site};
+use server_support::backups::Stamp;
 use zeroize::Zeroizing;
 
 /// In the login's directory.
@@ -134,7 +134,7 @@ fn generate(site: &Site, file: &Path) -> Result {
     // A killed run may have left its key in a draft. Other drafts in this directory are not the login's.
     for draft in Draft::left_in(raw::directory(file)) {
         if files::read(&draft, LONGEST_FILE).is_ok_and(|it| it.starts_with(remark.as_bytes())) {
-            raw::remove_if_there(&draft).map_err(site::files::at(&draft))?;
+            raw::remove_if_there(&draft).map_err(cli_support::files::at(&draft))?;
         }
     }
 

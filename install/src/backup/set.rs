@@ -8,9 +8,9 @@ use std::time::SystemTime;
 use base::files::raw;
 use base::time::{Timestamp, unix_seconds};
 use base::{Hash, Result};
-use service::backups::Stamp;
-use site::Kind;
-use site::files::entries;
+use cli_support::Kind;
+use cli_support::files::entries;
+use server_support::backups::Stamp;
 
 const PREFIX: &str = "nightly-";
 /// Only days with a backup count. So a clock that is years ahead counts for one day, and not for years.

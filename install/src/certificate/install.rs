@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use base::error::{causes, failed, refused, usage};
 use base::files::{self, Privacy};
 use base::{Error, Result};
+use cli_support::console::print_wrapped;
+use cli_support::files::{at, can_read};
+use cli_support::output::{is_json, print_json};
+use cli_support::{Site, SiteArgs};
 use rustls::pki_types::CertificateDer;
-use service::certificates::{Certificate, Chain, Trust, Worse, pem_of, read_certificates};
-use service::tls::{Identity, Pem, TlsError};
-use site::console::print_wrapped;
-use site::files::{at, can_read};
-use site::output::{is_json, print_json};
-use site::{Site, SiteArgs};
+use server_support::certificates::{Certificate, Chain, Trust, Worse, pem_of, read_certificates};
+use server_support::tls::{Identity, Pem, TlsError};
 
 use super::{Listener, brought, expect_under_named_ca, own, read_cas, refusal};
 use crate::questions::existing;
@@ -35,7 +35,7 @@ pub enum CertificateCommand {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta certificate install --tls-cert fullchain.pem --tls-key privkey.pem\n  \
-    dta certificate install --site east --self-signed --force", arg = site::name_argument("").hide(true))]
+    dta certificate install --site east --self-signed --force", arg = cli_support::name_argument("").hide(true))]
 pub struct InstallArgs {
     /// The certificate with its chain, in any order.
     #[arg(long, value_name = "FILE", value_parser = existing)]
@@ -144,7 +144,7 @@ fn listeners_of(site: &Site) -> impl Iterator<Item = Listener> {
                 site.name,
                 causes(&error)
             );
-            site::console::print_complaint("warning: ", &what);
+            cli_support::console::print_complaint("warning: ", &what);
             None
         })
     })

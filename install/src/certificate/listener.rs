@@ -12,9 +12,9 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
-use service::certificates::{Callers, Certificate, Chain, read_certificates};
-use service::config::load;
-use service::tls::{Identity, Pem};
+use server_support::certificates::{Callers, Certificate, Chain, read_certificates};
+use server_support::config::load;
+use server_support::tls::{Identity, Pem};
 
 use crate::ping::{address_of, connect_tcp};
 

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::error::failed;
 use base::files::{self, Privacy};
+use cli_support::Site;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
-use service::certificates::Chain;
-use site::Site;
+use server_support::certificates::Chain;
 use zeroize::Zeroizing;
 
 use super::CA_FILE;

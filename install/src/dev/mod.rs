@@ -14,8 +14,8 @@ use std::process::Command;
 use base::Result;
 use base::error::failed;
 use ceremony::rehearse::throw_away::{self, ThrowAway};
-use site::console;
-use site::files::at;
+use cli_support::console;
+use cli_support::files::at;
 
 use self::processes::{Processes, Stop, code_of_signal};
 use self::stage::{CUSTOMER, HOST, Stage};

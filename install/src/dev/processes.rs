@@ -13,6 +13,7 @@ use std::{env, fs, io, thread};
 
 use base::error::failed;
 use base::{Error, Result};
+use cli_support::files::entries;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper,
     set_parent_process_death_signal, wait, waitpid,
@@ -20,7 +21,6 @@ use rustix::process::{
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
-use site::files::entries;
 
 /// Marks the supervisor, and holds the id of the process that has started it.
 const PARENT_VARIABLE: &str = "DTA_DEV_PARENT";

@@ -11,9 +11,9 @@ use base::error::failed;
 use base::files::{self, Privacy};
 use base::{Error, Result};
 use ceremony::keys::throwaway;
+use cli_support::files::{at, entries};
+use cli_support::{Kind, Site};
 use rustix::process::Pid;
-use site::files::{at, entries};
-use site::{Kind, Site};
 use tokio::net::TcpSocket;
 
 use super::processes::{Processes, Stop};
@@ -90,7 +90,7 @@ impl Stage {
         match self.number {
             1 => vec![
                 (
-                    site::CUSTOMER_CONFIG_VARIABLE.to_owned(),
+                    cli_support::CUSTOMER_CONFIG_VARIABLE.to_owned(),
                     self.customer_config(),
                 ),
                 ("DTA_SOCKET".to_owned(), socket),
@@ -193,7 +193,7 @@ impl Stage {
         command
             .arg("--config")
             .arg(self.site.config(role))
-            .env(service::process::LIFETIME_VARIABLE, "stdin")
+            .env(server_support::process::LIFETIME_VARIABLE, "stdin")
             .env(hsm::LIFETIME_VARIABLE, "stdin")
             .stdin(Stdio::piped())
             .stdout(Stdio::null());

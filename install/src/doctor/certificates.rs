@@ -5,7 +5,7 @@ use std::net::ToSocketAddrs;
 use base::Result;
 use base::error::causes;
 use login::settings::Origin;
-use service::certificates::{CA_FILE, Certificate, Trust};
+use server_support::certificates::{CA_FILE, Certificate, Trust};
 
 use super::{Level, Visit, in_time};
 use crate::certificate::{Listener, is_trusted, served_at};

@@ -2,7 +2,7 @@
 //!
 //! Many remedies come from a running service, which does not know what its site is called.
 
-use site::Site;
+use cli_support::Site;
 
 /// These commands take the name as their argument.
 const VERBS: [&str; 4] = ["status", "doctor", "backup", "unlock"];

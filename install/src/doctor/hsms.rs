@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use ceremony::cli::LACKS_A_GROUP;
-use control::operator::{HsmCheckpoint, HsmHealth, StatusReport};
 use hsm::{HsmChild, HsmClient, HsmError};
+use operator_protocol::operator::{HsmCheckpoint, HsmHealth, StatusReport};
 
 use super::{Level, Visit, in_time};
 use crate::hsms::HsmService;

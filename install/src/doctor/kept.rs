@@ -1,7 +1,7 @@
 //! Whether the master secrets would outlive this machine, any one HSM and any one share.
 
-use control::operator::{DrillStatus, HsmState, StatusReport};
-use site::{Kind, Site};
+use cli_support::{Kind, Site};
+use operator_protocol::operator::{DrillStatus, HsmState, StatusReport};
 
 use super::{Level, Visit, in_time};
 use crate::backup::kept::{self, KeepList};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, absolute};
 
+use cli_support::Kind;
 use login::mail::moment;
 use login::settings::App;
 use login::{DAY, Durability};
 use login_server::portal;
 use login_server::verifier::operator::{Apps, Order};
 use login_server::verifier::{self, Cluster, Loaded, Status, database, standing, summary};
-use site::Kind;
 
 use super::outages::silence;
 use super::{Level, Visit};

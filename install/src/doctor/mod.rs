@@ -23,19 +23,19 @@ use std::time::Duration;
 use base::error::{Context, causes, failed};
 use base::time::unix_seconds;
 use base::{Exit, Result};
-use control::operator::{Hindrance, StatusReport};
+use cli_support::files::can_read;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, manifest_chain};
+use cli_support::{Kind, Site, SiteArgs};
+use operator_protocol::operator::{Hindrance, StatusReport};
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
-use service::config::load;
-use service::link::clock_warning;
-use service::process::free_bytes;
-use site::files::can_read;
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, manifest_chain};
-use site::{Kind, Site, SiteArgs};
+use server_support::config::load;
+use server_support::link::clock_warning;
+use server_support::process::free_bytes;
 
 use crate::units;
-use site::settings::is_same_socket;
+use cli_support::settings::is_same_socket;
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -45,13 +45,13 @@ const DISK_PATIENCE: Duration = Duration::from_secs(10);
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta doctor east",
-    arg = site::name_argument("The D-TA or login [default: all on this machine]")
+    arg = cli_support::name_argument("The D-TA or login [default: all on this machine]")
 )]
 pub struct DoctorArgs {
     #[command(flatten)]
     site: SiteArgs,
     /// Check the configuration files in this directory.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["SiteArgs", "root"], help_heading = site::BY_PATH)]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["SiteArgs", "root"], help_heading = cli_support::BY_PATH)]
     config_dir: Option<PathBuf>,
 }
 

@@ -11,10 +11,10 @@ use audit::files::anchor_path;
 use audit::latch::BLOCKED;
 use audit::reader::{JournalReader, Step};
 use audit::shards::Shard;
-use control::logbook::AUDIT_DIR;
-use control::operator::Hindrance;
-use service::link::Health;
-use site::files::entries;
+use cli_support::files::entries;
+use operator_protocol::logbook::AUDIT_DIR;
+use operator_protocol::operator::Hindrance;
+use server_support::link::Health;
 
 use super::upkeep::ask_for_health;
 use super::{Level, Visit, in_time};

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use audit::VerifierKey;
-use control::logbook::verifier_of_all;
+use cli_support::{COPY_COMMAND, Kind, Site};
+use operator_protocol::logbook::verifier_of_all;
 use quorum::ManifestChain;
-use service::backups::{OVERDUE, Stamp};
-use service::monitor::SCRAPED;
-use service::process::wait;
-use site::{COPY_COMMAND, Kind, Site};
+use server_support::backups::{OVERDUE, Stamp};
+use server_support::monitor::SCRAPED;
+use server_support::process::wait;
 
 use super::{Level, Visit, in_time};
 use crate::backup::freshness::{Freshness, Present};
@@ -25,7 +25,7 @@ impl Visit<'_> {
     /// `None` for files that are not laid out as `dta setup` does. The timers do not know those either.
     pub(super) fn site(&self) -> Option<Site> {
         self.installed
-            .filter(|site| site::name(&site.name).is_ok())
+            .filter(|site| cli_support::name(&site.name).is_ok())
             .cloned()
     }
 
@@ -285,7 +285,9 @@ pub(super) fn ask_for_health(address: SocketAddr) -> Option<http::Response<impl 
     let ask = async {
         let stream = tokio::net::TcpStream::connect(address).await.ok()?;
         let request = http::Request::get("/health").body(Vec::new().into()).ok()?;
-        service::http::exchange(stream, request, 4_096).await.ok()
+        server_support::http::exchange(stream, request, 4_096)
+            .await
+            .ok()
     };
     wait(async { tokio::time::timeout(PATIENCE, ask).await })
         .ok()?

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use base::error::{refused, usage};
 use base::{Error, Result};
+use cli_support::Site;
+use cli_support::console::print_wrapped;
+use cli_support::words::print_hash;
 use client::config::DtaPins;
 use client::{ClientError, DtaError};
-use site::Site;
-use site::console::print_wrapped;
-use site::words::print_hash;
 
 use super::TRIAL;
 use crate::registration::{Answer, Request};

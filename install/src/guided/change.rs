@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{conflict, failed, usage};
+use cli_support::consent::confirm;
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::{Kind, Site, settings};
 use client::config::DtaPins;
 use client::{Client, Source, Survey, Wait, failure};
 use login_server::verifier::operator::Order;
 use login_server::verifier::{Config, Status, ask};
-use service::process::wait;
-use site::consent::confirm;
-use site::console::{self, print_wrapped};
-use site::output::{is_json, print_json};
-use site::{Kind, Site, settings};
+use server_support::process::wait;
 
 use super::answers::{self, Received};
 use super::{new_keys, theft};
@@ -199,7 +199,7 @@ pub(super) fn has_moved(customer: &Path, answer: &Received) -> Result<bool> {
     let ca = ca
         .transpose()?
         .as_deref()
-        .map(service::certificates::pem_of);
+        .map(server_support::certificates::pem_of);
     let mut keys = ADDRESS.into_iter().filter(|key| *key != "ca_file");
     Ok(ca != answer.answer.ca || keys.any(|key| old.get(key) != new.get(key)))
 }

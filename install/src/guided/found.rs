@@ -9,13 +9,13 @@ use base::error::{conflict, failed};
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
 use ceremony::keys::key_path;
+use cli_support::console::{self, print_wrapped};
+use cli_support::files::{at, entries};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::{SocketArgs, manifest_chain};
+use cli_support::{FOUNDING, Kind, RootArgs, Site, name};
 use rustix::io::FdFlags;
-use service::backups::Stamp;
-use site::console::{self, print_wrapped};
-use site::files::{at, entries};
-use site::output::{is_json, print_json};
-use site::socket::{SocketArgs, manifest_chain};
-use site::{FOUNDING, Kind, RootArgs, Site, name};
+use server_support::backups::Stamp;
 
 use super::TRIAL;
 use super::plan::{PeopleArgs, Planning};
@@ -119,7 +119,8 @@ pub fn found(mut args: FoundArgs) -> Result {
 
 /// Only an authority that has run writes an anchor. So its state is lost, or its disk is not mounted.
 fn expect_no_past(site: &Site) -> Result {
-    let Ok(config) = service::config::load::<authority::Config>(&site.config("authority")) else {
+    let Ok(config) = server_support::config::load::<authority::Config>(&site.config("authority"))
+    else {
         return Ok(());
     };
     if entries(&config.anchor_dir).is_empty() {
@@ -379,5 +380,5 @@ impl<'a> Founding<'a> {
 }
 
 fn proxy_of(site: &Site) -> Option<proxy::Config> {
-    service::config::load(&site.config("proxy")).ok()
+    server_support::config::load(&site.config("proxy")).ok()
 }

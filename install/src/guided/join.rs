@@ -5,8 +5,8 @@ use std::time::Duration;
 use base::Result;
 use base::error::{conflict, usage};
 use ceremony::join::{JoinArgs, run_join};
-use control::operator::{CustomerReport, MasterKeyState, Op, SplitReport};
-use site::{Kind, console};
+use cli_support::{Kind, console};
+use operator_protocol::operator::{CustomerReport, MasterKeyState, Op, SplitReport};
 
 use crate::backup;
 

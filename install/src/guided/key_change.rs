@@ -7,13 +7,13 @@ use base::error::failed;
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
 use base::{Hash, Result};
+use cli_support::Site;
 use login::Seconds;
 use login::dta_logs::Findings;
 use login::mail::moment;
 use login_server::verifier::{self, Config, Status};
 use quorum::Version1;
 use serde::{Deserialize, Serialize};
-use site::Site;
 use wire::keys::SigningKey;
 
 use super::theft::Suspects;

@@ -22,7 +22,7 @@ use std::path::Path;
 use base::Result;
 use base::error::conflict;
 use base::files::{self, Privacy};
-use control::armour::{Armoured, LONGEST_ARMOUR};
+use operator_protocol::armour::{Armoured, LONGEST_ARMOUR};
 
 pub use accept::{AcceptArgs, accept};
 pub use found::{FoundArgs, found};

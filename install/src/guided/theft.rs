@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 
 use base::Result;
+use cli_support::consent::{CONSENT, is_watched};
+use cli_support::console::{self, print_wrapped};
 use login::api::DeviceView;
 use login::mail::moment;
 use login::{DAY, Seconds, State};
 use login_server::verifier::operator::{Order, Owner};
 use login_server::verifier::{Config, ask, now};
-use site::consent::{CONSENT, is_watched};
-use site::console::{self, print_wrapped};
 
 use super::change::ChangeArgs;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::usage;
-use site::{BY_PATH, SiteArgs, plain_path};
+use cli_support::{BY_PATH, SiteArgs, plain_path};
 
 use crate::questions::{CertificateArgs, existing, label};
 

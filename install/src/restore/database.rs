@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::error::{refused, usage};
 use base::words::counted;
+use cli_support::consent::confirm;
+use cli_support::console;
+use cli_support::{Kind, RESTORING, Site, output};
 use login::{Restored, Trust};
 use login_server::verifier::{Loaded, database};
-use site::consent::confirm;
-use site::console;
-use site::{Kind, RESTORING, Site, output};
 
 use super::args::{PostgresArgs, RestoreArgs};
 use super::source::Source;

@@ -12,15 +12,15 @@ use base::{Hex, Result};
 use ceremony::cli::backup::read_backup;
 use ceremony::recover::no_domain_set;
 use ceremony::unlock::restored::ask_before_taking;
-use control::logbook::verifier_of_all;
+use cli_support::console::{self, print_wrapped};
+use cli_support::files::entries;
+use cli_support::output::is_json;
+use cli_support::socket::{SocketArgs, manifest_chain};
+use cli_support::words::print_hash;
+use cli_support::{Kind, Site, SiteArgs};
+use operator_protocol::logbook::verifier_of_all;
 use quorum::ManifestChain;
 use serde_json::json;
-use site::console::{self, print_wrapped};
-use site::files::entries;
-use site::output::is_json;
-use site::socket::{SocketArgs, manifest_chain};
-use site::words::print_hash;
-use site::{Kind, Site, SiteArgs};
 use state::backup::Backup;
 use state::{StateDir, StateError};
 
@@ -124,7 +124,7 @@ fn site_of(args: &SiteArgs, backup: &Backup, key: &VerifierKey, is_check: bool) 
         ))
         .remedy_is(BY_HAND)),
         Err(error) => {
-            let name = site::name(own_name).unwrap_or_else(|_| "NAME".to_owned());
+            let name = cli_support::name(own_name).unwrap_or_else(|_| "NAME".to_owned());
             let root = Site::at(&name, &args.root).root_flag();
             Err(refused(format!("this backup of {own_name} has its state, but no configuration")).because(error).remedy_is(format!(
                 "run `dta setup {name}{root}` and then the same command, or name a D-TA that is set up with --site. {BY_HAND}"
@@ -348,7 +348,7 @@ impl DtaRestore<'_> {
     fn expect_sound_files(&self) -> Result {
         let (_root, trial) = self.restore.lay_out_for_trial()?;
         for role in ROLES.into_iter().filter(|role| trial.has(role)) {
-            site::settings::read(&trial.config(role)).map_err(|error| {
+            cli_support::settings::read(&trial.config(role)).map_err(|error| {
                 refused(format!("the backup's {role}.toml is damaged"))
                     .because(error)
                     .remedy_is("take another backup with --backup")
@@ -469,7 +469,7 @@ impl DtaRestore<'_> {
         if UnixStream::connect(&socket)
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
         {
-            std::fs::remove_file(&socket).map_err(site::files::at(&socket))?;
+            std::fs::remove_file(&socket).map_err(cli_support::files::at(&socket))?;
         }
         self.reach_the_hsm()
     }
@@ -549,7 +549,7 @@ impl DtaRestore<'_> {
         };
         if is_too_late {
             let what = "the state is restored already, so --audit, --log-is-lost and --new-hsm cannot take effect";
-            return Err(conflict(what).remedy_is(format!("leave the flag out. If the authority has not started yet, you can also remove {}, and begin again with --replace", site.etc(site::RESTORING).display())));
+            return Err(conflict(what).remedy_is(format!("leave the flag out. If the authority has not started yet, you can also remove {}, and begin again with --replace", site.etc(cli_support::RESTORING).display())));
         }
         Ok(beginning)
     }

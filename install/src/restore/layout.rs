@@ -9,9 +9,9 @@ use std::os::unix::fs::{DirBuilderExt, lchown};
 use std::path::Path;
 
 use base::Result;
-use site::console::{self, print_wrapped};
-use site::files::at;
-use site::{COPIER, COPY_COMMAND, Kind, Site};
+use cli_support::console::{self, print_wrapped};
+use cli_support::files::at;
+use cli_support::{COPIER, COPY_COMMAND, Kind, Site};
 
 use crate::backup::{Configuration, Entry, Moves};
 
@@ -99,7 +99,7 @@ pub(super) fn write(
             Some(_) if path.symlink_metadata().is_ok() => {}
             Some(content) => site.put(&path, &content, owner, access.mode)?,
             // A killed run may have left an empty directory without its owner.
-            None if site::files::entries(&path).is_empty() => {
+            None if cli_support::files::entries(&path).is_empty() => {
                 let (user, group) = site.ids(owner).unzip();
                 let made = DirBuilder::new()
                     .recursive(true)

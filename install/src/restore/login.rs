@@ -6,13 +6,13 @@ use base::error::{conflict, usage};
 use base::text::LONGEST_FILE;
 use base::words::counted;
 use base::{Result, files};
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::is_json;
+use cli_support::settings::{self, expect_copy};
+use cli_support::{Kind, Site, VERIFIER};
 use login::{Database, Trust};
 use login_server::verifier::{self, Loaded, database};
 use serde_json::json;
-use site::console::{self, print_wrapped};
-use site::output::is_json;
-use site::settings::{self, expect_copy};
-use site::{Kind, Site, VERIFIER};
 
 use super::args::PostgresArgs;
 use super::{Restore, layout, say_lost};

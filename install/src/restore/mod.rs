@@ -27,12 +27,12 @@ use base::Result;
 use base::error::{conflict, failed, refused, usage};
 use base::files::{self, Privacy, raw};
 use base::time::unix_seconds;
-use service::backups::Stamp;
-use site::consent::confirm;
-use site::console::{self, print_wrapped};
-use site::files::{at, entries};
-use site::output::{is_json, print_json};
-use site::{Kind, RESTORING, Site};
+use cli_support::consent::confirm;
+use cli_support::console::{self, print_wrapped};
+use cli_support::files::{at, entries};
+use cli_support::output::{is_json, print_json};
+use cli_support::{Kind, RESTORING, Site};
+use server_support::backups::Stamp;
 use tempfile::TempDir;
 
 pub use self::args::RestoreArgs;

@@ -11,10 +11,10 @@ use base::Result;
 use base::error::{Context, conflict, refused};
 use base::time::unix_seconds;
 use ceremony::restore::{changes_after, checkpoint_of, expect_entries_since};
-use control::logbook::AUDIT_DIR;
-use service::backups::Stamp;
-use site::Kind;
-use site::files::entries;
+use cli_support::Kind;
+use cli_support::files::entries;
+use operator_protocol::logbook::AUDIT_DIR;
+use server_support::backups::Stamp;
 
 use super::dta::DtaRestore;
 use super::is_same_place;

@@ -5,9 +5,9 @@ use base::error::{causes, refused};
 use ceremony::cli::backup::read_backup;
 use ceremony::cli::spawn_hsm;
 use ceremony::restore::MOVE_CHECKPOINT_FILES;
+use cli_support::console::print_wrapped;
+use cli_support::socket::{SocketArgs, manifest_chain};
 use quorum::{Epoch, ManifestChain};
-use site::console::print_wrapped;
-use site::socket::{SocketArgs, manifest_chain};
 use state::SEAL_KEY_PREFIX;
 
 use super::dta::DtaRestore;

@@ -7,8 +7,8 @@ use base::error::failed;
 use base::files::{self, Privacy};
 use base::text::LONGEST_FILE;
 use ceremony::recover::read_pins;
-use site::console::{Needed, print_wrapped};
-use site::files::entries;
+use cli_support::console::{Needed, print_wrapped};
+use cli_support::files::entries;
 
 use super::dta::DtaRestore;
 use crate::backup::VKEY;

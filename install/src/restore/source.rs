@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use base::error::{Context, failed, refused, usage};
 use base::files::raw;
 use base::{Error, Result};
-use service::backups::Stamp;
-use site::Kind;
-use site::files::entries;
+use cli_support::Kind;
+use cli_support::files::entries;
+use server_support::backups::Stamp;
 
 use crate::backup::{self, Configuration, LONGEST_CONFIGURATION, Set, recovery_key};
 

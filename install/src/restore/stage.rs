@@ -8,10 +8,10 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use auditor::Filter;
-use control::logbook::AUDIT_DIR;
-use control::operator::AuthorityState;
-use site::socket::SocketArgs;
-use site::{Kind, RESTORING, Site};
+use cli_support::socket::SocketArgs;
+use cli_support::{Kind, RESTORING, Site};
+use operator_protocol::logbook::AUDIT_DIR;
+use operator_protocol::operator::AuthorityState;
 
 use super::ARRIVING;
 use super::staging::{STATE, Staging};

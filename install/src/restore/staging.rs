@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::files::{self, raw};
 use base::time::unix_seconds;
-use site::files::{at, entries};
+use cli_support::files::{at, entries};
 
 pub(super) const STATE: &str = "state.db";
 const REPLACED: &str = "replaced-";

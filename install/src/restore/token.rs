@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::{Error, Result};
 use ceremony::cli::SERVICE_USER;
+use cli_support::Site;
+use cli_support::console::{self, Needed};
+use cli_support::files::{at, entries};
+use cli_support::settings::expect_copy;
 use hsm::PinSource;
 use quorum::Name;
-use site::Site;
-use site::console::{self, Needed};
-use site::files::{at, entries};
-use site::settings::expect_copy;
 
 use super::dta::DtaRestore;
 use crate::backup::real;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::usage;
+use cli_support::Site;
 use login::settings::Origin;
-use site::Site;
 use toml::Value;
 
 use super::login::{path, socket};

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::text::{LONGEST_FILE, Text};
 use base::{Error, Exit, Result, files};
+use cli_support::settings::{document, values};
+use cli_support::{Site, VERIFIER};
 use login_server::verifier::{Config, database};
-use site::settings::{document, values};
-use site::{Site, VERIFIER};
 use toml_edit::{Item, Value};
 
 use super::key_set::KeySet;

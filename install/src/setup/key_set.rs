@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use base::Result;
 use base::files::{self, Draft, Privacy, raw};
 use base::text::{LONGEST_FILE, Text};
+use cli_support::console::print_wrapped;
+use cli_support::files::at;
+use cli_support::{Site, VERIFIER, settings};
 use login_server::verifier::{Config, Loaded};
-use site::console::print_wrapped;
-use site::files::at;
-use site::{Site, VERIFIER, settings};
 use toml_edit::DocumentMut;
 
 /// In a login's directory, while a change is not finished: the files of the old keys, one name a line.
@@ -35,7 +35,7 @@ pub(crate) struct KeySet {
 impl KeySet {
     /// Has the site's files name these keys. The caller reloads the verifier.
     pub(crate) fn install(&self, site: &Site) -> Result {
-        site::files::use_usual_umask();
+        cli_support::files::use_usual_umask();
         let file = site.config("verifier");
         let in_use = Config::read(&file)?.key_files()?;
 

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use base::error::failed;
 use base::text::Text;
 use base::{Error, Exit, Result, files};
+use cli_support::files::at;
+use cli_support::{Kind, Site, VERIFIER};
 use client::{Client, Source, Which};
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::Origin;
 use login_server::verifier::{Database, ThroughVerifier, database};
-use site::files::at;
-use site::{Kind, Site, VERIFIER};
 use toml::Value;
 
 use super::console::{Console, expect_trust_in};
@@ -19,7 +19,7 @@ use super::outbound;
 use crate::certificate::Handed;
 use crate::questions::{ListenArgs, LoginArgs};
 use client::failure;
-use service::process::wait;
+use server_support::process::wait;
 
 pub(crate) const DATABASE_PASSWORD: &str = "database.password";
 pub(crate) const DATABASE_CA: &str = "database-ca.pem";

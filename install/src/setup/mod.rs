@@ -14,8 +14,8 @@ use std::process::Command;
 use base::Result;
 use base::error::failed;
 use ceremony::cli::SERVICE_USER;
-use site::files::at;
-use site::{Kind, Site};
+use cli_support::files::at;
+use cli_support::{Kind, Site};
 use zeroize::Zeroizing;
 
 use self::login::Login;

@@ -6,11 +6,11 @@ use std::path::Path;
 use base::Result;
 use base::error::usage;
 use base::text::Text;
+use cli_support::console::print_wrapped;
+use cli_support::output::is_json;
+use cli_support::{Site, VERIFIER};
 use client::outbound::{Outbound, PASSWORD, SETTINGS, read_password};
 use login::settings::Origin;
-use site::console::print_wrapped;
-use site::output::is_json;
-use site::{Site, VERIFIER};
 
 /// The shell's proxy, if it carries the calls to one of these D-TAs. A proxy that root has only for other things is
 /// nothing to the login.

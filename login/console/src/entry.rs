@@ -20,7 +20,7 @@ use login::help_desk::SESSION_LIFE;
 use login::{DAY, MINUTE, Seconds, Secret};
 use login_server::verifier::help_desk::{Membership, Order};
 use login_server::verifier::now;
-use service::http::{Reply, read_body, see_other};
+use server_support::http::{Reply, read_body, see_other};
 use subtle::ConstantTimeEq;
 
 use crate::Config;

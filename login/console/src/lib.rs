@@ -27,13 +27,13 @@ use listener::Terms;
 use login::settings::{HelpDesk, Origin};
 use login_server::verifier::help_desk::socket_beside;
 use serde::Deserialize;
-use service::certificates::{Callers, Renewed};
-use service::config::Loopback;
-use service::link::Health;
-use service::listen::Inherited;
-use service::monitor::{self, Monitored, Scrape};
-use service::process::{self, Shutdown};
-use service::tls::{Oldest, PublicServer};
+use server_support::certificates::{Callers, Renewed};
+use server_support::config::Loopback;
+use server_support::link::Health;
+use server_support::listen::Inherited;
+use server_support::monitor::{self, Monitored, Scrape};
+use server_support::process::{self, Shutdown};
+use server_support::tls::{Oldest, PublicServer};
 
 use self::entry::Console;
 use self::verifier::Verifier;
@@ -61,7 +61,7 @@ pub struct Config {
 impl Config {
     /// Paths are relative to the file's directory.
     pub fn read(file: &Path) -> Result<Self> {
-        let mut config: Self = service::config::load(file)?;
+        let mut config: Self = server_support::config::load(file)?;
         let paths = [
             &mut config.tls_cert,
             &mut config.tls_key,
@@ -104,7 +104,7 @@ impl Config {
 /// Runs the process until it is told to stop.
 pub fn run(file: &Path) -> Result {
     let inherited = Inherited::take();
-    process::begin(service::reload::name_changes(file))?;
+    process::begin(server_support::reload::name_changes(file))?;
     let config = Config::read(file)?;
     login_server::web::use_proxy_beside(file);
     process::runtime()

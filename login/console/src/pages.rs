@@ -25,7 +25,7 @@ use login_server::verifier::summary::{theft, unknown_request};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use qrcode::QrCode;
 use qrcode::render::svg;
-use service::http::{Reply, reply};
+use server_support::http::{Reply, reply};
 
 use crate::events::Found;
 

@@ -16,7 +16,7 @@ use login_server::web::{Agent, FORM};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use service::http::{Reply, cookies, see_other, with};
+use server_support::http::{Reply, cookies, see_other, with};
 use tokio::sync::OnceCell;
 use url::{Url, form_urlencoded};
 

@@ -11,7 +11,7 @@ use login::{Event, Secret, UserFilter};
 use login_server::verifier::help_desk::Order;
 use login_server::verifier::operator::Owner;
 use serde::de::DeserializeOwned;
-use service::http::{Reply, see_other};
+use server_support::http::{Reply, see_other};
 
 use crate::events::{self, EVENTS_AT_ONCE, Found};
 use crate::orders::Asked;

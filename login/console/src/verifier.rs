@@ -11,7 +11,7 @@ use login::Secret;
 use login::settings::HelpDesk;
 use login_server::verifier::help_desk::{NEEDS_PIN, Order, Sent};
 use serde::de::DeserializeOwned;
-use service::http::exchange;
+use server_support::http::exchange;
 use tokio::net::UnixStream;
 
 /// An invitation by mail waits for the mail command.

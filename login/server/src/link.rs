@@ -6,8 +6,8 @@ use http::HeaderName;
 use login::Refusal;
 use login::settings::Origin;
 use serde::{Deserialize, Serialize};
-use service::http::{Reply, json_reply, with};
-use service::link::Health;
+use server_support::http::{Reply, json_reply, with};
+use server_support::link::Health;
 
 /// Answered with [`Site`]. No portal forwards it.
 pub(crate) const SITE_PATH: &str = "/site";

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, COOKIE, HOST, LOCATION, SET_COOKIE};
 use http::{Request, Response, request};
 use login::settings::is_safe;
-use service::certificates::{pem_of, read_certificates};
-use service::http::exchange;
-use service::tls::Pem;
+use server_support::certificates::{pem_of, read_certificates};
+use server_support::http::exchange;
+use server_support::tls::Pem;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 

@@ -23,8 +23,8 @@ use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport};
 use base::files::{self, Privacy};
 use base::words::{agreeing, counted};
 use base::{Error, Exit, Result};
+use cli_support::output::{is_json, print_json};
 use serde_json::json;
-use site::output::{is_json, print_json};
 
 use self::facts::{Facts, Period};
 use self::html::moment;

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use base::words::counted;
 use base::{Error, Exit, Result, files};
+use cli_support::console;
 use client::{Chunk, Client, ClientError, DayRange, Issued};
 use indicatif::{ProgressBar, ProgressStyle};
 use mpin::Encoding;
 use sha2::{Digest as _, Sha256};
-use site::console;
 use wire::api::IdentityHex;
 use zeroize::Zeroizing;
 

@@ -10,9 +10,9 @@ use base::error::{causes, failed, refused, usage};
 use base::time::{Timestamp, check_period, parse_since, parse_until, unix_seconds};
 use base::words::counted;
 use base::{Error, Result};
+use cli_support::output::is_json;
 use client::{Client, Config, DtaError, LogError, LoggedRequest, NoteFiles, NoteIndex, Source};
 use serde_json::json;
-use site::output::is_json;
 
 use self::memory::{Declared, Place, Progress};
 use self::statement::Statement;
@@ -83,7 +83,10 @@ pub(super) fn run(args: &LogArgs) -> Result {
             Some(own) => format!(", which is not the key in {} ({own})", path.display()),
             None => String::new(),
         };
-        site::console::print_complaint("declared ", &format!("the signing key {keyid}{whose}"));
+        cli_support::console::print_complaint(
+            "declared ",
+            &format!("the signing key {keyid}{whose}"),
+        );
     }
     let directories =
         Vec::from_iter(std::iter::once(own.clone()).chain(args.seen_dirs.iter().cloned()));
@@ -116,7 +119,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
     if args.require_declared && reported.is_ok() {
         return Err(failed(what).remedy_is(TO_DECLARE));
     }
-    site::console::print_complaint("warning: ", &format!("{what}; {TO_DECLARE}"));
+    cli_support::console::print_complaint("warning: ", &format!("{what}; {TO_DECLARE}"));
     reported
 }
 
@@ -155,7 +158,7 @@ impl Check<'_> {
                      own machine run `dta request log` too",
                     other.display()
                 );
-                site::console::print_complaint("warning: ", &text);
+                cli_support::console::print_complaint("warning: ", &text);
             }
         }
         let mut said = client.authorities(Source::One(dta)).await.map_err(unread)?;
@@ -217,7 +220,7 @@ impl Check<'_> {
                         statement.to,
                         error.why_unread()
                     );
-                    site::console::print_complaint("warning: ", &text);
+                    cli_support::console::print_complaint("warning: ", &text);
                     break;
                 }
                 page => page.map_err(unread)?,

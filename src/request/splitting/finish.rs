@@ -3,12 +3,12 @@
 use base::error::{conflict, refused};
 use base::time::unix_seconds;
 use base::{Result, json};
+use cli_support::consent::is_watched;
+use cli_support::console;
 use client::{Client, Config};
 use futures_util::future::join_all;
 use quorum::Timestamp;
 use serde::Serialize;
-use site::consent::is_watched;
-use site::console;
 use split::{Answer, OldKey, Order, Ready, Recall, Recalled, Signed};
 use wire::ProblemType;
 

@@ -10,11 +10,11 @@ use base::Result;
 use base::error::{conflict, failed, usage};
 use base::files::{self, Privacy};
 use base::text::{self, LONGEST_FILE};
+use cli_support::words;
 use client::Config;
 use client::config::ConfigError;
 use quorum::Version1;
 use serde::{Deserialize, Serialize};
-use site::words;
 use split::{Dealing, Opening, Order, Ready, Signed};
 use toml_edit::{DocumentMut, Table, value};
 
@@ -221,7 +221,7 @@ impl Files {
                     "the configuration changed during the split; copy the changes over from {}",
                     old.display()
                 );
-                site::console::print_complaint("note: ", &note);
+                cli_support::console::print_complaint("note: ", &note);
             }
             files::replace_like(&self.old(), now.as_bytes(), &self.config)?;
             files::replace_like(&self.config, after.as_bytes(), &self.config)?;

@@ -13,10 +13,10 @@ use std::path::PathBuf;
 
 use base::Result;
 use base::error::conflict;
+use cli_support::console::{self, print_wrapped};
+use cli_support::output::is_json;
+use cli_support::words;
 use serde_json::json;
-use site::console::{self, print_wrapped};
-use site::output::is_json;
-use site::words;
 
 use self::draft::Draft;
 use self::finish::Finish;
@@ -95,7 +95,7 @@ fn name_and_file(text: &str) -> Result<(String, PathBuf), &'static str> {
 }
 
 pub(super) fn run(args: &SplitArgs) -> Result {
-    let files = Files::lock(site::customer_config(args.config.as_deref()))?;
+    let files = Files::lock(cli_support::customer_config(args.config.as_deref()))?;
     match args.finish {
         true => wait(finish(args, &files))?,
         false => wait(split(args, &files))?,
@@ -125,7 +125,7 @@ async fn split(args: &SplitArgs, files: &Files) -> Result {
     }
     let next = format!(
         "Wrote {}. Give it to your servers, and reload them. Until `dta request split --finish`, {} works too.",
-        site::customer_config(args.config.as_deref()).display(),
+        cli_support::customer_config(args.config.as_deref()).display(),
         files.old().display()
     );
     print_wrapped("", &next);

@@ -6,11 +6,11 @@ use base::error::{Context, causes, conflict, refused};
 use base::time::unix_seconds;
 use base::words::counted;
 use base::{Error, Exit, Hash, Hex, Result};
+use cli_support::output::is_json;
+use cli_support::words;
 use client::{Client, ClientError, Config, Source};
 use futures_util::future::join_all;
 use serde_json::json;
-use site::output::is_json;
-use site::words;
 use split::{Answer, Awaited, Dealing, Opening, Order, Ready, Refusal, Request, Signed};
 use wire::api::AuthorityIdHex;
 

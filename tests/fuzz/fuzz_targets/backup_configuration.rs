@@ -5,8 +5,8 @@ use install::backup::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
-    if let Some(stamped) = service::backups::Stamped::parse(bytes) {
-        let again = service::backups::Stamped::parse(stamped.to_line().as_bytes());
+    if let Some(stamped) = server_support::backups::Stamped::parse(bytes) {
+        let again = server_support::backups::Stamped::parse(stamped.to_line().as_bytes());
         assert_eq!(again, Some(stamped));
     }
 

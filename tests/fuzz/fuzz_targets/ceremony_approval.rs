@@ -1,8 +1,8 @@
 //! Approvals round-trip, and so do the words that encode a hash.
 #![no_main]
 
-use site::words;
-use control::approval::SignedApproval;
+use cli_support::words;
+use operator_protocol::approval::SignedApproval;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

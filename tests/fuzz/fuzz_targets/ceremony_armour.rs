@@ -1,12 +1,12 @@
 //! Armoured requests and answers, possibly mangled by mail: parsing never panics, and parsed documents round-trip.
 #![no_main]
 
-use control::armour::Armoured;
-use control::change::ChangeRequest;
-use control::change::hsms::HsmAnswer;
-use control::change::reshare::ReshareAnswer;
-use control::consent::{Consent, ConsentRequest};
-use control::session::{Envelope, SessionRequest};
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::hsms::HsmAnswer;
+use operator_protocol::change::reshare::ReshareAnswer;
+use operator_protocol::consent::{Consent, ConsentRequest};
+use operator_protocol::session::{Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use control::session::{Envelope, SignedSession};
+use operator_protocol::session::{Envelope, SignedSession};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 

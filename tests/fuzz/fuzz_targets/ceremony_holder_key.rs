@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use ceremony::keys::{HolderSecrets, Passphrase};
-use control::holder::HolderPublic;
+use operator_protocol::holder::HolderPublic;
 use libfuzzer_sys::fuzz_target;
 
 static PASSPHRASE: LazyLock<Passphrase> = LazyLock::new(|| {

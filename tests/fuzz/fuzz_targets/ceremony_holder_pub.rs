@@ -1,7 +1,7 @@
 //! A `.holder.pub` file either fails to parse, or is the canonical JSON of its content.
 #![no_main]
 
-use control::holder::HolderPublic;
+use operator_protocol::holder::HolderPublic;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| match HolderPublic::parse(bytes) {

@@ -2,7 +2,7 @@
 //! HSM to add or remove.
 #![no_main]
 
-use control::plan::{AnyPlan, check_any};
+use operator_protocol::plan::{AnyPlan, check_any};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|text: &str| match check_any(text) {

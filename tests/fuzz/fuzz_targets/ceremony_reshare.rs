@@ -5,8 +5,8 @@
 use std::fmt::Debug;
 use std::sync::LazyLock;
 
-use control::change::SignedProposal;
-use control::change::reshare::{Confirmation, SignedOneTimeKey, Waiver, split_new_share};
+use operator_protocol::change::SignedProposal;
+use operator_protocol::change::reshare::{Confirmation, SignedOneTimeKey, Waiver, split_new_share};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 use serde::Serialize;

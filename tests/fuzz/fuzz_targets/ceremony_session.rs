@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use control::session::SignedSession;
+use operator_protocol::session::SignedSession;
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 

@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use ceremony::keys::Passphrase;
 use ceremony::keys::sharefile::ShareFileName;
-use control::holder::{HolderName, ShareRecipient};
-use control::session::SessionPurpose;
+use operator_protocol::holder::{HolderName, ShareRecipient};
+use operator_protocol::session::SessionPurpose;
 use libfuzzer_sys::fuzz_target;
 
 fn one_spelling<T: FromStr<Err: Error> + Display>(text: &str) {

@@ -1,9 +1,9 @@
 //! Any transcript that parses (founding, reshare or change of HSMs) is the canonical JSON of its content.
 #![no_main]
 
-use control::change::hsms::HsmTranscript;
-use control::change::reshare::ReshareTranscript;
-use control::transcript::{Account, CeremonyKind, Signed, Transcript};
+use operator_protocol::change::hsms::HsmTranscript;
+use operator_protocol::change::reshare::ReshareTranscript;
+use operator_protocol::transcript::{Account, CeremonyKind, Signed, Transcript};
 use libfuzzer_sys::fuzz_target;
 
 fn read<T: Account + PartialEq + std::fmt::Debug>(bytes: &[u8]) {

@@ -2,7 +2,7 @@
 #![no_main]
 
 use futures_util::FutureExt;
-use service::lane::Reader;
+use server_support::lane::Reader;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let mut reader = Reader::new(data);

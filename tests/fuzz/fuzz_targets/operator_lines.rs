@@ -1,7 +1,7 @@
 //! Lines of the operator socket, in both directions.
 #![no_main]
 
-use control::operator::{
+use operator_protocol::operator::{
     CustomerListReply, CustomerReport, ManifestChainReply, Reply, Request, SessionReply,
     ShareReply, SplitReport, StatusReport,
 };

@@ -1,7 +1,7 @@
 //! A login's request and a D-TA's answer: parsing never panics, and parsed texts round-trip.
 #![no_main]
 
-use control::armour::Armoured;
+use operator_protocol::armour::Armoured;
 use install::registration::{Answer, Request};
 use libfuzzer_sys::fuzz_target;
 

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use service::certificates::{Certificate, Chain, Contents, pem_of};
+use server_support::certificates::{Certificate, Chain, Contents, pem_of};
 
 fuzz_target!(|bytes: &[u8]| {
     let all = match Contents::parse(bytes) {

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use service::config::{ConfigError, load};
+use server_support::config::{ConfigError, load};
 
 fn refused(error: &ConfigError) {
     dta_fuzz::say(error);

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use service::link::{ClockReport, Health, RefusalReport, Snapshot};
+use server_support::link::{ClockReport, Health, RefusalReport, Snapshot};
 use wire::keys::VerifyingKey;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -6,8 +6,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use cli_support::files::entries;
 use rustix::process::{Pid, Signal, geteuid, kill_process, kill_process_group};
-use site::files::entries;
 use tempfile::TempDir;
 
 use crate::common::process::{Ran, Server, children_of, dta, run, wait_for};

@@ -1,7 +1,7 @@
 //! `dta answer`: a holder answers only requests that they were told about. The test of the guide uses it for a
 //! drill, a reshare and a removal.
 
-use control::session::SessionRequest;
+use operator_protocol::session::SessionRequest;
 use serde_json::Value;
 
 use crate::common::customer::Customer;

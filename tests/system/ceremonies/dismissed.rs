@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use ceremony::keys::HolderSecrets;
 use ceremony::keys::passphrase::Passphrase;
-use control::session::{SessionRequest, SignedSession};
+use operator_protocol::session::{SessionRequest, SignedSession};
 use quorum::{
     HolderSignature, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey, NodeSignature, SetKind,
     SignedManifest,

@@ -459,7 +459,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
 struct Longer(Vec<u8>);
 
 impl Matter for Longer {
-    fn lines(&self, _: &control::holder::HolderPublic) -> Vec<Line> {
+    fn lines(&self, _: &operator_protocol::holder::HolderPublic) -> Vec<Line> {
         vec![Line::text(format!("a report of {} bytes", self.0.len()))]
     }
 }

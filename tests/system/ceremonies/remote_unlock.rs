@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use ceremony::unlock::SeenFile;
-use control::armour::Armoured;
-use control::session::Envelope;
+use operator_protocol::armour::Armoured;
+use operator_protocol::session::Envelope;
 use serde_json::{Value, json};
 
 use crate::common::clock::{Clock, Monotonic};

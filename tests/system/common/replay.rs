@@ -103,7 +103,7 @@ fn errand_of(dta: &Dta, line: &CommandLine) -> Option<Errand> {
     // A script without --heard takes the plan's keys for true.
     let text = plan.as_ref().and_then(|file| fs::read(file).ok());
     let text = text.and_then(|bytes| holder::plan::text_of(&bytes).ok());
-    let checked = text.and_then(|text| control::plan::check(&text).ok());
+    let checked = text.and_then(|text| operator_protocol::plan::check(&text).ok());
     let people = checked.as_ref().map(Person::all_in).unwrap_or_default();
 
     Some(Errand {

@@ -1,7 +1,7 @@
 //! People read out their words.
 
-use control::holder::HolderPublic;
 use holder::person::Person;
+use operator_protocol::holder::HolderPublic;
 
 use super::Dta;
 use super::pty::Pty;

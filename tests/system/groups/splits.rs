@@ -167,7 +167,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         flat(customer.try_split(&["--threshold", "2", "--new"]).failed(6)),
         "a split with other members",
     );
-    let other_words = site::words::of_hash(&[7; 32]);
+    let other_words = cli_support::words::of_hash(&[7; 32]);
     says(
         flat(customer.join(&east, &all, &other_words, &[]).failed(4)),
         "the check `words` failed",

@@ -1,8 +1,8 @@
 //! A key file that `dta holder new` makes for a hardware key signs only with that hardware.
 
-use control::armour::Armoured;
-use control::change::ChangeRequest;
 use holder::reshare::make_one_time_key;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::ChangeRequest;
 
 use super::*;
 use crate::ceremonies::share_objects::with_a_scanner;

@@ -6,9 +6,9 @@ use std::fs;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, sharefile};
-use control::session::SessionRequest;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use operator_protocol::session::SessionRequest;
 use quorum::{
     Epoch, ManifestChain, NodeAlgorithm, NodeKey, QuorumSecret, SetDescription, SetId, Share,
     SignedManifest,
@@ -65,7 +65,8 @@ fn the_browsers_module_refuses_a_forged_signature_and_a_dismissed_quorum() {
         serde_json::json!({"v": 1, "session": request.session, "chain": request.chain.manifests()});
     let signatures = &mut document["chain"][1]["signatures"];
     signatures[1]["signature"] = signatures[0]["signature"].clone();
-    let forged = control::armour::Armoured::Request.write(document.to_string().as_bytes());
+    let forged =
+        operator_protocol::armour::Armoured::Request.write(document.to_string().as_bytes());
     says(refusal(forged), "manifest chain does not verify");
 
     let forged = false_request(&dta, request, &[dta.holder_key(2), dta.holder_key(3)]);
@@ -161,7 +162,7 @@ pub fn with_an_unmarked_set(dta: &Dta, errand: &Errand) -> Errand {
     let own = NodeKey::new("node-2".parse().unwrap(), NodeAlgorithm::Ed25519, public);
     manifest.node_keys.insert(0, own.unwrap());
 
-    let words = control::words::of_hash(manifest.hash().as_bytes());
+    let words = operator_protocol::words::of_hash(manifest.hash().as_bytes());
     let signed = SignedManifest {
         signatures: vec![manifest.sign(&genesis.unlock, key.signing_key()).unwrap()],
         node_signature: Some(commit(

@@ -13,7 +13,7 @@ mod story;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use control::plan::HOLDERS_APPROVE;
+use operator_protocol::plan::HOLDERS_APPROVE;
 
 use crate::common::page::{Errand, Page, Refusal, Shown, picked, typed};
 use crate::common::{Dta, PASSPHRASE};

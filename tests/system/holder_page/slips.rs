@@ -7,7 +7,7 @@ use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::pin::SharePin;
 use ceremony::keys::sharefile::{self, ShareCopy};
 use ceremony::keys::{HolderSecrets, PluginIdentity};
-use control::armour::Armoured;
+use operator_protocol::armour::Armoured;
 use serde_json::{Value, json};
 
 use super::forged::{request_of, with_an_unmarked_set};
@@ -81,7 +81,7 @@ fn each_wrong_file_in_each_field_is_marked_and_the_right_one_named() {
         file(
             &dta,
             "film.mp4",
-            vec![b'x'; control::armour::LONGEST_ARMOUR + 1],
+            vec![b'x'; operator_protocol::armour::LONGEST_ARMOUR + 1],
         ),
     ];
     let advice = [
@@ -350,7 +350,7 @@ fn only_an_approver_reads_a_plan_and_a_plan_saved_on_windows_gets_the_same_appro
         );
         says(
             shown.text,
-            &control::words::of_hash(&base::sha256(plan.as_bytes()).0),
+            &operator_protocol::words::of_hash(&base::sha256(plan.as_bytes()).0),
         );
 
         page.submit(&[]).unwrap();
@@ -438,7 +438,8 @@ fn a_set_of_an_earlier_release_needs_the_manifests_words_until_the_history_names
     );
 
     // The dismissed holders know the words of their own manifest, which is in every chain.
-    let dismissed = control::words::of_hash(request_of(&genesis).chain.current().hash().as_bytes());
+    let dismissed =
+        operator_protocol::words::of_hash(request_of(&genesis).chain.current().hash().as_bytes());
     let another = with_an_unmarked_set(&dta, &genesis).words;
     for wrong in [dismissed, another] {
         assert_marks(

@@ -44,17 +44,29 @@ impl Workspace {
 fn no_process_reaches_what_it_must_not_even_through_another_crate() {
     let workspace = Workspace::read();
     for (name, forbidden) in [
-        // `clap` and `site` talk to people; `holder` and `argon2` open holders' shares. So does `bip39`, which depends
+        // `clap` and `cli-support` talk to people; `holder` and `argon2` open holders' shares. So does `bip39`, which depends
         // on a feature: the authority's test of its outside crates keeps it out.
-        ("control", "ceremony clap site holder argon2"),
-        ("service", "state hsm hsm-client audit client login"),
+        (
+            "operator-protocol",
+            "ceremony clap cli-support holder argon2",
+        ),
+        ("server-support", "state hsm hsm-client audit client login"),
         (
             "authority",
-            "ceremony holder client login page clap site hsm cryptoki auditor listener",
+            "ceremony holder client login page clap cli-support hsm cryptoki auditor listener",
         ),
-        ("proxy", "state hsm hsm-client quorum control mpin"),
-        ("login-server", "state hsm hsm-client ceremony control"),
-        ("login-console", "state hsm hsm-client ceremony control"),
+        (
+            "proxy",
+            "state hsm hsm-client quorum operator-protocol mpin",
+        ),
+        (
+            "login-server",
+            "state hsm hsm-client ceremony operator-protocol",
+        ),
+        (
+            "login-console",
+            "state hsm hsm-client ceremony operator-protocol",
+        ),
     ] {
         let reached = workspace.reach(name);
         assert!(reached.contains("base"), "{name}: {reached:?}");

@@ -13,7 +13,7 @@ fn every_operator_operation_is_listed() {
     assert_listed(
         SOCKETS,
         "`operator.sock`",
-        &variants("crates/control/src/operator/op.rs", "Op"),
+        &variants("crates/operator-protocol/src/operator/op.rs", "Op"),
     );
 }
 
@@ -45,7 +45,7 @@ fn every_audit_event_is_listed() {
 
 #[test]
 fn every_internal_path_is_listed() {
-    let source = read("crates/service/src/link.rs");
+    let source = read("crates/server-support/src/link.rs");
     let paths: Vec<String> = source
         .split('"')
         .filter(|text| text.starts_with("/internal/v"))

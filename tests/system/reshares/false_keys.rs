@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use ceremony::keys::{HolderSecrets, Passphrase, sharefile};
-use control::armour::Armoured;
 use holder::Line;
+use operator_protocol::armour::Armoured;
 use serde_json::Value;
 
 use crate::common::page::{Errand, Native};

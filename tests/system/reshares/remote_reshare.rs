@@ -5,8 +5,8 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use ceremony::keys::{HolderSecrets, sharefile};
-use control::armour::Armoured;
 use hsm::HsmClient;
+use operator_protocol::armour::Armoured;
 use quorum::{Collector, SetKind};
 use serde_json::{Value, json};
 use state::{SealContext, SealingKey, StateDir, open_k_hsm};

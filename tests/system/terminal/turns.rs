@@ -121,7 +121,7 @@ impl Room {
         .ok();
         // The command writes no plan in which somebody holds two shares, so Bea takes Dave's place by hand.
         let public = |name: &str| {
-            control::holder::HolderPublic::parse(
+            operator_protocol::holder::HolderPublic::parse(
                 &std::fs::read(dta.path(&format!("{name}.holder.pub"))).unwrap(),
             )
             .unwrap()

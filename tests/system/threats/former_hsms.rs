@@ -5,11 +5,11 @@ use std::path::Path;
 
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, sharefile};
-use control::armour::Armoured;
-use control::change::ChangeRequest;
-use control::session::{SessionPurpose, SessionRequest, SignedSession};
 use holder::session::{Question, Seen, examine};
 use hsm::HsmClient;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::session::{SessionPurpose, SessionRequest, SignedSession};
 use quorum::{HolderSignature, Manifest, ManifestChain, Name, NodeSignature, SignedManifest};
 
 use crate::ceremonies::dismissed::commit;

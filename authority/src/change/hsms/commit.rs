@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use control::change::hsms::{HsmRecord, HsmTranscript, change_between, steps};
-use control::logbook::verifier_of_all;
-use control::operator::{HsmDone, HsmFinished, HsmPapersReply};
-use control::steps::Steps;
-use control::transcript::TOOL;
+use operator_protocol::change::hsms::{HsmRecord, HsmTranscript, change_between, steps};
+use operator_protocol::logbook::verifier_of_all;
+use operator_protocol::operator::{HsmDone, HsmFinished, HsmPapersReply};
+use operator_protocol::steps::Steps;
+use operator_protocol::transcript::TOOL;
 use state::{SealContext, Wrap, open_k_hsm};
 use wire::{Problem, ProblemType};
 

@@ -12,7 +12,7 @@
 use std::path::Path;
 
 use audit::{Event, Operator};
-use control::operator::HsmGoneReply;
+use operator_protocol::operator::HsmGoneReply;
 use wire::{Problem, ProblemType};
 
 use crate::change::conflict;

@@ -27,15 +27,15 @@ use std::path::{Path, PathBuf};
 
 use audit::{Event, HsmEvent, Operator, Participant, Roots};
 use base::Hex;
-use control::apart::{ApartError, keep_from_approvers};
-use control::change::SignedProposal;
-use control::change::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
-use control::operator::{
+use hsm_client::{HsmError, Pinned, Timeouts};
+use operator_protocol::apart::{ApartError, keep_from_approvers};
+use operator_protocol::change::SignedProposal;
+use operator_protocol::change::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
+use operator_protocol::operator::{
     Aborted, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op,
 };
-use control::plan::{HsmPlan, PlannedChange};
-use control::transcript::{CeremonyKind, TranscriptToken};
-use hsm_client::{HsmError, Pinned, Timeouts};
+use operator_protocol::plan::{HsmPlan, PlannedChange};
+use operator_protocol::transcript::{CeremonyKind, TranscriptToken};
 use quorum::{
     HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey, NodeSignature,
     SignedManifest,

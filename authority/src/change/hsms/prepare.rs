@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use audit::Operator;
 use base::Hex;
-use control::change::hsms::{node_name, node_on, steps};
-use control::change::{self, SignedProposal};
-use control::plan::{HsmPlan, PlannedChange};
-use control::transcript::TranscriptToken;
 use hsm_client::fitness::Fitness;
 use hsm_client::{HsmClient, NodeKeyAlg, Pinned, SealKey, Timeouts};
+use operator_protocol::change::hsms::{node_name, node_on, steps};
+use operator_protocol::change::{self, SignedProposal};
+use operator_protocol::plan::{HsmPlan, PlannedChange};
+use operator_protocol::transcript::TranscriptToken;
 use quorum::{HsmKey, Manifest, Name, NodeAlgorithm, NodeKey, Purpose};
 use state::{SealContext, seal_key_label};
 use wire::{Problem, ProblemType};

@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
-use control::plan::PlannedChange::{Add, Remove};
-use control::plan::TokenChoice;
-use control::session::SessionPurpose;
+use operator_protocol::plan::PlannedChange::{Add, Remove};
+use operator_protocol::plan::TokenChoice;
+use operator_protocol::session::SessionPurpose;
 use quorum::{Purpose, ShareIndex};
 
 use super::*;
@@ -86,9 +86,10 @@ fn a_change_of_hsms_needs_each_holders_own_signature_over_its_manifest() {
     let alice = || rig.signature(manifest, 0);
     let bob = || rig.signature(manifest, 1);
 
-    let as_a_consent = rig.holders[0]
-        .signing_key()
-        .sign(control::consent::CONSENT, manifest.hash().as_bytes());
+    let as_a_consent = rig.holders[0].signing_key().sign(
+        operator_protocol::consent::CONSENT,
+        manifest.hash().as_bytes(),
+    );
     for wrong in [
         ManifestSignature {
             name: bob().name,

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use control::change::reshare::{ReshareRecord, ReshareTranscript, Successor, steps};
-use control::operator::ReshareDone;
-use control::transcript::TOOL;
+use operator_protocol::change::reshare::{ReshareRecord, ReshareTranscript, Successor, steps};
+use operator_protocol::operator::ReshareDone;
+use operator_protocol::transcript::TOOL;
 use quorum::HsmKey;
 use state::{SealContext, SealingKey, Wrap, open_k_hsm};
 use wire::{Problem, ProblemType};

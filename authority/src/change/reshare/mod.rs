@@ -19,18 +19,20 @@ use std::time::Instant;
 
 use audit::{Event, Operator, Participant, Roots};
 use base::Hex;
-use control::apart::{ApartError, keep_people_apart};
-use control::change::reshare::{
+use operator_protocol::apart::{ApartError, keep_people_apart};
+use operator_protocol::change::reshare::{
     Confirmation, Missing, Reshare, ReshareError, ReshareTranscript, SignedOneTimeKey,
     SignedReshareTranscript, Taken, Waiver, awaits_key, steps,
 };
-use control::confirmation::SetConfirmation;
-use control::logbook::{audit_set, participant};
-use control::operator::{AcceptedShare, Answer, Op, ReshareProgress, ReshareReply, WaiverReport};
-use control::plan::Plan;
-use control::session::{Envelope, SessionId};
-use control::steps::Step;
-use control::transcript::{CeremonyKind, TranscriptToken};
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::logbook::{audit_set, participant};
+use operator_protocol::operator::{
+    AcceptedShare, Answer, Op, ReshareProgress, ReshareReply, WaiverReport,
+};
+use operator_protocol::plan::Plan;
+use operator_protocol::session::{Envelope, SessionId};
+use operator_protocol::steps::Step;
+use operator_protocol::transcript::{CeremonyKind, TranscriptToken};
 use quorum::{Holder, Manifest, ManifestSignature, SetKind};
 use state::{StateDir, Wrap};
 use wire::{Problem, ProblemType};

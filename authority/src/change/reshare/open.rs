@@ -1,13 +1,13 @@
 //! Starts a reshare: deals a new set, and makes a seal key for it.
 
 use audit::Operator;
-use control::change;
-use control::change::reshare::{Dealing, Facts, steps};
-use control::operator::ReshareReply;
-use control::plan::Plan;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm_client::{HsmError, SealKey};
+use operator_protocol::change;
+use operator_protocol::change::reshare::{Dealing, Facts, steps};
+use operator_protocol::operator::ReshareReply;
+use operator_protocol::plan::Plan;
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
 use state::{KHsm, SealContext, seal_key_label};
 use wire::{Problem, ProblemType};

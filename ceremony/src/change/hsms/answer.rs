@@ -2,10 +2,10 @@
 //! socket and no network.
 
 use base::{Result, files};
-use control::change::ChangeRequest;
-use control::change::hsms::HsmAnswer;
-use control::plan::{HsmPlan, PlannedChange};
 use holder::hsms::HsmChange;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::hsms::HsmAnswer;
+use operator_protocol::plan::{HsmPlan, PlannedChange};
 use quorum::ShareHeader;
 use serde_json::{Value, json};
 

@@ -4,15 +4,15 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::armour::Armoured;
-use control::change::ChangeRequest;
-use control::change::hsms::{HsmAnswer, HsmTranscript, SignedHsmTranscript};
-use control::operator::{HsmListReply, HsmProgress, Op};
-use control::plan::{HsmPlan, PlannedChange};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::hsms::{HsmAnswer, HsmTranscript, SignedHsmTranscript};
+use operator_protocol::operator::{HsmListReply, HsmProgress, Op};
+use operator_protocol::plan::{HsmPlan, PlannedChange};
 use quorum::{Holder, ManifestChain};
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
 
 use super::outputs::{commit, finish};
 use super::{HsmPapers, verify_hsms};

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
-use control::operator::{HsmGoneReply, Op};
-use site::console::{self, Needed, print_wrapped};
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
+use cli_support::console::{self, Needed, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::operator::{HsmGoneReply, Op};
 
 use super::outputs::{say_destroyed, urge_a_reshare};
 

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 
 use base::words::agreeing;
 use base::{Error, Exit, Result};
-use control::change::{ChangePlan, ChangeRequest, examine};
-use control::operator::HsmProgress;
-use control::plan::HsmPlan;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::manifest_chain;
 use holder::hsms;
+use operator_protocol::change::{ChangePlan, ChangeRequest, examine};
+use operator_protocol::operator::HsmProgress;
+use operator_protocol::plan::HsmPlan;
 use serde_json::json;
-use site::output::{is_json, print_json};
-use site::socket::manifest_chain;
 
 use super::command::{HsmChange, give, say_progress};
 use super::outputs::commit;

@@ -1,4 +1,4 @@
-//! `dta hsm add` and `remove`: the holders' and the operator's side. `control::change::hsms` has the protocol.
+//! `dta hsm add` and `remove`: the holders' and the operator's side. `operator_protocol::change::hsms` has the protocol.
 
 pub(crate) mod answer;
 pub(crate) mod command;

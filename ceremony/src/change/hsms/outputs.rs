@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use base::{Error, Exit, Result};
-use control::change::ChangeRequest;
-use control::operator::{DestroyedKey, HsmFinished, Op};
-use control::plan::PlannedChange;
+use cli_support::console::{print_complaint, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::operator::{DestroyedKey, HsmFinished, Op};
+use operator_protocol::plan::PlannedChange;
 use serde_json::json;
-use site::console::{print_complaint, print_wrapped};
-use site::output::{is_json, print_json};
 
 use super::command::{ChangeArgs, HsmChange};
 use crate::change::completion::Completion;

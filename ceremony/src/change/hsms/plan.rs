@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result};
-use control::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
+use cli_support::socket::{SocketArgs, manifest_chain};
 use hsm::fitness::Fitness;
 use hsm::{HsmClient, Timeouts};
-use site::socket::{SocketArgs, manifest_chain};
+use operator_protocol::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
 
 use crate::cli::hsm_check;
 use crate::cli::plan_file::read_people;

@@ -1,8 +1,8 @@
 //! The script for an HSM change with everybody at one terminal. Its lines come from [`mod@steps`], as the command's
 //! output does.
 
-use control::change::{ChangePlan, ExamineError};
-use control::plan::{HsmPlan, PlannedChange};
+use operator_protocol::change::{ChangePlan, ExamineError};
+use operator_protocol::plan::{HsmPlan, PlannedChange};
 use quorum::Manifest;
 
 use super::steps;

@@ -1,11 +1,11 @@
 //! The on-screen steps of a change of HSMs with everybody at one terminal. The command and the printed script share
 //! them. The transcript has the authority's own steps instead.
 
-use control::plan::HsmPlan;
-use control::steps::Step;
-use site::words::BLANK;
+use cli_support::words::BLANK;
+use operator_protocol::plan::HsmPlan;
+use operator_protocol::steps::Step;
 
-pub(super) use control::change::hsms::steps::signature;
+pub(super) use operator_protocol::change::hsms::steps::signature;
 
 /// All steps for this many holders, in order, with blanks for values known only during the ceremony.
 pub(super) fn sequence(plan: &HsmPlan, holders: usize) -> Vec<Step> {

@@ -3,18 +3,20 @@
 use std::time::Instant;
 
 use base::Hex;
-use control::approval::{Approved, SignedApproval};
-use control::armour::Armoured;
-use control::change::hsms::*;
-use control::change::{
+use operator_protocol::approval::{Approved, SignedApproval};
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::hsms::*;
+use operator_protocol::change::{
     self, Candidate, ChangePlan, ChangeRequest, ExamineError, Proposal, SignedProposal, examine,
 };
-use control::holder::HolderPublic;
-use control::logbook::verifier_key;
-use control::plan::{HsmPlan, HsmTemplate, PlannedChange, TokenChoice, check_hsm, hsm_template};
-use control::session::SignedSession;
-use control::steps::Steps;
-use control::transcript::{Account, TranscriptToken};
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::logbook::verifier_key;
+use operator_protocol::plan::{
+    HsmPlan, HsmTemplate, PlannedChange, TokenChoice, check_hsm, hsm_template,
+};
+use operator_protocol::session::SignedSession;
+use operator_protocol::steps::Steps;
+use operator_protocol::transcript::{Account, TranscriptToken};
 use quorum::{
     CheckValue, HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey,
     NodeSignature, SignedManifest, Version1,
@@ -315,7 +317,7 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
     );
     let said = format!(
         "[approval]\nholders_approve = {:?}",
-        control::plan::HOLDERS_APPROVE
+        operator_protocol::plan::HOLDERS_APPROVE
     );
     let text = text.replace("[approval]", &said);
     check_hsm(&text)
@@ -363,7 +365,7 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
     assert_eq!(HsmAnswer::from_armour(text.as_bytes()).unwrap(), answer);
     let error = HsmAnswer::from_armour(text.replacen('A', "B", 1).as_bytes()).unwrap_err();
     assert!(error.remedy().is_some());
-    let other = control::armour::Armoured::HsmAnswer.write(b"{}");
+    let other = operator_protocol::armour::Armoured::HsmAnswer.write(b"{}");
     let error = HsmAnswer::from_armour(other.as_bytes()).unwrap_err();
     assert_eq!(error.to_string(), "not an answer to an HSM change");
 }
@@ -427,7 +429,8 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
         steps.contains("has nothing") && steps.contains("8 k-hsm"),
         "{steps}"
     );
-    let kind = changed(|told| told.ceremony = control::transcript::CeremonyKind::HsmRemove);
+    let kind =
+        changed(|told| told.ceremony = operator_protocol::transcript::CeremonyKind::HsmRemove);
     assert!(kind.contains("a ceremony after the founding"), "{kind}");
     let other = check_hsm(&format!("{}# another\n", room.text)).unwrap();
     let error = verify(&transcript, &other).unwrap_err().to_string();

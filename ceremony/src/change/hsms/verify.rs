@@ -4,9 +4,11 @@
 //! node of the previous manifest signed the transcript.
 
 use audit::VerifierKey;
-use control::change::hsms::{HsmChange, HsmTranscript, SignedHsmTranscript, change_between, steps};
-use control::plan::{HsmPlan, PlannedChange};
-use control::transcript::clock_note;
+use operator_protocol::change::hsms::{
+    HsmChange, HsmTranscript, SignedHsmTranscript, change_between, steps,
+};
+use operator_protocol::plan::{HsmPlan, PlannedChange};
+use operator_protocol::transcript::clock_note;
 use quorum::{Holder, Manifest, ManifestChain, NodeKey};
 
 use crate::verify::checks::{

@@ -7,12 +7,12 @@
 use std::path::PathBuf;
 
 use base::{Error, Exit, Result, files};
-use control::change::ChangeRequest;
-use control::change::reshare::ReshareAnswer;
-use control::plan::Plan;
+use cli_support::console::{self, Quiet};
 use holder::reshare::{Proposed, vet};
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::reshare::ReshareAnswer;
+use operator_protocol::plan::Plan;
 use serde_json::{Value, json};
-use site::console::{self, Quiet};
 
 use super::hearing::hear;
 use super::new_share::{choose_pins, keep_it, take_shares};

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use base::Result;
+use cli_support::console::{self, Needed, complain};
 use quorum::{Collector, HolderKey};
-use site::console::{self, Needed, complain};
 
 use super::ending::Opened;
 use super::in_person::Ceremony;

@@ -1,7 +1,7 @@
 //! What a reshare changes in each set.
 #![allow(clippy::unwrap_used)]
-use control::change::reshare::*;
-use control::plan;
+use operator_protocol::change::reshare::*;
+use operator_protocol::plan;
 
 use super::testroom::{plan_text, plan_with_domain};
 use crate::keys::HolderSecrets;

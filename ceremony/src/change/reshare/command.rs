@@ -3,14 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::armour::Armoured;
-use control::change::ChangeRequest;
-use control::change::reshare::{ReshareAnswer, ReshareTranscript, SignedReshareTranscript};
-use control::operator::{Op, ReshareProgress};
-use control::plan::Plan;
+use cli_support::output::is_json;
+use cli_support::socket::SocketArgs;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::reshare::{
+    ReshareAnswer, ReshareTranscript, SignedReshareTranscript,
+};
+use operator_protocol::operator::{Op, ReshareProgress};
+use operator_protocol::plan::Plan;
 use quorum::ManifestChain;
-use site::output::is_json;
-use site::socket::SocketArgs;
 
 use super::progress::say_progress;
 use super::{ResharePapers, off_site, submit, verify_reshare};

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit};
-use control::change::ChangeRequest;
-use site::console::print_complaint;
-use site::socket::{SocketArgs, manifest_chain};
+use cli_support::console::print_complaint;
+use cli_support::socket::{SocketArgs, manifest_chain};
+use operator_protocol::change::ChangeRequest;
 use wire::{Problem, ProblemType};
 
 use super::command::ReshareArgs;

@@ -1,10 +1,10 @@
 //! A consenting holder gives the words of the people whose keys are not in force: at the terminal, or with `--heard`.
 
 use base::Result;
-use control::holder::HolderName;
+use cli_support::console::{self, Needed};
 use holder::person::{Heard, Person};
 use holder::reshare::{Part, UnheardPart};
-use site::console::{self, Needed};
+use operator_protocol::holder::HolderName;
 
 use crate::terminal::{PrompterError, Turn, screens};
 use crate::unlock::asking::{tell, tell_lines};

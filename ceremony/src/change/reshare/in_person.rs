@@ -10,16 +10,16 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::change::reshare::{ReshareAnswer, SetChange, Waiver, check_waivable};
-use control::change::{ChangePlan, ChangeRequest};
-use control::operator::{DestroyedKey, Op, ReshareProgress};
-use control::plan::Plan;
+use cli_support::console::{Quiet, print_wrapped};
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::manifest_chain;
 use holder::reshare::{KEY_CAME_BEFORE, Part, Proposed, vet};
+use operator_protocol::change::reshare::{ReshareAnswer, SetChange, Waiver, check_waivable};
+use operator_protocol::change::{ChangePlan, ChangeRequest};
+use operator_protocol::operator::{DestroyedKey, Op, ReshareProgress};
+use operator_protocol::plan::Plan;
 use quorum::{Holder, ManifestChain, SetKind};
 use serde_json::json;
-use site::console::{Quiet, print_wrapped};
-use site::output::{is_json, print_json};
-use site::socket::manifest_chain;
 
 use super::command::ReshareArgs;
 use super::ending::{Failed, Opened};
@@ -51,7 +51,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     let start = Start::find(args, &text, opening)?;
     let before = start.progress();
     if before.is_some() && args.minutes.is_some() {
-        site::ignored::warn("--minutes", "for a reshare that is open already");
+        cli_support::ignored::warn("--minutes", "for a reshare that is open already");
     }
     let chain = manifest_chain(&args.socket)?;
     plan.check_against(chain.current())?;

@@ -1,4 +1,4 @@
-//! `dta ceremony reshare`: the holders' and the operator's side. `control::change::reshare` has the protocol.
+//! `dta ceremony reshare`: the holders' and the operator's side. `operator_protocol::change::reshare` has the protocol.
 
 pub(crate) mod answer;
 mod calling;

@@ -9,10 +9,10 @@
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use control::change::SignedProposal;
-use control::change::reshare::machine::{Beginning, Slot};
-use control::change::reshare::*;
-use control::session::Envelope;
+use operator_protocol::change::SignedProposal;
+use operator_protocol::change::reshare::machine::{Beginning, Slot};
+use operator_protocol::change::reshare::*;
+use operator_protocol::session::Envelope;
 use quorum::{HolderSignature, ManifestSignature, NodeSignature, ShareIndex};
 use stateright::{Checker, Model, Property};
 use zeroize::Zeroizing;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use base::Result;
-use control::change::ChangeRequest;
 use holder::reshare::Part;
+use operator_protocol::change::ChangeRequest;
 use quorum::SetKind;
 
 use crate::change::outputs::make_directory;

@@ -6,10 +6,10 @@
 use std::process::Command;
 
 use base::Result;
-use service::backups::{OVERDUE, Stamp};
-use site::consent::confirm_or_warn;
-use site::socket::SocketArgs;
-use site::{COPY_COMMAND, Kind, Site};
+use cli_support::consent::confirm_or_warn;
+use cli_support::socket::SocketArgs;
+use cli_support::{COPY_COMMAND, Kind, Site};
+use server_support::backups::{OVERDUE, Stamp};
 
 /// A script, for which consent `is_given`, gets a warning.
 pub(super) fn confirm_while_failing(socket: &SocketArgs, is_given: bool) -> Result {

@@ -1,12 +1,12 @@
 //! The authority's side. No plugin is installed here, so a key file's X25519 key stands in for the hardware.
 #![allow(clippy::unwrap_used)]
 
-use control::change::reshare::papers::slot_of;
-use control::change::reshare::{
+use holder::reshare::make_one_time_key;
+use operator_protocol::change::reshare::papers::slot_of;
+use operator_protocol::change::reshare::{
     CONFIRMATION, Confirmation, LONGEST_SEALED_KEY, OneTimeKey, SignedOneTimeKey, WAIVER, Waiver,
     awaits_key, split_new_share,
 };
-use holder::reshare::make_one_time_key;
 use quorum::Version1;
 
 use super::open_new_share;
@@ -26,7 +26,7 @@ fn room() -> Room {
     let erin = HolderSecrets::generate(&"erin".parse().unwrap()).unwrap();
     room.new.extend([dora, erin]);
     room.text = plan_text(&room.old, 2, &room.new);
-    room.plan = control::plan::check(&room.text).unwrap();
+    room.plan = operator_protocol::plan::check(&room.text).unwrap();
     room.reshare = propose(&room.old, &room.plan, room.opened);
     room
 }

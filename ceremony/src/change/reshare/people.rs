@@ -4,10 +4,10 @@ use std::fmt::Display;
 
 use base::words::counted;
 use base::{Error, Exit, Result};
-use control::operator::ReshareProgress;
-use control::plan::{Plan, PlannedHolder};
+use cli_support::socket::share_refused;
+use operator_protocol::operator::ReshareProgress;
+use operator_protocol::plan::{Plan, PlannedHolder};
 use quorum::{Collector, HolderKey, ManifestChain, SetKind};
-use site::socket::share_refused;
 
 use super::command::PeopleArgs;
 use crate::cli::copy_args::ForCopies;

@@ -1,10 +1,10 @@
 //! Who has answered in an open reshare, and who is missing.
 
-use control::change::ChangeRequest;
-use control::change::reshare::{SetChange, dealt};
-use control::operator::ReshareProgress;
+use cli_support::console::{self, print_wrapped};
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::reshare::{SetChange, dealt};
+use operator_protocol::operator::ReshareProgress;
 use quorum::{Holder, SetKind};
-use site::console::{self, print_wrapped};
 
 use super::people::has_confirmed;
 use crate::change::board::{header, roster, spoke};

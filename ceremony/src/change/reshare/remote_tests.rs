@@ -1,10 +1,10 @@
 //! A reshare by mail: messages round-trip, and bad requests are refused.
 #![allow(clippy::unwrap_used)]
 
-use control::armour::Armoured;
-use control::change::reshare::*;
-use control::change::{Candidate, ChangeRequest, ExamineError};
-use control::session::SessionPurpose;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::reshare::*;
+use operator_protocol::change::{Candidate, ChangeRequest, ExamineError};
+use operator_protocol::session::SessionPurpose;
 use proptest::prelude::*;
 use quorum::ManifestHash;
 
@@ -140,7 +140,7 @@ fn a_made_up_d_ta_with_the_real_roster_is_not_the_one_of_the_plan() {
         error,
         ExamineError::OtherPredecessor(elsewhere.chain.current().hash())
     );
-    let theirs = control::plan::check(&plan_text(&elsewhere, 1, &room.new)).unwrap();
+    let theirs = operator_protocol::plan::check(&plan_text(&elsewhere, 1, &room.new)).unwrap();
     let error = examine(Candidate {
         plan: &theirs,
         ..room.candidate()

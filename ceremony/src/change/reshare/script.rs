@@ -1,8 +1,8 @@
 //! The script for a reshare with everybody at one terminal. Its lines come from [`mod@steps`], as the command's output
 //! does.
 
-use control::change::{ChangePlan, ExamineError};
-use control::plan::{Plan, PlannedHolder};
+use operator_protocol::change::{ChangePlan, ExamineError};
+use operator_protocol::plan::{Plan, PlannedHolder};
 use quorum::{Manifest, SetKind};
 
 use super::steps;

@@ -4,15 +4,15 @@
 use std::fmt::Display;
 
 use base::words::counted;
-use control::change::reshare::SetChange;
-use control::plan::Plan;
-use control::steps::Step;
+use cli_support::words::BLANK;
+use operator_protocol::change::reshare::SetChange;
+use operator_protocol::plan::Plan;
+use operator_protocol::steps::Step;
 use quorum::{Manifest, Name, SetKind, ShareIndex};
-use site::words::BLANK;
 
 use super::people::of_set;
 
-pub(super) use control::change::reshare::steps::consent;
+pub(super) use operator_protocol::change::reshare::steps::consent;
 
 const SHARE: &str = "share";
 

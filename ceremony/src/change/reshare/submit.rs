@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::files::{self, FileError, Privacy};
-use control::change::ChangeRequest;
-use control::change::reshare::{ReshareAnswer, ReshareTranscript};
-use control::operator::{Op, ReshareProgress};
+use cli_support::console::print_wrapped;
+use cli_support::output::{is_json, print_json};
+use cli_support::socket::SocketArgs;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::reshare::{ReshareAnswer, ReshareTranscript};
+use operator_protocol::operator::{Op, ReshareProgress};
 use quorum::{Holder, Manifest, ManifestChain, SetKind};
 use serde_json::json;
-use site::console::print_wrapped;
-use site::output::{is_json, print_json};
-use site::socket::SocketArgs;
 
 use crate::change::completion::Done;
 use crate::change::outputs;

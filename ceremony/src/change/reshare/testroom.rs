@@ -3,16 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use control::approval::Approved;
-use control::change::reshare::steps;
-use control::change::reshare::*;
-use control::change::{self, Candidate, ChangePlan, ChangeRequest};
-use control::plan::{self, Plan, TemplateInput, TokenChoice};
-use control::session::{Envelope, Opening, QuorumSession, SessionPurpose};
-use control::steps::Steps;
-use control::transcript::{Account, TranscriptToken};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use operator_protocol::approval::Approved;
+use operator_protocol::change::reshare::steps;
+use operator_protocol::change::reshare::*;
+use operator_protocol::change::{self, Candidate, ChangePlan, ChangeRequest};
+use operator_protocol::plan::{self, Plan, TemplateInput, TokenChoice};
+use operator_protocol::session::{Envelope, Opening, QuorumSession, SessionPurpose};
+use operator_protocol::steps::Steps;
+use operator_protocol::transcript::{Account, TranscriptToken};
 use quorum::{CheckValue, HsmKey, ManifestSignature, Timestamp};
 
 use super::*;
@@ -54,7 +54,7 @@ pub(crate) fn plan_text(dealt: &Dealt, m: u8, holders: &[HolderSecrets]) -> Stri
 pub(crate) fn plan_with_domain(
     dealt: &Dealt,
     (m, holders): (u8, &[HolderSecrets]),
-    domain: Option<(u8, &[control::holder::HolderPublic])>,
+    domain: Option<(u8, &[operator_protocol::holder::HolderPublic])>,
 ) -> String {
     let public: Vec<_> = holders
         .iter()

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::change::{Candidate, ChangePlan, ExamineError};
+use operator_protocol::change::{Candidate, ChangePlan, ExamineError};
 use proptest::prelude::*;
 use quorum::SetId;
 
@@ -172,7 +172,7 @@ fn an_expired_reshare_takes_no_share_any_more() {
 #[test]
 fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
     let room = Room::new((2, 3), (2, 3));
-    fn refused(candidate: Candidate<'_, control::plan::Plan>) -> String {
+    fn refused(candidate: Candidate<'_, operator_protocol::plan::Plan>) -> String {
         examine(candidate).unwrap_err().to_string()
     }
 
@@ -280,7 +280,7 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
     let people = [person("dora"), person("dan")];
     let public: Vec<_> = people.iter().map(|key| key.public().clone()).collect();
     room.text = plan_with_domain(&room.old, (1, &room.new), Some((2, &public)));
-    room.plan = control::plan::check(&room.text).unwrap();
+    room.plan = operator_protocol::plan::check(&room.text).unwrap();
     room.reshare = propose(&room.old, &room.plan, room.opened);
     room.consent(1);
     let confirmation = room.confirmation_of(1);
@@ -395,7 +395,7 @@ fn a_holder_in_force_approves_a_reshare_only_if_its_plan_says_so() {
     let with = |word: &str| {
         let approval = format!("\n[approval]\nm = 2\n{word}\n{approvers}");
         let text = plan_with_domain(&old, (2, &new), None);
-        control::plan::check(&(text + &approval)).unwrap()
+        operator_protocol::plan::check(&(text + &approval)).unwrap()
     };
     let in_force = old.chain.current();
     // A departing holder would approve her own departure.
@@ -408,6 +408,9 @@ fn a_holder_in_force_approves_a_reshare_only_if_its_plan_says_so() {
             .ends_with("is both an approver of this plan and a current holder")
     );
     assert!(error.remedy().unwrap().contains("`holders_approve`"));
-    let word = format!("holders_approve = {:?}", control::plan::HOLDERS_APPROVE);
+    let word = format!(
+        "holders_approve = {:?}",
+        operator_protocol::plan::HOLDERS_APPROVE
+    );
     with(&word).check_against(in_force).unwrap();
 }

@@ -5,12 +5,12 @@
 //! - the node key signed the transcript.
 
 use audit::VerifierKey;
-use control::change::reshare::{
+use operator_protocol::change::reshare::{
     ReshareTranscript, SetChange, SignedReshareTranscript, check_waivable, dealt, steps,
 };
-use control::change::{ChangePlan, ExamineError};
-use control::plan::Plan;
-use control::transcript::{CeremonyKind, clock_note};
+use operator_protocol::change::{ChangePlan, ExamineError};
+use operator_protocol::plan::Plan;
+use operator_protocol::transcript::{CeremonyKind, clock_note};
 use quorum::{Holder, ManifestChain, NodeKey, SetDescription, SetKind};
 
 use crate::verify::checks::{

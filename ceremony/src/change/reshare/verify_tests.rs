@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use control::change::reshare::{CONFIRMATION, WAIVER};
-use control::confirmation::SetConfirmation;
-use control::logbook::verifier_key;
+use operator_protocol::change::reshare::{CONFIRMATION, WAIVER};
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::logbook::verifier_key;
 use quorum::{Epoch, Manifest, ManifestHash, ShareIndex};
 
 use super::*;
@@ -280,7 +280,7 @@ fn a_new_domain_set_needs_a_valid_confirmation_from_each_holder() {
     let text = plan_with_domain(&room.old, (2, &room.new), Some((2, &public)));
     let reshare = propose(
         &room.old,
-        &control::plan::check(&text).unwrap(),
+        &operator_protocol::plan::check(&text).unwrap(),
         room.opened,
     );
 

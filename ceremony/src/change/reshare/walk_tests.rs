@@ -14,19 +14,19 @@ use std::time::{Duration, Instant};
 
 use base::error::refused;
 use base::{Hex, Result};
-use control::approval::{Approved, SignedApproval};
-use control::armour::Armoured;
-use control::change::reshare::papers::slot_of;
-use control::change::reshare::{CONFIRMATION, Confirmation, Reshare, ReshareAnswer};
-use control::change::{ChangePlan, ChangeRequest};
-use control::confirmation::SetConfirmation;
-use control::holder::HolderPublic;
-use control::plan::{self, TemplateInput, TemplateSet, TokenChoice};
-use control::session::{Checkpoint, Opening, QuorumSession, SessionPurpose};
 use holder::person::Person;
 use holder::reshare::{Proposed, make_one_time_key, vet};
 use holder::session::Seen;
 use holder::{Agreed, Line};
+use operator_protocol::approval::{Approved, SignedApproval};
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::reshare::papers::slot_of;
+use operator_protocol::change::reshare::{CONFIRMATION, Confirmation, Reshare, ReshareAnswer};
+use operator_protocol::change::{ChangePlan, ChangeRequest};
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::{self, TemplateInput, TemplateSet, TokenChoice};
+use operator_protocol::session::{Checkpoint, Opening, QuorumSession, SessionPurpose};
 use quorum::{HolderKey, ManifestHash, SetKind, Version1};
 use serde_json::{Value, json};
 

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use base::Result;
 use base::error::{causes, refused};
+use cli_support::console::{self, Needed};
 use holder::Request;
 use quorum::{Holder, ManifestChain};
-use site::console::{self, Needed};
 
 use super::AnswerArgs;
 use crate::cli::plan_file::PlanFile;
@@ -107,7 +107,7 @@ fn look_at_plan(file: &Path) -> Result {
         refused(format!("{} is not a plan", file.display()))
             .remedy_is("choose the plan that you were sent before the request")
     };
-    control::plan::check_any(&PlanFile::read(file)?.text)
+    operator_protocol::plan::check_any(&PlanFile::read(file)?.text)
         .map(drop)
         .map_err(not_a_plan)
 }

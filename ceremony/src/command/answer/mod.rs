@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use base::error::usage;
 use base::{Error, Exit, Result, files};
-use control::session::{SessionPurpose, SessionRequest};
+use cli_support::console::{self, Needed};
+use cli_support::output::is_json;
 use holder::Request;
+use operator_protocol::session::{SessionPurpose, SessionRequest};
 use quorum::ShareHeader;
-use site::console::{self, Needed};
-use site::output::is_json;
 
 use crate::change::{hsms, reshare};
 use crate::cli::copy_args::{ForCopies, ForCopy, Medium};
@@ -173,7 +173,7 @@ impl AnswerArgs {
             ("--waive", !self.waive.is_empty()),
             ("--heard", !self.heard.is_empty()),
         ];
-        site::ignored::warn_of_given(&arguments, &mode);
+        cli_support::ignored::warn_of_given(&arguments, &mode);
     }
 
     fn answer_one(&self, request: &Request) -> Result {

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use base::error::{causes, refused, usage};
 use base::words::counted;
 use base::{Error, Result, files};
-use control::change::{ChangeRequest, examine};
-use control::session::SessionPurpose;
+use cli_support::console::{self, ConsoleError, Quiet};
+use cli_support::output::{is_json, print_json};
 use holder::Request;
+use operator_protocol::change::{ChangeRequest, examine};
+use operator_protocol::session::SessionPurpose;
 use quorum::{ManifestChain, ShareHeader};
 use serde_json::{Value, json};
-use site::console::{self, ConsoleError, Quiet};
-use site::output::{is_json, print_json};
 
 use super::{AnswerArgs, confirm, plan_needed, share_needed};
 use crate::change::{hsms, reshare};

@@ -12,7 +12,7 @@
 //! The page's checksum catches anything worse.
 
 use bip39::Language;
-use site::words;
+use cli_support::words;
 
 use super::PaperError;
 

@@ -27,9 +27,9 @@ use std::path::Path;
 
 use age::secrecy::ExposeSecret;
 use base::hpke::{self, PrivateKey};
-use control::holder::ShareRecipient;
+use cli_support::words;
+use operator_protocol::holder::ShareRecipient;
 use quorum::Share;
-use site::words;
 use zeroize::Zeroizing;
 
 use super::pin::{self, PinCost, SharePin};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, FileError, Privacy};
 use base::text;
-use control::holder::HolderName;
+use operator_protocol::holder::HolderName;
 
 use super::key::{self, HolderSecrets, HolderSecretsError};
 use super::pin::{PinError, SharePin};

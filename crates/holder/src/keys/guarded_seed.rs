@@ -7,7 +7,7 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use control::holder::HolderName;
+use operator_protocol::holder::HolderName;
 use zeroize::Zeroizing;
 
 use super::HolderSecrets;

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use control::holder::{ShareRecipient, plugin_name};
+use operator_protocol::holder::{ShareRecipient, plugin_name};
 
 use super::plugin;
 

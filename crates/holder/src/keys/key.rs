@@ -22,7 +22,7 @@ use age::secrecy::{ExposeSecret, SecretString};
 use base::Exit;
 #[cfg(unix)]
 use base::files::FileError;
-use control::holder::{BadName, HolderName, HolderPublic};
+use operator_protocol::holder::{BadName, HolderName, HolderPublic};
 use quorum::HolderSigningKey;
 use zeroize::Zeroizing;
 

@@ -1,6 +1,6 @@
 //! Takes the place of `plugin.rs` in the page, because a browser starts no program.
 
-use control::holder::ShareRecipient;
+use operator_protocol::holder::ShareRecipient;
 
 use super::identity::MissingPlugin;
 use super::sharefile::ShareFileError;

@@ -3,7 +3,7 @@
 use age::Callbacks;
 use age::plugin::{IdentityPluginV1, RecipientPluginV1};
 use age::secrecy::SecretString;
-use control::holder::{ShareRecipient, encrypt_and_armor};
+use operator_protocol::holder::{ShareRecipient, encrypt_and_armor};
 
 use super::identity::{DIALOGUE, MissingPlugin};
 use super::sharefile::ShareFileError;

@@ -1,5 +1,5 @@
 //! A holder's side of a reshare: an old holder consents, a new holder takes and confirms a share, and a continuing
-//! holder does both. `control::change::reshare` has the protocol.
+//! holder does both. `operator_protocol::change::reshare` has the protocol.
 
 mod one_time_key;
 mod part;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use age::secrecy::ExposeSecret;
-use control::change::reshare::{OneTimeKey, split_new_share};
-use control::holder::ShareRecipient;
+use operator_protocol::change::reshare::{OneTimeKey, split_new_share};
+use operator_protocol::holder::ShareRecipient;
 use quorum::{ManifestHash, Version1};
 
 use crate::keys::sharefile::{self, OpenedShare, ShareFileError, Unsealed};

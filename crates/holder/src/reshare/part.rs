@@ -9,11 +9,11 @@ use std::path::Path;
 
 use base::error::refused;
 use base::{Error, Exit, Result};
-use control::change::ChangeRequest;
-use control::change::reshare::{Consent, ReshareAnswer, awaits_key, check_waivable};
-use control::holder::HolderPublic;
-use control::plan::Plan;
-use control::session::SessionPurpose;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::change::reshare::{Consent, ReshareAnswer, awaits_key, check_waivable};
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::plan::Plan;
+use operator_protocol::session::SessionPurpose;
 use quorum::{Holder, SetKind, Timestamp};
 
 use super::{Reviewed, open_new_share, powers};

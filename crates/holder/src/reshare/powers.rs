@@ -1,7 +1,7 @@
 //! Who gains and who loses power in a reshare, in words for a layperson.
 
-use control::change::reshare::SetChange;
-use control::plan::ApprovalPlan;
+use operator_protocol::change::reshare::SetChange;
+use operator_protocol::plan::ApprovalPlan;
 use quorum::{Holder, SetDescription, SetKind};
 
 use super::Proposed;

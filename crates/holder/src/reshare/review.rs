@@ -1,14 +1,14 @@
 //! The holders' side of a reshare. Old holders examine and sign the proposal. New holders open and confirm their
 //! shares.
 
-use control::change::reshare::papers::slot_of;
-use control::change::reshare::{
+use operator_protocol::change::reshare::papers::slot_of;
+use operator_protocol::change::reshare::{
     CONFIRMATION, Confirmation, SetChange, SignedOneTimeKey, WAIVER, Waiver, check_waivable, dealt,
 };
-use control::change::{self, Candidate, ExamineError, Examined};
-use control::confirmation::SetConfirmation;
-use control::holder::ShareRecipient;
-use control::plan::Plan;
+use operator_protocol::change::{self, Candidate, ExamineError, Examined};
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::holder::ShareRecipient;
+use operator_protocol::plan::Plan;
 use quorum::{Holder, Manifest, ManifestSignature, NotAHolder, SetDescription, SetKind, Version1};
 use subtle::ConstantTimeEq;
 

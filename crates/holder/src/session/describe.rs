@@ -1,8 +1,8 @@
 //! What a holder is shown of a session: who asks, for what, and what has changed.
 
 use base::words::counted;
-use control::holder::HolderPublic;
-use control::session::SessionPurpose;
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::session::SessionPurpose;
 
 use super::examine::Voucher;
 use super::seen::Compared;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use control::session::{
+use operator_protocol::session::{
     ENVELOPE, Envelope, SessionDocument, SessionPurpose, SignedSession, sealing,
 };
 use quorum::{

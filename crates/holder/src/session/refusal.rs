@@ -1,6 +1,6 @@
 //! Why a holder's tool refuses to answer a session, and what the holder can do about it.
 
-use control::session::SessionPurpose;
+use operator_protocol::session::SessionPurpose;
 use quorum::{AuthorityId, Epoch, ManifestHash, NotPinned, Timestamp, Verdict};
 
 use super::shown_log::LogCut;

@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use base::{Hex, json};
-use control::session::Checkpoint;
+use operator_protocol::session::Checkpoint;
 use quorum::{AuthorityId, Epoch, Manifest, ManifestHash, Name, SetId, Version1};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@
 
 use base::Hex;
 use base::words::counted;
-use control::session::Checkpoint;
+use operator_protocol::session::Checkpoint;
 use quorum::{ManifestChain, ManifestHash};
 
 /// The log shown contradicts the one that was shown before.

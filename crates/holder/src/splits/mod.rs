@@ -2,9 +2,9 @@
 
 mod group;
 
-use control::consent::{CONSENT, Consent, ConsentRequest};
-use control::holder::HolderPublic;
-use control::session::SessionPurpose;
+use operator_protocol::consent::{CONSENT, Consent, ConsentRequest};
+use operator_protocol::holder::HolderPublic;
+use operator_protocol::session::SessionPurpose;
 use quorum::{Holder, ManifestSignature, ShareHeader, Timestamp, Version1};
 
 use crate::keys::HolderSecrets;

@@ -5,16 +5,16 @@
 mod reshares;
 mod sessions;
 #[allow(dead_code, reason = "only the tests of `control` use all of it")]
-#[path = "../../../control/tests/all/site.rs"]
+#[path = "../../../operator-protocol/tests/all/site.rs"]
 mod site;
-#[path = "../../../control/tests/all/valid.rs"]
+#[path = "../../../operator-protocol/tests/all/valid.rs"]
 mod valid;
 
 use std::path::Path;
 
-use control::holder::encrypt_and_armor;
 use holder::keys::sharefile::OpenedShare;
 use holder::keys::{HolderSecrets, Passphrase};
+use operator_protocol::holder::encrypt_and_armor;
 use quorum::Share;
 
 /// The opened key file of one of the site's people.

@@ -1,12 +1,12 @@
 //! What a holder's tool checks before it signs anything in a reshare.
 
 use base::Result;
-use control::holder::PLAIN;
 use holder::Agreed;
 use holder::keys::HolderSecrets;
 use holder::keys::sharefile::OpenedShare;
 use holder::reshare::{Part, Proposed, UnheardPart, examine, vet};
 use holder::session::Seen;
+use operator_protocol::holder::PLAIN;
 use quorum::{Epoch, SetId, SetKind, Share, Threshold};
 
 use crate::site::*;

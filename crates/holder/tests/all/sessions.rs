@@ -1,9 +1,9 @@
 //! What a holder's tool checks in every request, and what it remembers.
 
 use base::Hex;
-use control::session::{Checkpoint, SessionPurpose, SignedSession};
 use holder::person::FalseEntry;
 use holder::session::{Asked, Question, RosterChange, Seen, examine, recognise, recognise_signer};
+use operator_protocol::session::{Checkpoint, SessionPurpose, SignedSession};
 use quorum::{Epoch, ManifestChain, ManifestHash, SetId, SetKind, Share, Timestamp};
 
 use crate::site::*;

@@ -108,9 +108,10 @@ impl Site {
         let stream = UnixStream::connect(&self.console.verifier.socket)
             .await
             .unwrap();
-        let read = service::http::exchange_with(stream, Request::default(), |reply| async move {
-            Ok(session.form_in(reply.into_body()).await)
-        });
+        let read =
+            server_support::http::exchange_with(stream, Request::default(), |reply| async move {
+                Ok(session.form_in(reply.into_body()).await)
+            });
         read.await.unwrap()
     }
 }

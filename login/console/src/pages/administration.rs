@@ -11,7 +11,7 @@ use login_server::verifier::administration::{Application, Changed, Credentials};
 use login_server::verifier::help_desk::NEEDS_PIN;
 use login_server::verifier::operator::Owner;
 use maud::{Markup, html};
-use service::http::Reply;
+use server_support::http::Reply;
 
 use super::app_form::{AppForm, Existing};
 use super::powers::powers;

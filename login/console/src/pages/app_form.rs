@@ -6,7 +6,7 @@ use login::names::visible;
 use login::settings::App;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use service::http::Reply;
+use server_support::http::Reply;
 
 use super::{Frame, MOST_SUGGESTED, Need, alert, hidden, input, suggestions, tick};
 use crate::terms::{self, Field, Kind, Member, SECTIONS, Section};

@@ -14,7 +14,7 @@ use login_server::verifier::administration::Application;
 use login_server::verifier::operator::Owner;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use service::http::Reply;
+use server_support::http::Reply;
 
 use super::powers::powers;
 use super::users::WHOM_A_REMINDER_REACHES;

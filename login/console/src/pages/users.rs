@@ -7,7 +7,7 @@ use login::names::visible;
 use login::{Only, State, UserFilter};
 use login_server::verifier::operator::Owner;
 use maud::{Markup, html};
-use service::http::Reply;
+use server_support::http::Reply;
 
 use super::{Frame, Tone, badge, in_query, link, search, table};
 

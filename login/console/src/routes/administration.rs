@@ -10,7 +10,7 @@ use login::settings::App;
 use login_server::verifier::administration::{Application, Changed, Credentials, Order};
 use login_server::verifier::help_desk;
 use serde::de::DeserializeOwned;
-use service::http::{Reply, see_other};
+use server_support::http::{Reply, see_other};
 
 use super::{NOTHING_HERE, Page, Visit};
 use crate::pages::administration::{MEMBERS_AT_ONCE, address_of_app};

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use http::HeaderMap;
 use http::uri::Authority;
 use serde::Deserialize;
-use service::config::{ConfigError, UpTo, load};
-use service::monitor;
-use service::reload::Reloadable;
-use service::tls::Oldest;
+use server_support::config::{ConfigError, UpTo, load};
+use server_support::monitor;
+use server_support::reload::Reloadable;
+use server_support::tls::Oldest;
 use wire::address::IpRange;
 
 use crate::link::Audience;

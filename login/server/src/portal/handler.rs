@@ -21,7 +21,7 @@ use login::Refusal;
 use login::ids::Epoch;
 use login::settings::Origin;
 use serde_json::{Map, Value, json};
-use service::http::{Reply, discard_body, json_reply, read_body, reply, with, without_body};
+use server_support::http::{Reply, discard_body, json_reply, read_body, reply, with, without_body};
 use tokio::time::timeout;
 use url::Url;
 use wire::ProblemType;

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use base::Result;
 use base::error::failed;
-use service::listen::Inherited;
-use service::monitor;
-use service::process::{self, Shutdown};
+use server_support::listen::Inherited;
+use server_support::monitor;
+use server_support::process::{self, Shutdown};
 use tokio::sync::watch;
 
 use self::state::Portal;

@@ -12,7 +12,7 @@ use login::stock::Signature;
 use login::{Error, OAuth, Refusal, Result, Secret};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use service::http::{Reply, json_reply, reply, with};
+use server_support::http::{Reply, json_reply, reply, with};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 

@@ -12,8 +12,8 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
-use service::http::exchange_with;
-use service::process::wait;
+use server_support::http::exchange_with;
+use server_support::process::wait;
 use tokio::net::UnixStream;
 
 use super::Config;

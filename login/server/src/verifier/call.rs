@@ -8,7 +8,7 @@ use login::ids::Epoch;
 use login::settings::Settings;
 use login::{Browser, Refusal, Secret};
 use serde::de::DeserializeOwned;
-use service::http::{Reply, cookies, with};
+use server_support::http::{Reply, cookies, with};
 
 use super::state::Context;
 use crate::link::clearing_cache;

@@ -19,11 +19,11 @@ use login::{DAY, HOUR, Key, MINUTE, Seconds};
 use mpin::ServerShare;
 use mpin::server::PermitPolicy;
 use serde::Deserialize;
-use service::certificates::{pem_of, read_certificates};
-use service::config::{ConfigError, UpTo, load};
-use service::monitor;
-use service::reload::Reloadable;
-use service::tls::Pem;
+use server_support::certificates::{pem_of, read_certificates};
+use server_support::config::{ConfigError, UpTo, load};
+use server_support::monitor;
+use server_support::reload::Reloadable;
+use server_support::tls::Pem;
 use wire::address::IpRange;
 use zeroize::Zeroizing;
 

@@ -12,7 +12,7 @@ use base::{Exit, Result};
 use login::registry::{AppChange, Comparison, KnownApps};
 use login::settings::Settings;
 use login::{Database, Durability, Error, Found, Login, Past, Place, Restored, Trust};
-use service::owner::GiveBack;
+use server_support::owner::GiveBack;
 
 use super::config::Loaded;
 use super::operator::Apps;
@@ -28,7 +28,7 @@ const OLDER_COPY: &str = "the database is a backup or an older copy: ended its i
 /// `path` is that of `verifier.toml`.
 pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
     let directory = &loaded.config.state_dir;
-    service::owner::refuse_root_in(directory)?;
+    server_support::owner::refuse_root_in(directory)?;
     // `dta app` has this lock while it uses the state directory in a stopped verifier's place.
     let _turn = path.canonicalize().and_then(|path| {
         let files = fs::File::open(path.with_file_name(""))?;

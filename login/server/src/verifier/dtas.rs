@@ -18,7 +18,7 @@ use login::{Error, Listing, Login, Refusal, Result};
 use mpin::server::PermitPolicy;
 use page::{NumberedShare, Permit, SealedShare, Shares};
 use serde::{Deserialize, Serialize};
-use service::fair::Place;
+use server_support::fair::Place;
 use tokio::time::timeout;
 use wire::ProblemType;
 use wire::api::RecipientHex;

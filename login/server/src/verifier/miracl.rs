@@ -10,7 +10,7 @@ use login::stock::Authenticated;
 use login::{Refusal, Result, Secret};
 use mpin::{ClientShare, Encoding};
 use serde_json::{Value, json};
-use service::http::{Reply, json_reply, with};
+use server_support::http::{Reply, json_reply, with};
 use url::Url;
 
 use super::call::Call;

@@ -41,13 +41,13 @@ use http::request::Parts;
 use http_body_util::Either;
 use login::applications::{Form, bearer};
 use login::{Error, Refusal};
-use service::http::{
+use server_support::http::{
     Reply, ReplyBody, file_reply, json_reply, parts_reply, reply, serve_one, serve_until,
 };
-use service::listen::Inherited;
-use service::monitor;
-use service::process::{self, Shutdown};
-use service::unix::{AllowedUsers, BoundSocket};
+use server_support::listen::Inherited;
+use server_support::monitor;
+use server_support::process::{self, Shutdown};
+use server_support::unix::{AllowedUsers, BoundSocket};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -9,7 +9,7 @@ use login::{Error, Refusal, Result, Secret};
 use qrcode::QrCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use service::http::{Reply, json_reply, reply, see_other, with};
+use server_support::http::{Reply, json_reply, reply, see_other, with};
 use wire::address::IpRange;
 
 use super::call::{Call, MARK, SESSION};

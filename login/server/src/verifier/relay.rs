@@ -4,7 +4,7 @@ use base::html::escape;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::header::CONTENT_SECURITY_POLICY;
 use login::applications::Response;
-use service::http::{Reply, reply, see_other, with};
+use server_support::http::{Reply, reply, see_other, with};
 
 use crate::link::HTML;
 

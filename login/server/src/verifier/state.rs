@@ -18,11 +18,11 @@ use login::settings::Settings;
 use login::{Database, Durability, Login, Refusal, Seconds};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
-use service::backups::FolderMetrics;
-use service::fair::{Fair, Limits};
-use service::link::Health;
-use service::monitor::{Monitored, Scrape, counter};
-use service::reload::ConfigFile;
+use server_support::backups::FolderMetrics;
+use server_support::fair::{Fair, Limits};
+use server_support::link::Health;
+use server_support::monitor::{Monitored, Scrape, counter};
+use server_support::reload::ConfigFile;
 use sql::block_in_place;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -493,7 +493,10 @@ pub(super) fn own_name(loaded: &Loaded) -> String {
 }
 
 pub(super) fn release() -> String {
-    let commit = service::monitor::COMMIT.get().copied().unwrap_or_default();
+    let commit = server_support::monitor::COMMIT
+        .get()
+        .copied()
+        .unwrap_or_default();
     format!("{} ({commit})", env!("CARGO_PKG_VERSION"))
 }
 

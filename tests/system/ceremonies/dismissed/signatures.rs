@@ -2,9 +2,9 @@
 
 use base::Hex;
 use ceremony::keys::sharefile;
-use control::armour::Armoured;
-use control::change::ChangeRequest;
-use control::consent::ConsentRequest;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::ChangeRequest;
+use operator_protocol::consent::ConsentRequest;
 use quorum::{SetId, Share};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use base::files::{self, Privacy};
-use control::holder::ShareRecipient;
+use operator_protocol::holder::ShareRecipient;
 use quorum::Share;
 
 use super::{LONGEST_FILE, OpenedShare, ShareCopy, ShareFileError, ShareFileName, Unsealed};

@@ -14,7 +14,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use age::armor::ArmoredReader;
-use control::holder::{ARMOR_BEGINS, HolderName, PLAIN, ShareRecipient};
+use operator_protocol::holder::{ARMOR_BEGINS, HolderName, PLAIN, ShareRecipient};
 use quorum::{Share, ShareHeader};
 use zeroize::Zeroizing;
 

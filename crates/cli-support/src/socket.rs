@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use base::sync::lock;
 use base::{Error, Exit, Result};
-use control::operator::{MAX_REPLY, ManifestChainReply, Op, Reply, Request, StatusReport};
+use operator_protocol::operator::{
+    MAX_REPLY, ManifestChainReply, Op, Reply, Request, StatusReport,
+};
 use quorum::{ManifestChain, SignedManifest};
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use serde::de::DeserializeOwned;

@@ -1,6 +1,6 @@
-//! Hashes on the screen, with the [words](control::words) that people read out.
+//! Hashes on the screen, with the [words](operator_protocol::words) that people read out.
 
-pub use control::words::*;
+pub use operator_protocol::words::*;
 
 use crate::console;
 

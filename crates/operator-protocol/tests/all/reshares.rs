@@ -1,15 +1,15 @@
 //! What the authority takes from holders during a reshare, and what it needs to finish.
 
 use base::Hex;
-use control::approval::Approved;
-use control::change::reshare::papers::slot_of;
-use control::change::reshare::{
+use getrandom::SysRng;
+use getrandom::rand_core::UnwrapErr;
+use operator_protocol::approval::Approved;
+use operator_protocol::change::reshare::papers::slot_of;
+use operator_protocol::change::reshare::{
     CONFIRMATION, Confirmation, Dealing, LONGEST_SEALED_KEY, OneTimeKey, Reshare, ReshareError,
     Successor, Taken, WAIVER, Waiver,
 };
-use control::confirmation::SetConfirmation;
-use getrandom::SysRng;
-use getrandom::rand_core::UnwrapErr;
+use operator_protocol::confirmation::SetConfirmation;
 use quorum::{Manifest, ManifestSignature, SetKind, Share, Version1};
 
 use crate::changes::other_manifest;

@@ -1,13 +1,13 @@
 //! Signed papers that are checked away from the session that made them.
 
 use base::{Hex, json};
-use control::approval::{APPROVAL, Approved};
-use control::confirmation::SetConfirmation;
-use control::consent::ConsentRequest;
-use control::drill::{DRILL, DrillReport, DrillSignature, LONGEST_REPORT, SignedReport};
-use control::held_by::HeldBy;
-use control::session::SessionPurpose;
-use control::transcript::{Account, SignedTranscript};
+use operator_protocol::approval::{APPROVAL, Approved};
+use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::consent::ConsentRequest;
+use operator_protocol::drill::{DRILL, DrillReport, DrillSignature, LONGEST_REPORT, SignedReport};
+use operator_protocol::held_by::HeldBy;
+use operator_protocol::session::SessionPurpose;
+use operator_protocol::transcript::{Account, SignedTranscript};
 use quorum::{ManifestHash, SetKind, Version1};
 
 use crate::site::*;

@@ -1,9 +1,9 @@
 //! Who counts as one person, and which roles one person may not have together.
 
 use bech32::{Bech32, Hrp};
-use control::apart::{keep_from_others, keep_people_apart};
-use control::holder::plugin_name;
-use control::words::Typed;
+use operator_protocol::apart::{keep_from_others, keep_people_apart};
+use operator_protocol::holder::plugin_name;
+use operator_protocol::words::Typed;
 use quorum::{Epoch, SetKind};
 use state::{Genesis, KHsm, SealContext, SealingKey, StateDir, Wrap};
 use tempfile::TempDir;

@@ -2,11 +2,11 @@
 
 use base::Hex;
 use base::seal::{Seal, SealWay};
-use control::armour::Armoured;
-use control::change::hsms::change_between;
-use control::change::{ChangePlan, ChangeRequest, examine};
-use control::plan::{HsmPlan, PlannedChange};
-use control::session::SessionPurpose;
+use operator_protocol::armour::Armoured;
+use operator_protocol::change::hsms::change_between;
+use operator_protocol::change::{ChangePlan, ChangeRequest, examine};
+use operator_protocol::plan::{HsmPlan, PlannedChange};
+use operator_protocol::session::SessionPurpose;
 use quorum::{CheckValue, Manifest, ManifestHash, SetKind, Threshold};
 
 use crate::site::*;

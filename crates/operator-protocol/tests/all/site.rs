@@ -6,14 +6,18 @@ use std::time::Instant;
 use base::seal::{Seal, SealWay};
 use base::{Hex, sha256};
 use bech32::{Bech32, Hrp};
-use control::approval::SignedApproval;
-use control::change::reshare::machine::{Beginning, Reshare, Slot};
-use control::change::{ChangeRequest, SignedProposal};
-use control::holder::ShareRecipient;
-use control::plan::{ApprovalPlan, Approver, Plan, PlanHash, PlannedHolder, SetPlan, TokenChoice};
-use control::session::{Checkpoint, DEFAULT_LIFETIME, Opening, QuorumSession, SessionPurpose};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use operator_protocol::approval::SignedApproval;
+use operator_protocol::change::reshare::machine::{Beginning, Reshare, Slot};
+use operator_protocol::change::{ChangeRequest, SignedProposal};
+use operator_protocol::holder::ShareRecipient;
+use operator_protocol::plan::{
+    ApprovalPlan, Approver, Plan, PlanHash, PlannedHolder, SetPlan, TokenChoice,
+};
+use operator_protocol::session::{
+    Checkpoint, DEFAULT_LIFETIME, Opening, QuorumSession, SessionPurpose,
+};
 use quorum::{
     AuthorityId, CheckValue, DomainPublicKey, DomainSet, Epoch, HolderSigningKey, HsmKey, Manifest,
     ManifestChain, Name, NodeAlgorithm, NodeKey, NodeSignature, Purpose, QuorumSecret,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control::session::{
+use operator_protocol::session::{
     DEFAULT_LIFETIME, ENVELOPE, Envelope, LONGEST_ENVELOPE, LONGEST_LIFETIME, LONGEST_SESSION,
     QuorumSession, SessionPurpose, SignedSession, sealing,
 };
