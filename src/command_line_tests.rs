@@ -273,10 +273,10 @@ fn no_help_hint_or_page_names_a_hidden_command() {
     );
     // These define the hidden commands, or lead through them for a site that is laid out by hand.
     let may_name = [
-        "src/any_site.rs",
+        "src/commands/instance_args.rs",
         "src/command_line_tests.rs",
-        "src/login_cli/user.rs",
-        "src/manual.rs",
+        "src/commands/user.rs",
+        "src/commands/manual.rs",
         "src/help.rs",
         "src/ignored_arguments.rs",
         "ceremony/src/recover/command.rs",

@@ -9,18 +9,11 @@
 #[macro_use]
 extern crate cli_support;
 
-mod any_site;
-mod audit_cli;
+pub mod commands;
 mod csv;
 mod customer_keys;
-mod demo;
-pub mod device;
 mod help;
 mod ignored_arguments;
-mod login_cli;
-mod manual;
-mod operator_cli;
-pub mod request;
 mod term;
 mod version;
 
@@ -31,7 +24,7 @@ use std::process::ExitCode;
 use base::{Error, Exit, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-pub use self::audit_cli::ForkFile;
+pub use self::commands::audit::ForkFile;
 
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 refused or \
     verification failed, 5 HSM, 6 state conflict or already exists, 7 audit blocked.";
@@ -52,7 +45,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    Demo(demo::DemoArgs),
+    Demo(commands::demo::DemoArgs),
     Dev(install::DevArgs),
     Found(install::FoundArgs),
     /// Set up a login, change its D-TAs, and look after it.
@@ -60,7 +53,7 @@ enum Command {
         subcommand,
         after_help = "`dta status`, `doctor`, `backup` and `restore` work for a login too."
     )]
-    Login(login_cli::LoginCommand),
+    Login(commands::login::LoginCommand),
     Setup(install::SetupArgs),
     Doctor(install::DoctorArgs),
     Restore(install::RestoreArgs),
@@ -116,8 +109,8 @@ enum Command {
         )]
         config: PathBuf,
     },
-    User(login_cli::UserCommand),
-    App(login_cli::AppCommand),
+    User(commands::user::UserCommand),
+    App(commands::app::AppCommand),
     /// Plan, check and run ceremonies.
     #[command(subcommand)]
     Ceremony(ceremony::command::CeremonyCommand),
@@ -132,22 +125,22 @@ enum Command {
         after_help = "Run `open`, and send each holder the text of `request`. The holder runs `dta answer`, and you `submit` the answer."
     )]
     Session(ceremony::unlock::SessionCommand),
-    Lock(operator_cli::LockArgs),
-    Status(any_site::StatusArgs),
+    Lock(commands::status::LockArgs),
+    Status(commands::instance_args::StatusArgs),
     /// Confirm that the clock is correct after it jumped.
     #[command(subcommand)]
-    Clock(operator_cli::ClockCommand),
+    Clock(commands::clock::ClockCommand),
     Ping(install::PingArgs),
     /// Add, list and suspend customers and their keys.
     #[command(subcommand)]
-    Customer(operator_cli::CustomerCommand),
-    Backup(any_site::BackupArgs),
+    Customer(commands::customer::CustomerCommand),
+    Backup(commands::instance_args::BackupArgs),
     /// Request shares and permits from D-TAs, as a customer.
-    Request(request::RequestArgs),
+    Request(commands::request::RequestArgs),
     /// Log in by hand with a test device and a test M-Pin server.
     #[command(subcommand)]
-    Device(device::DeviceCommand),
-    Machine(request::machine::MachineCommand),
+    Device(commands::device::DeviceCommand),
+    Machine(commands::request::machine::MachineCommand),
     /// Run one end of a TLS tunnel between machines.
     #[command(after_help = "Example: dta tunnel --config /etc/dta/tunnels/mqtt.toml")]
     Tunnel {
@@ -157,9 +150,9 @@ enum Command {
     },
     /// Verify and read the audit log.
     #[command(subcommand)]
-    Audit(audit_cli::AuditCommand),
+    Audit(commands::audit::AuditCommand),
     #[command(hide = true)]
-    Manual(manual::ManualArgs),
+    Manual(commands::manual::ManualArgs),
 }
 
 /// Run the process that loads the PKCS#11 module, check an HSM, or list, add and remove the HSMs of a running D-TA.
@@ -240,7 +233,7 @@ fn read_command_line() -> Cli {
     // Laying out the help of every command takes longer than most commands do, so only a reader of it waits for that.
     let matches = program
         .try_get_matches_from_mut(std::env::args_os())
-        .inspect_err(request::print_usage_error)
+        .inspect_err(commands::request::print_usage_error)
         .unwrap_or_else(|_| command_for_a_reader().get_matches());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
 
@@ -284,38 +277,38 @@ fn run(command: Command) -> Result {
             Some(HsmCommand::Ceremony(command)) => ceremony::change::hsms::run_hsm(*command),
             Some(HsmCommand::Reclaim(args)) => install::reclaim(&args),
         },
-        Command::Demo(args) => demo::demo(&args),
+        Command::Demo(args) => commands::demo::demo(&args),
         Command::Dev(_) => unreachable!("`main` runs `dta dev`"),
         Command::Found(args) => install::found(args),
-        Command::Login(command) => login_cli::run_login(command),
+        Command::Login(command) => commands::login::run_login(command),
         Command::Setup(args) => install::setup(args),
         Command::Doctor(args) => install::doctor(&args),
         Command::Restore(args) => install::restore(&args),
         Command::Certificate(command) => install::run_certificate(command),
         Command::Ping(args) => install::ping(&args),
-        Command::Manual(args) => manual::manual(&args, help::built(Cli::command())),
-        Command::Clock(command) => operator_cli::run_clock(command),
+        Command::Manual(args) => commands::manual::manual(&args, help::built(Cli::command())),
+        Command::Clock(command) => commands::clock::run_clock(command),
         Command::Authority { config } => authority::run(config),
         Command::Proxy { config } => proxy::run(config),
         Command::Verifier { config } => login_server::verifier::run(config),
         Command::Portal { config } => login_server::portal::run(config),
         Command::Console { config } => login_console::run(&config),
-        Command::User(command) => login_cli::run_user(command),
-        Command::App(command) => login_cli::run_app(command),
+        Command::User(command) => commands::user::run_user(command),
+        Command::App(command) => commands::app::run_app(command),
         Command::Ceremony(command) => ceremony::command::run_ceremony(command),
         Command::Holder(command) => ceremony::command::run_holder(command),
         Command::Unlock(args) => ceremony::unlock::run_unlock(args),
         Command::Answer(args) => ceremony::command::run_answer(args),
         Command::Session(command) => ceremony::unlock::run_session(command),
-        Command::Lock(args) => operator_cli::run_lock(args),
-        Command::Status(args) => any_site::status(&args),
-        Command::Customer(command) => operator_cli::run_customer(command),
-        Command::Backup(args) => any_site::backup(&args),
-        Command::Request(args) => request::run(args),
-        Command::Device(command) => device::run(command),
-        Command::Machine(command) => request::machine::run(&command),
+        Command::Lock(args) => commands::status::run_lock(args),
+        Command::Status(args) => commands::instance_args::status(&args),
+        Command::Customer(command) => commands::customer::run_customer(command),
+        Command::Backup(args) => commands::instance_args::backup(&args),
+        Command::Request(args) => commands::request::run(args),
+        Command::Device(command) => commands::device::run(command),
+        Command::Machine(command) => commands::request::machine::run(&command),
         Command::Tunnel { config } => tunnel::run(config),
-        Command::Audit(command) => audit_cli::run(command),
+        Command::Audit(command) => commands::audit::run(command),
     }
 }
 

@@ -25,6 +25,7 @@ SUBJECTS = ["api", "auditing", "building", "ceremonies", "groups", "hsms", "repo
 GOLDEN = "tests/golden/"
 
 LOGIN = "logins checked_log guided second_day odd_member memory brought::operators install"
+LOGIN_COMMANDS = "src/commands/app/* src/commands/login/* src/commands/user.rs"
 # The code that decides what a login stores, and how.
 STORAGE = """login/sql/* login/core/src/store/* login/core/src/records.rs login/core/src/ids.rs
     login/core/src/secrets.rs login/core/src/registry* login/server/src/verifier/database.rs
@@ -81,7 +82,7 @@ AREAS = [
     Area("login/sql/*", LOGIN, "rdeps(sql)"),
     Area(STORAGE, "compat::logins"),
     Area("login/*/config.rs login/page/web/device.js login/page/web/wrapping.js", "compat"),
-    Area("src/login_cli/* install/*", LOGIN + " compat tunnel", "rdeps(install)"),
+    Area(f"{LOGIN_COMMANDS} install/*", LOGIN + " compat tunnel", "rdeps(install)"),
     # A ceremony reaches its own tests, those with its faults, and those of the ceremonies that call it.
     ceremony("found", FOUNDING, "ceremony/found_faults ceremony/found_moments any_hsm tokens", RECOVERY, REHEARSALS),
     ceremony("unlock", UNLOCKING, CHANGES, JOINING, DRILLS, "guided"),
@@ -94,7 +95,7 @@ AREAS = [
     ceremony("rehearse", REHEARSALS, "admin"),
     ceremony("holder", "share_objects seen_log", FOUNDING),
     Area(
-        "src/audit_cli/*",
+        "src/commands/audit/*",
         "audit_files audit_log audit_older audit_reading audit_report audit_witness checked_log seen_log compat",
         "rdeps(dta)",
     ),

@@ -2,7 +2,7 @@
 #![no_main]
 
 use base::text;
-use dta::request::list::identities;
+use dta::commands::request::list::identities;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,7 +1,7 @@
 //! Parsing the test device's file and the server-share file never panics. Parsed device files round-trip.
 #![no_main]
 
-use dta::device::files::{DeviceFile, read_server_share};
+use dta::commands::device::files::{DeviceFile, read_server_share};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,7 +1,7 @@
 //! Lines between the test device and the test M-Pin server either fail to parse or round-trip.
 #![no_main]
 
-use dta::device::messages::{Answer, Hello, Reply};
+use dta::commands::device::messages::{Answer, Hello, Reply};
 use libfuzzer_sys::fuzz_target;
 use mpin::{Identity, LoginPoint};
 use serde::Serialize;

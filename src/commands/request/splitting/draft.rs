@@ -21,8 +21,8 @@ use wire::api::{AuthorityIdHex, CommitmentHex, CustomerInfo, KeyVersion};
 use super::journal::{Files, Journal, read_toml};
 use super::rounds::named;
 use super::{SplitArgs, Wish};
-use crate::device::files::read_server_share;
-use crate::request::failure;
+use crate::commands::device::files::read_server_share;
+use crate::commands::request::failure;
 
 const LOWEST_THRESHOLD: u8 = 2;
 

@@ -7,7 +7,7 @@ use client::{Client, DayRange, Issued, Source};
 use mpin::{ClientShare, Day, Identity, Suite, TimePermit};
 use wire::api::{IdentityHex, PermitDate};
 
-use crate::request::{KeyChoice, failure, wait_naming};
+use crate::commands::request::{KeyChoice, failure, wait_naming};
 
 /// The D-TAs of a `customer.toml`, and which master keys to ask for.
 pub(super) struct Dtas<'a> {
@@ -18,7 +18,7 @@ pub(super) struct Dtas<'a> {
 impl<'a> Dtas<'a> {
     /// Reads the configuration; nothing is sent yet.
     pub(super) fn of(config: &Path, key: &'a KeyChoice) -> Result<Self> {
-        let client = crate::request::connect::open(config)?;
+        let client = crate::commands::request::connect::open(config)?;
         Ok(Self { client, key })
     }
 

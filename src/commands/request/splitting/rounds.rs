@@ -16,8 +16,8 @@ use wire::api::AuthorityIdHex;
 
 use super::SplitArgs;
 use super::journal::{Files, Journal};
-use crate::request::outcome::print_json;
-use crate::request::{failure, revoke};
+use crate::commands::request::outcome::print_json;
+use crate::commands::request::{failure, revoke};
 
 /// How long to wait before asking a member again.
 const PAUSE: Duration = Duration::from_secs(2);

@@ -1,5 +1,9 @@
 //! `dta app`: the commands that list and change the site's applications.
 
+mod apply;
+mod change;
+mod example;
+
 use std::path::PathBuf;
 
 use base::error::refused;
@@ -12,10 +16,9 @@ use login::settings::{App, ClaimRule, ScopeRule};
 use login_server::verifier::standing::behind;
 use serde_json::json;
 
-use super::app_apply;
-use super::app_change::{Changed, change, in_force};
-use super::example::{self, ExampleArgs};
-use super::link::Common;
+use self::change::{Changed, change, in_force};
+use self::example::ExampleArgs;
+use crate::commands::login::verifier_client::Common;
 
 /// Register the applications that people log in to.
 #[derive(Debug, clap::Args)]
@@ -288,7 +291,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
             change(&common, &id, remove)?.outcome?;
             output::print(&json!({ "removed": id }), |_| println!("removed {id}"))
         }
-        Command::Apply { dry_run } => app_apply::run(&common, dry_run),
+        Command::Apply { dry_run } => apply::run(&common, dry_run),
         Command::NewKey { out, es256 } => {
             files::create(
                 &out,

@@ -16,7 +16,7 @@ use login_server::portal::files::FILES;
 use server_support::http::{Reply, reply, see_other, serve_one};
 use tokio::net::TcpListener;
 
-use crate::request::wait;
+use crate::commands::request::wait;
 
 const PAYMENT: &str = "Pay 25.00 EUR to Example Books\nOrder 1042";
 

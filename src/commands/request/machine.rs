@@ -19,8 +19,8 @@ use wire::api::{IdentityHex, MAX_DAYS, PermitDate, Role};
 use wire::keys::Algorithm;
 
 use super::{KeyChoice, failure, revoke, wait, wait_naming};
+use crate::commands::device::files::read_server_share;
 use crate::customer_keys::read_public_key;
-use crate::device::files::read_server_share;
 
 /// With a shorter permit window, every pass would end at midnight.
 const FEWEST_DAYS: u32 = 2;

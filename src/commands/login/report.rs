@@ -21,7 +21,7 @@ use login_server::verifier::{Account, Status, summary};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 
-pub(super) fn list(owners: &[Owner]) {
+pub(crate) fn list(owners: &[Owner]) {
     for Owner { user, devices, .. } in owners {
         let active = || {
             devices
@@ -46,7 +46,7 @@ pub(super) fn list(owners: &[Owner]) {
     }
 }
 
-pub(super) fn changes(before: &Owner, after: &Owner) {
+pub(crate) fn changes(before: &Owner, after: &Owner) {
     let (old, new) = (&before.user, &after.user);
     let changes = old.changes_to(new);
     if old.email == new.email
@@ -65,7 +65,7 @@ pub(super) fn changes(before: &Owner, after: &Owner) {
     }
 }
 
-pub(super) fn owner(
+pub(crate) fn owner(
     owner @ Owner {
         user,
         devices,
@@ -133,7 +133,7 @@ pub(super) fn owner(
     }
 }
 
-pub(super) fn sessions(sessions: &[SessionView]) {
+pub(crate) fn sessions(sessions: &[SessionView]) {
     for one in sessions {
         println!(
             "{}  {:<11}  {:<20}  last used {}, PIN at {} on {}",
@@ -150,11 +150,11 @@ pub(super) fn sessions(sessions: &[SessionView]) {
     }
 }
 
-pub(super) fn removed(Owner { user, .. }: &Owner) {
+pub(crate) fn removed(Owner { user, .. }: &Owner) {
     println!("removed {}, whose sub was {}", user.name, user.id);
 }
 
-pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
+pub(crate) fn cleaned(owners: &[Owner], dry_run: bool) {
     for owner in owners {
         for device in &owner.devices {
             println!(
@@ -177,7 +177,7 @@ pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
 }
 
 /// Only the URL goes to standard output.
-pub(super) fn invitation(outcome: &Outcome, qr: bool) {
+pub(crate) fn invitation(outcome: &Outcome, qr: bool) {
     for warning in &outcome.changes.warnings {
         eprintln!("warning: {warning}");
     }
@@ -208,7 +208,7 @@ pub(super) fn invitation(outcome: &Outcome, qr: bool) {
 }
 
 /// How a list was read. A column with a slip in its title must not be dropped without a word.
-pub(super) fn columns(list: &Roster, in_full: bool) {
+pub(crate) fn columns(list: &Roster, in_full: bool) {
     if in_full {
         let used = list
             .columns
@@ -225,7 +225,7 @@ pub(super) fn columns(list: &Roster, in_full: bool) {
 }
 
 /// Prints the invitations that were not mailed to standard output, as CSV.
-pub(super) fn import(
+pub(crate) fn import(
     Outcome {
         changes,
         invitations,
@@ -272,7 +272,7 @@ pub(super) fn import(
     );
 }
 
-pub(super) fn events(events: &[Event]) {
+pub(crate) fn events(events: &[Event]) {
     for Event {
         at,
         what,
@@ -294,7 +294,7 @@ pub(super) fn events(events: &[Event]) {
     }
 }
 
-pub(super) fn status(
+pub(crate) fn status(
     status @ Status {
         health: _,
         counts,
@@ -427,14 +427,14 @@ fn steps_after_an_alarm(accounts: &[Account]) {
     println!("          {UNLESS_MOVED}");
 }
 
-pub(super) fn unknown_requests(findings: &Findings) -> String {
+pub(crate) fn unknown_requests(findings: &Findings) -> String {
     let alarm = theft(findings).map(|alarm| format!("ALARM     {alarm}\n"));
     let line = |request| format!("          {}\n", unknown_request(request));
     String::from_iter(alarm.into_iter().chain(findings.unknown.iter().map(line)))
 }
 
 /// Fails unless people can log in at this machine.
-pub(super) fn verdict(status: &Status) -> base::Result {
+pub(crate) fn verdict(status: &Status) -> base::Result {
     let Some(reason) = &status.health.reason else {
         return match summary::permits(status).filter(|_| status.is_out_of_permits()) {
             Some(permits) => {

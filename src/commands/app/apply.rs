@@ -7,8 +7,8 @@ use cli_support::output;
 use login::registry::Comparison;
 use serde_json::json;
 
-use super::app_change::{agree_to, apply_tables, compare_tables};
-use super::link::Common;
+use super::change::{agree_to, apply_tables, compare_tables};
+use crate::commands::login::verifier_client::Common;
 
 pub(super) fn run(common: &Common, dry_run: bool) -> Result {
     let Comparison { differences, seen } = compare_tables(common)?;

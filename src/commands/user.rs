@@ -15,9 +15,9 @@ use login::users::Person;
 use login::{HOUR, Seconds, roster};
 use login_server::verifier::operator::{Delivery, Order, Outcome, Owner, UNKNOWN_ORDER};
 
-use super::link::{Common, ask};
-use super::report;
-use super::upkeep::{self, Upkeep};
+use crate::commands::login::Upkeep;
+use crate::commands::login::report;
+use crate::commands::login::verifier_client::{Common, ask};
 
 /// A directory's export has many columns that are not read.
 const LONGEST_LIST: u64 = 128 << 20;
@@ -386,8 +386,8 @@ fn carry_out(common: &Common, command: Command) -> Result {
                 |all: &Vec<_>| report::events(all),
             )
             .map(drop),
-        Command::Status => upkeep::status(common),
-        Command::Backup { out } => upkeep::back_up(common, &out),
+        Command::Status => super::login::status(common),
+        Command::Backup { out } => super::login::back_up(common, &out),
         Command::Restore { file, unverified } => {
             install::restore_database(&common.path()?, &file, unverified)
         }

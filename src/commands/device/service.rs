@@ -25,7 +25,7 @@ use url::Url;
 use zeroize::Zeroizing;
 
 use super::pin;
-use crate::request::wait;
+use crate::commands::request::wait;
 use login_server::web::Agent;
 
 const LONGEST_FILE: u64 = 64 * 1024;

@@ -7,7 +7,7 @@ use base::error::usage;
 use cli_support::output::{self};
 use cli_support::{Kind, SiteArgs};
 use login_server::verifier::Config;
-pub(super) use login_server::verifier::ask;
+pub(crate) use login_server::verifier::ask;
 use login_server::verifier::operator::Order;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,16 +24,16 @@ pub(crate) struct Common {
 
 /// The verifier's warnings about a change.
 #[must_use]
-pub(super) struct Doubts(Vec<String>);
+pub(crate) struct Doubts(Vec<String>);
 
 impl Doubts {
     /// The warnings that `earlier` does not have.
-    pub(super) fn since(mut self, earlier: &Self) -> Self {
+    pub(crate) fn since(mut self, earlier: &Self) -> Self {
         self.0.retain(|doubt| !earlier.0.contains(doubt));
         self
     }
 
-    pub(super) fn warn(self) {
+    pub(crate) fn warn(self) {
         self.0
             .iter()
             .for_each(|doubt| eprintln!("warning: {doubt}"));
@@ -63,12 +63,12 @@ impl Common {
         }
     }
 
-    pub(super) fn config(&self) -> Result<Config> {
+    pub(crate) fn config(&self) -> Result<Config> {
         Ok(Config::read(&self.path()?)?)
     }
 
     /// About those of these groups that no user has.
-    pub(super) fn doubts(&self, groups: &[String]) -> Doubts {
+    pub(crate) fn doubts(&self, groups: &[String]) -> Doubts {
         match groups {
             [] => Doubts(Vec::new()),
             _ => self.doubts_by(&Order::Doubts(groups.to_vec())),
@@ -76,12 +76,12 @@ impl Common {
     }
 
     /// Warnings of the groups, resources and scopes that do not exist, in the settings of `app` or else in all.
-    pub(super) fn doubts_about_settings(&self, app: Option<&str>) -> Doubts {
+    pub(crate) fn doubts_about_settings(&self, app: Option<&str>) -> Doubts {
         self.doubts_by(&Order::CheckSettings(app.map(str::to_owned)))
     }
 
     /// After a change that may have shut out the last one. An operator may have to, so it is not refused.
-    pub(super) fn check_administrators(&self) {
+    pub(crate) fn check_administrators(&self) {
         self.doubts_by(&Order::CheckAdministrators).warn();
     }
 
@@ -92,7 +92,7 @@ impl Common {
     }
 
     /// Sends the command and prints its result.
-    pub(super) fn order<T: Serialize + DeserializeOwned>(
+    pub(crate) fn order<T: Serialize + DeserializeOwned>(
         &self,
         order: &Order,
         print: impl FnOnce(&T),

@@ -11,10 +11,10 @@ const INIT: &str = r#"{"event":"ceremony-init","authority":"07070707070707070707
 const ANCHOR: &str = r#"{"event":"anchor-added","directory":"/mnt/anchor"}"#;
 const STOP: &str = r#"{"event":"stop","reason":"signal"}"#;
 const HSMS: &str = concat!(
-    include_str!("../../../crates/audit/tests/vectors/hsms.ndjson"),
-    include_str!("../../../crates/audit/tests/vectors/hsm-changes.ndjson"),
-    include_str!("../../../crates/audit/tests/vectors/hsm-gone.ndjson"),
-    include_str!("../../../crates/audit/tests/vectors/hsm-reclaimed.ndjson"),
+    include_str!("../../../../crates/audit/tests/vectors/hsms.ndjson"),
+    include_str!("../../../../crates/audit/tests/vectors/hsm-changes.ndjson"),
+    include_str!("../../../../crates/audit/tests/vectors/hsm-gone.ndjson"),
+    include_str!("../../../../crates/audit/tests/vectors/hsm-reclaimed.ndjson"),
 );
 
 fn start(binary: u8, config: u8) -> String {
@@ -139,11 +139,11 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
     let (ann, another) = (unlocked(1), unlocked(2));
     let (damaged, duplicate, accepted) = (share("damaged"), share("duplicate"), share("accepted"));
     let (good, failed) = (drill("good"), drill("failed"));
-    let keys = include_str!("../../../crates/audit/tests/vectors/keys.ndjson");
-    let powers = include_str!("../../../crates/audit/tests/vectors/powers.ndjson");
-    let recovery = include_str!("../../../crates/audit/tests/vectors/recovery.ndjson");
-    let shards = include_str!("../../../crates/audit/tests/vectors/shards.ndjson");
-    let splits = include_str!("../../../crates/audit/tests/vectors/splits.ndjson");
+    let keys = include_str!("../../../../crates/audit/tests/vectors/keys.ndjson");
+    let powers = include_str!("../../../../crates/audit/tests/vectors/powers.ndjson");
+    let recovery = include_str!("../../../../crates/audit/tests/vectors/recovery.ndjson");
+    let shards = include_str!("../../../../crates/audit/tests/vectors/shards.ndjson");
+    let splits = include_str!("../../../../crates/audit/tests/vectors/splits.ndjson");
     let (restored, backup) = (vector(keys, "restored"), vector(keys, "backup-made"));
     let recovered = vector(recovery, "ceremony-recover");
     let (pin, pin_reset) = (
@@ -377,7 +377,7 @@ fn every_rule_has_a_name_of_its_own_and_a_meaning() {
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), RULES.len());
-    let guide = include_str!("../../../docs/reference/dta/audit.md");
+    let guide = include_str!("../../../../docs/reference/dta/audit.md");
     for (name, meaning) in RULES {
         assert!(
             guide.contains(&format!("| `{name}` | {meaning} |")),

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use split::{Dealing, Opening, Order, Ready, Signed};
 use toml_edit::{DocumentMut, Table, value};
 
-use crate::request::failure;
+use crate::commands::request::failure;
 
 /// A split, as far as it has come. The openings are saved with the dealings, and the readies once all have come.
 #[derive(Serialize, Deserialize)]
@@ -137,7 +137,7 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn connect(&self, config: Config) -> Result<client::Client> {
-        crate::request::connect::connect(config, &self.config)
+        crate::commands::request::connect::connect(config, &self.config)
     }
 
     /// Locks the directory, because both files are replaced while the lock is held.

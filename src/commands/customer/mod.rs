@@ -1,5 +1,9 @@
 //! `dta customer ...`: add, list, show, suspend, resume, rotate, retire, join, and a customer's signing keys.
 
+mod change;
+mod key;
+mod policy;
+
 use std::path::{Path, PathBuf};
 
 use base::time::unix_seconds;
@@ -12,9 +16,9 @@ use quorum::Timestamp;
 use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
 
-use super::change::{change, describe, print_report};
-use super::key::{self, KeyCommand};
-use super::policy::{self, PolicyCommand};
+use self::change::{change, describe, print_report};
+use self::key::KeyCommand;
+use self::policy::PolicyCommand;
 use crate::customer_keys::read_public_key;
 use install::{AcceptArgs, accept};
 

@@ -1,5 +1,8 @@
 //! `dta login`: beside the guided set-up, what an operator does after a restore, an alarm or a break-in.
 
+pub(super) mod report;
+pub(super) mod verifier_client;
+
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
@@ -18,9 +21,8 @@ use login_server::verifier::operator::Order;
 use login_server::verifier::{self, Loaded, database, summary};
 use serde_json::json;
 
-use super::link::{Common, ask};
-use super::report;
-use crate::request::wait;
+use self::verifier_client::{Common, ask};
+use crate::commands::request::wait;
 use login_server::web::Agent;
 
 /// `dta login ...`

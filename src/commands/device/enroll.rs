@@ -10,7 +10,7 @@ use mpin::{Identity, IdentityPoint, Token};
 use super::fetch::Dtas;
 use super::files::DeviceFile;
 use super::pin;
-use crate::request::KeyChoice;
+use crate::commands::request::KeyChoice;
 
 /// `dta device enroll`
 #[derive(Debug, clap::Args)]

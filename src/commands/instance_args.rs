@@ -7,8 +7,8 @@ use base::error::usage;
 use cli_support::socket::SocketArgs;
 use cli_support::{BY_PATH, EITHER, Kind, Site, SiteArgs, name_argument};
 
-use crate::login_cli::{self, Common};
-use crate::operator_cli;
+use super::login::verifier_client::Common;
+use super::{backup, login, status};
 
 /// Show whether a D-TA or a login serves, and the health of its parts.
 ///
@@ -126,8 +126,8 @@ impl EitherArgs {
 
 pub(crate) fn status(args: &StatusArgs) -> Result {
     match args.which.find()? {
-        Either::Dta(socket) => operator_cli::run_status(socket),
-        Either::Login(login) => login_cli::status(&login),
+        Either::Dta(socket) => status::run_status(socket),
+        Either::Login(login) => login::status(&login),
     }
 }
 
@@ -140,10 +140,10 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
     match (&args.command, &args.out) {
         (None, None) => install::backup::folder(&which.laid_out()?, recovery_key.as_deref()),
         (None, Some(out)) => match which.find()? {
-            Either::Dta(socket) => operator_cli::back_up(socket, out),
-            Either::Login(login) => login_cli::back_up(&login, out),
+            Either::Dta(socket) => backup::back_up(socket, out),
+            Either::Login(login) => login::back_up(&login, out),
         },
-        (Some(BackupCommand::Inspect { file }), _) => operator_cli::inspect(file),
+        (Some(BackupCommand::Inspect { file }), _) => backup::inspect(file),
         (Some(BackupCommand::Copied(args)), _) => install::backup::copied(args),
         (Some(BackupCommand::CatchUp { site }), _) => install::backup::catch_up(site),
         (Some(BackupCommand::Folder { site, recovery_key }), _) => {

@@ -19,7 +19,7 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde::de::DeserializeOwned;
 use toml_edit::{DocumentMut, Table, value};
 
-use super::link::{Common, ask};
+use crate::commands::login::verifier_client::{Common, ask};
 
 const KEEP_IT: &str = "to keep what is in force, correct the [[app]] tables of verifier.toml; `dta app list --json` prints the values";
 

@@ -14,7 +14,7 @@ use super::fetch::Dtas;
 use super::files::DeviceFile;
 use super::messages::{Answer, Hello, LineError, Lines, Reply, VERSION};
 use super::pin;
-use crate::request::KeyChoice;
+use crate::commands::request::KeyChoice;
 
 /// `dta device login`
 #[derive(Debug, clap::Args)]

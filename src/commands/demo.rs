@@ -11,7 +11,7 @@ use base::Result;
 use base::error::failed;
 use rustix::fs::{MemfdFlags, memfd_create};
 
-const SCRIPT: &str = include_str!("../packaging/scripts/demo.sh");
+const SCRIPT: &str = include_str!("../../packaging/scripts/demo.sh");
 
 /// Run a demo of three D-TAs on this machine, from the ceremony to a login that outlasts one of them.
 ///

@@ -111,7 +111,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
             unproved
                 .iter()
                 .filter(|it| it.is_overdue())
-                .map(|it| crate::request::unproved(&args.url, it)),
+                .map(|it| crate::commands::request::unproved(&args.url, it)),
         );
         let mut told = Vec::new();
         for witness in &witnesses {

@@ -15,7 +15,7 @@ use wire::ProblemType;
 use super::SplitArgs;
 use super::journal::{Files, Journal};
 use super::rounds::{Carrier, Members, RENEW};
-use crate::request::failure;
+use crate::commands::request::failure;
 
 /// A server that fetches only permits may ask just once a day.
 const IN_USE_SECONDS: u64 = 86_400;
