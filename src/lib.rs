@@ -320,13 +320,4 @@ fn run_hsm(config: &Path, last_try: hsm::LastTry) -> Result {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-mod command_line_tests;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod reference_tests;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod reload_tests;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod sample_tests;
+mod tests;

@@ -505,5 +505,4 @@ fn manifest_chain(state: &StateDir) -> ManifestChainReply {
 }
 
 #[cfg(test)]
-#[path = "controller_tests.rs"]
 mod tests;

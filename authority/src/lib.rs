@@ -33,8 +33,6 @@ mod splits;
 mod start;
 mod status;
 #[cfg(test)]
-mod tamper_tests;
-#[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod testing;
 mod unlock;
@@ -305,3 +303,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
 
 #[cfg(test)]
 ::hsm::enable_test_server!();
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

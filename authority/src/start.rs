@@ -490,12 +490,10 @@ pub(crate) struct Digests {
 }
 
 #[cfg(test)]
-#[path = "rollback_tests.rs"]
-mod rollback_tests;
-
-#[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    mod rollback;
+
     use audit::{CheckpointFault, NoteError, OpenError, TileError};
 
     use super::*;

@@ -39,7 +39,7 @@ checked=(--release --config ".cargo/$build.toml" --workspace --features system-t
 targets=(--lib --tests)
 export DTA_TEST_AUTHORITY=$PWD/target/$build/release/dta-authority
 case $* in
-  login) targets=(--test system --test program --lib) ;;
+  login) targets=(--test system --test all --lib) ;;
   login-core) targets=(--lib) ;;
 esac
 log=target/test.log summary=target/schemathesis/summary.txt

@@ -427,5 +427,4 @@ fn forwarded(head: Parts, body: Bytes) -> Request<Bytes> {
 }
 
 #[cfg(test)]
-#[path = "handler_tests.rs"]
 mod tests;

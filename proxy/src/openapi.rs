@@ -8,5 +8,4 @@ pub(crate) const OPENAPI: &str =
     include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json"));
 
 #[cfg(test)]
-#[path = "openapi_tests.rs"]
 mod tests;

@@ -391,5 +391,4 @@ fn sentence(kind: ProblemType) -> String {
 }
 
 #[cfg(test)]
-#[path = "problem_page_tests.rs"]
 mod tests;

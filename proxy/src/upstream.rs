@@ -408,5 +408,4 @@ pub(crate) fn internal_uri(path_and_query: &str) -> Uri {
 }
 
 #[cfg(test)]
-#[path = "upstream_tests.rs"]
 pub(crate) mod tests;

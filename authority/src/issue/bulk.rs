@@ -229,5 +229,4 @@ fn frames(receiver: Receiver<Zeroizing<Vec<u8>>>) -> Frames {
 }
 
 #[cfg(test)]
-#[path = "bulk_tests.rs"]
 mod tests;

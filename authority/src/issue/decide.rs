@@ -634,5 +634,4 @@ impl Credential {
 }
 
 #[cfg(test)]
-#[path = "decide_tests.rs"]
 mod tests;

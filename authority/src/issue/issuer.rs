@@ -695,5 +695,4 @@ fn limits(places: u32, turns: usize) -> Limits {
 }
 
 #[cfg(test)]
-#[path = "issuer_tests.rs"]
 mod tests;

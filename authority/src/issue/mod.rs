@@ -1,8 +1,6 @@
 //! One customer's request. `issuer` admits it, `decide` checks it, `points` and `permits` compute, and `reply` signs.
 
 mod bulk;
-#[cfg(test)]
-mod cost_tests;
 pub(crate) mod decide;
 pub(crate) mod holds;
 pub(crate) mod issuer;
@@ -17,3 +15,7 @@ mod reply;
 mod revocations;
 mod window;
 mod wishes;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -192,5 +192,4 @@ pub(crate) fn internal(error: &dyn std::error::Error) -> Problem {
 }
 
 #[cfg(test)]
-#[path = "points_tests.rs"]
 mod tests;

@@ -284,5 +284,4 @@ fn order_problem(error: &KeyOrderError) -> Problem {
 }
 
 #[cfg(test)]
-#[path = "key_orders_tests.rs"]
 mod tests;

@@ -245,5 +245,4 @@ fn mark_of_tag(tag: &IdentityTag) -> PointMark {
 }
 
 #[cfg(test)]
-#[path = "restored_revocations_tests.rs"]
 mod tests;

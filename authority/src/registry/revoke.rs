@@ -396,5 +396,4 @@ pub(crate) fn not_revoked() -> Problem {
 }
 
 #[cfg(test)]
-#[path = "revoke_tests.rs"]
 mod tests;

@@ -187,5 +187,4 @@ async fn send(write: &mut OwnedWriteHalf, reply: &Reply<Answer>) -> std::io::Res
 }
 
 #[cfg(test)]
-#[path = "operator_tests.rs"]
 mod tests;

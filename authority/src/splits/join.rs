@@ -297,5 +297,4 @@ fn nothing_open(customer: &CustomerId, detail: &str) -> Problem {
 }
 
 #[cfg(test)]
-#[path = "join_tests.rs"]
 mod tests;

@@ -234,5 +234,4 @@ fn for_the_customer(problem: Problem) -> Problem {
 }
 
 #[cfg(test)]
-#[path = "rounds_tests.rs"]
 mod tests;

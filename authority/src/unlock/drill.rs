@@ -419,5 +419,4 @@ fn check_proven(report: &DrillReport, running: &Registry) -> Result<(), String> 
 }
 
 #[cfg(test)]
-#[path = "drill_tests.rs"]
 mod tests;

@@ -411,5 +411,4 @@ pub(super) fn check_hardware_keys(prompter: &dyn Prompter, plan: &SetPlan) -> Re
 }
 
 #[cfg(test)]
-#[path = "deal_tests.rs"]
 mod tests;

@@ -3,11 +3,7 @@
 mod answer;
 pub(crate) mod approve;
 mod plan;
-#[cfg(test)]
-mod refusal_tests;
 mod script;
-#[cfg(test)]
-mod script_tests;
 mod verify;
 
 use base::Result;
@@ -91,3 +87,7 @@ pub fn run_holder(command: HolderCommand) -> Result {
         HolderCommand::ForgetLog(args) => holder::forget_log::run_forget_log(&args),
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -2,17 +2,11 @@
 //!
 //! The crate `holder` has the holder's checks. This module adds the terminal and the files.
 
-#[cfg(test)]
-mod answer_tests;
 pub(crate) mod answering;
 pub(crate) mod asking;
 pub(crate) mod command;
 pub(crate) mod dialogue;
 pub mod history;
-#[cfg(test)]
-mod model_tests;
-#[cfg(test)]
-mod order_tests;
 pub mod restored;
 pub(crate) mod search;
 mod seen;

@@ -254,5 +254,4 @@ fn read(path: &Path) -> Result<Text, ConfigError> {
 }
 
 #[cfg(test)]
-#[path = "config_tests.rs"]
 mod tests;

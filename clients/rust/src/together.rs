@@ -161,5 +161,4 @@ impl fmt::Display for Together {
 }
 
 #[cfg(test)]
-#[path = "together_tests.rs"]
 mod tests;

@@ -319,5 +319,4 @@ pub enum VerifierKeyError {
 }
 
 #[cfg(test)]
-#[path = "vkey_tests.rs"]
 mod tests;

@@ -425,5 +425,4 @@ pub enum AdminFault {
 }
 
 #[cfg(test)]
-#[path = "admin_tests.rs"]
 mod tests;

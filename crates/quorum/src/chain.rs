@@ -394,9 +394,4 @@ fn list(names: &[Name]) -> String {
 }
 
 #[cfg(test)]
-#[path = "chain_tests.rs"]
 mod tests;
-
-#[cfg(test)]
-#[path = "chain_sets_tests.rs"]
-mod sets_tests;

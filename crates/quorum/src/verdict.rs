@@ -374,5 +374,4 @@ fn damaged(damage: Damage) -> Verdict {
 }
 
 #[cfg(test)]
-#[path = "verdict_tests.rs"]
 mod tests;

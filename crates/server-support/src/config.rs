@@ -265,5 +265,4 @@ pub fn parse<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigEr
 }
 
 #[cfg(test)]
-#[path = "config_tests.rs"]
 mod tests;

@@ -323,5 +323,4 @@ impl<P: Clone + Eq + Hash> Drop for Taken<P> {
 }
 
 #[cfg(test)]
-#[path = "fair_tests.rs"]
 mod tests;

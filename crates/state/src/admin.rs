@@ -144,5 +144,4 @@ pub(crate) fn insert_admin(
 }
 
 #[cfg(test)]
-#[path = "admin_tests.rs"]
 mod tests;

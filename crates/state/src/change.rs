@@ -449,5 +449,4 @@ pub(crate) fn master_key(
 }
 
 #[cfg(test)]
-#[path = "change_tests.rs"]
 mod tests;

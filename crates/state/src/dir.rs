@@ -472,9 +472,4 @@ pub(crate) fn check_sealing_key(chain: &ManifestChain, key: &SealingKey) -> Resu
 }
 
 #[cfg(test)]
-#[path = "dir_tests.rs"]
 mod tests;
-
-#[cfg(test)]
-#[path = "tamper_tests.rs"]
-mod tamper_tests;

@@ -169,5 +169,4 @@ pub fn open_escrow(
 }
 
 #[cfg(test)]
-#[path = "escrow_tests.rs"]
 mod tests;

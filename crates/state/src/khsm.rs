@@ -150,5 +150,4 @@ fn wrap_aad(key: &HsmKey, context: &SealContext) -> Vec<u8> {
 }
 
 #[cfg(test)]
-#[path = "khsm_tests.rs"]
 mod tests;

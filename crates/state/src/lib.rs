@@ -28,8 +28,6 @@ mod files;
 mod fingerprint;
 mod in_place;
 mod khsm;
-#[cfg(test)]
-mod kill_tests;
 mod locked;
 mod locked_secrets;
 mod mac;
@@ -78,3 +76,7 @@ pub use revocation::{
 };
 pub use seal::{SealContext, SealError, SealedSecret, SealingKey};
 pub use succession::Succession;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -132,5 +132,4 @@ fn read_session(db: &Connection) -> Result<Option<(SessionId, [u8; 32])>, StateE
 }
 
 #[cfg(test)]
-#[path = "origin_tests.rs"]
 mod tests;

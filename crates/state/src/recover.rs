@@ -179,5 +179,4 @@ fn sealed_anew(
 }
 
 #[cfg(test)]
-#[path = "recover_tests.rs"]
 mod tests;

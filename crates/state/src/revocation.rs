@@ -359,5 +359,4 @@ mod points {
 }
 
 #[cfg(test)]
-#[path = "revocation_tests.rs"]
 mod tests;

@@ -251,5 +251,4 @@ fn in_state(key: &MasterKey, state: KeyState) -> MasterKey {
 }
 
 #[cfg(test)]
-#[path = "rotate_tests.rs"]
 mod tests;

@@ -373,5 +373,4 @@ fn cipher(key: &[u8; 32]) -> LessSafeKey {
 }
 
 #[cfg(test)]
-#[path = "seal_tests.rs"]
 mod tests;

@@ -261,8 +261,5 @@ impl Resealing<'_> {
 }
 
 #[cfg(test)]
-#[path = "hsms_tests.rs"]
-mod hsms_tests;
-#[cfg(test)]
-#[path = "reshare_tests.rs"]
-mod reshare_tests;
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -209,5 +209,4 @@ impl<'de> Deserialize<'de> for Secret {
 }
 
 #[cfg(test)]
-#[path = "chunk_line_tests.rs"]
 mod tests;

@@ -285,5 +285,4 @@ impl KeyOrderError {
 }
 
 #[cfg(test)]
-#[path = "key_order_tests.rs"]
 mod tests;

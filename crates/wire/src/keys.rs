@@ -14,7 +14,6 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 #[cfg(unix)]
-#[path = "signing_key.rs"]
 mod signing_key;
 
 #[cfg(unix)]
@@ -420,5 +419,4 @@ fn decode_pem(pem: &str, label: &'static str) -> Result<Zeroizing<Vec<u8>>, KeyE
 }
 
 #[cfg(test)]
-#[path = "keys_tests.rs"]
 mod tests;

@@ -183,5 +183,4 @@ pub struct NotAProblem(String);
 const STANDARD_MEMBERS: [&str; 4] = ["type", "title", "status", "detail"];
 
 #[cfg(test)]
-#[path = "problem_tests.rs"]
 mod tests;

@@ -8,7 +8,6 @@
 //! Sealing hides a reply from everybody between the authority and the recipient. It does not authenticate the sender;
 //! the response signature does.
 
-#[path = "sealed_sender.rs"]
 mod sender;
 
 use std::fmt;
@@ -232,5 +231,4 @@ impl From<CannotSeal> for Problem {
 pub struct DoesNotOpen;
 
 #[cfg(test)]
-#[path = "sealed_tests.rs"]
 mod tests;

@@ -167,7 +167,7 @@ pub(super) fn is_product(path: &str) -> bool {
 }
 
 fn is_for_tests(name: &str) -> bool {
-    matches!(name, "tests" | "testing" | "testpage" | "testroom") || name.ends_with("_tests")
+    matches!(name, "tests" | "testing" | "testpage" | "testroom")
 }
 
 /// The words and the punctuation of Rust code, without its comments, strings and character literals.

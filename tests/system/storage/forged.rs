@@ -1,4 +1,4 @@
-//! Someone wrote to the state directory while the authority was stopped. `authority/src/tamper_tests` tries many more
+//! Someone wrote to the state directory while the authority was stopped. `authority/src/tests/tamper` tries many more
 //! ways.
 
 use std::fs;

@@ -393,5 +393,4 @@ fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit
 }
 
 #[cfg(test)]
-#[path = "verify_tests.rs"]
 mod tests;

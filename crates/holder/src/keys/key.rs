@@ -484,5 +484,4 @@ fn needs_hardware(path: &Path, error: ShareFileError) -> HolderSecretsError {
 }
 
 #[cfg(test)]
-#[path = "key_tests.rs"]
 mod tests;

@@ -163,5 +163,4 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
 }
 
 #[cfg(test)]
-#[path = "hsm_change_tests.rs"]
 mod tests;

@@ -402,5 +402,4 @@ fn refuse_twins(
 }
 
 #[cfg(test)]
-#[path = "sets_tests.rs"]
 mod tests;

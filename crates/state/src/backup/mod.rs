@@ -297,5 +297,4 @@ fn split(bytes: &[u8]) -> Result<[&[u8]; 3], BackupError> {
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

@@ -258,5 +258,4 @@ fn is_zero(number: &u32) -> bool {
 }
 
 #[cfg(test)]
-#[path = "permits_tests.rs"]
 mod tests;

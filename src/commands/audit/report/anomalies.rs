@@ -346,5 +346,4 @@ impl Watch {
 }
 
 #[cfg(test)]
-#[path = "anomaly_tests.rs"]
 mod tests;

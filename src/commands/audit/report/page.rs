@@ -338,5 +338,4 @@ fn listed(head: &[&str], rows: &Rows, none: &str) -> Markup {
 }
 
 #[cfg(test)]
-#[path = "page_tests.rs"]
 mod tests;

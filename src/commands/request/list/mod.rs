@@ -173,5 +173,4 @@ fn part_path(out: &Path) -> PathBuf {
 }
 
 #[cfg(test)]
-#[path = "list_tests.rs"]
 mod tests;

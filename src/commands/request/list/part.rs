@@ -367,5 +367,4 @@ fn failed(path: &Path, error: &std::io::Error) -> Error {
 }
 
 #[cfg(test)]
-#[path = "part_tests.rs"]
 mod tests;

@@ -47,4 +47,5 @@ pub use transcript::{
 };
 
 #[cfg(test)]
-mod commit_model_tests;
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -1,0 +1,145 @@
+//! Guards against regressions in the cost of a request.
+#![allow(clippy::unwrap_used)]
+
+#[path = "../../../../tests/instructions/guard.rs"]
+mod instructions;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use audit::{Clock, Log, Options, Origin, Reading, Timestamp, VerifierKey};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use mpin::ProofVersion::{self, V1, V2};
+use serde_json::json;
+use server_support::http::request_parts;
+use server_support::lane::{Message, Reader};
+use server_support::routes::Call;
+use wire::api::{PREFER_PROOF_V2, PermitDate};
+use wire::keys::{Algorithm, SigningKey};
+use wire::sealed::RecipientKey;
+use wire::signature::{Content, Expected, verify_head};
+
+use crate::issue::decide::{Arrived, Decision, Memory, decide};
+use crate::issue::reply::Draft;
+use crate::testing::{NOW, World, signed};
+
+/// Name, call, identities, and the proof's version. Those with a proof are sealed, too.
+const REQUESTS: [(&str, Call, u8, Option<ProofVersion>); 7] = [
+    ("client-share-proven", Call::ClientShare, 1, Some(V2)),
+    ("client-share-proven-v1", Call::ClientShare, 1, Some(V1)),
+    ("one-permit-proven", Call::TimePermits, 1, Some(V2)),
+    ("ten-permits-proven", Call::TimePermits, 10, Some(V2)),
+    ("client-share", Call::ClientShare, 1, None),
+    ("one-permit", Call::TimePermits, 1, None),
+    ("ten-permits", Call::TimePermits, 10, None),
+];
+
+/// The proxy's signature check, the lane's encoding, the authority's decision, the signed reply and the log entry.
+#[test]
+#[ignore = "the guard runs it under valgrind"]
+fn the_requests_that_are_counted() {
+    let (keyring, names, key, directory) = World::new().into_keyring();
+    let (memory, now) = (Memory::default(), NOW);
+    let log = new_log(&directory.path().join("audit"));
+    let rounds = REQUESTS
+        .into_iter()
+        .flat_map(|one| [one; instructions::ROUNDS]);
+    for (_, call, count, proof) in rounds {
+        let identities = Vec::from_iter((0..count).map(|byte| hex::encode([byte; 32])));
+        let today = PermitDate::from_unix_seconds(now).unwrap();
+        let mut body = match call {
+            Call::ClientShare => json!({ "identity": identities[0] }),
+            _ => json!({ "identities": identities, "from": today, "days": 1 }),
+        };
+        if proof.is_some() {
+            body["proof"] = true.into();
+            body["recipient"] = json!(RecipientKey::derive(&[7; 32]).public());
+        }
+        let body = Bytes::from(body.to_string());
+        let mut head = signed(&names, &key, call, &body, now);
+        if proof == Some(V2) {
+            let (name, preference) = PREFER_PROOF_V2;
+            head.headers.insert(name, preference.parse().unwrap());
+        }
+        let expected = Expected {
+            public_authority: &names.public_authority,
+            authority_id_hex: &names.authority_id_hex,
+            now_unix: now,
+        };
+        let arrived = Arrived {
+            call,
+            head: &head,
+            body: &body,
+            now,
+            moment: Instant::now(),
+        };
+        let known = |_: &str| Some(key.verifying_key().clone());
+        let message = Message {
+            id: 1,
+            start: call.path().into(),
+            fields: head.headers.clone(),
+            body: body.clone(),
+        };
+        let (reply, received) = instructions::counted(|| {
+            let verified = verify_head(&request_parts(&head), Content::Present, &expected, known);
+            verified.unwrap().check_body(&body).unwrap();
+            let mut sent = Vec::new();
+            message.write(&mut sent);
+            let received = Reader::new(&sent[..]).next().now_or_never().flatten();
+            let issued = match decide(&arrived, &names, &keyring, &memory).decision {
+                Decision::Issue(issued) => issued,
+                Decision::Permits(order) => order.chunk(0, &keyring, now).unwrap(),
+                _ => panic!("nothing was issued"),
+            };
+            let checkpoint = log.last_checkpoint();
+            let signed = Draft::share(issued).sign(&arrived, &checkpoint, &keyring.response.key);
+            let (reply, event) = signed.unwrap();
+            log.append_blocking(event.unwrap()).unwrap();
+            (reply, received)
+        });
+        assert!(reply.status() == 200 && received == Some(message));
+    }
+}
+
+fn new_log(directory: &std::path::Path) -> Log {
+    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let public = key.verifying_key().as_bytes().try_into().unwrap();
+    let verifier = VerifierKey::ed25519(Origin::of_authority(&[7; 32]), public);
+    let options = Options {
+        clock: Arc::new(Stopped),
+        max_wait: Duration::from_secs(600),
+        ..Options::default()
+    };
+    Log::create(directory, &verifier, options, |text| {
+        key.sign(text).map(Vec::from)
+    })
+    .unwrap()
+}
+
+/// The log's usual clock reads a page that Valgrind unmaps.
+struct Stopped;
+
+impl Clock for Stopped {
+    fn now(&self) -> Reading {
+        Reading {
+            wall: Timestamp::from_unix_millis(NOW * 1_000),
+            monotonic_millis: 0,
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_request_takes_three_percent_more_instructions_than_recorded() {
+        let counts =
+            instructions::guard("the_requests_that_are_counted", &REQUESTS.map(|one| one.0));
+        // On any processor: a permit hashes once more than a share, not three times more, and proof and seal do not double
+        // a share.
+        let share = counts["client-share"];
+        assert!(counts["one-permit"] < share * 3 / 2, "{counts:?}");
+        assert!(counts["client-share-proven"] < share * 2, "{counts:?}");
+    }
+}

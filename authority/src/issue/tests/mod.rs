@@ -1,0 +1,3 @@
+//! Tests of this module as a whole.
+
+mod cost;

@@ -1,0 +1,3 @@
+//! Tests of this crate as a whole.
+
+mod tamper;

@@ -1,0 +1,4 @@
+//! Tests of this module as a whole.
+
+mod hsms;
+mod reshare;

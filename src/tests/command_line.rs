@@ -1,0 +1,307 @@
+//! Checks that every command has a pasteable example, JSON output, and help that fits 80 columns.
+
+use std::process::Stdio;
+
+use clap::Command;
+use clap::error::ErrorKind;
+
+use crate::*;
+
+/// Every runnable command, with its full name.
+fn commands() -> Vec<(String, Command)> {
+    fn collect(name: &str, command: &Command, all: &mut Vec<(String, Command)>) {
+        let mut inner = command.get_subcommands().peekable();
+        if inner.peek().is_none() || !command.is_subcommand_required_set() {
+            all.push((name.to_owned(), command.clone()));
+        }
+        for command in inner {
+            collect(&format!("{name} {}", command.get_name()), command, all);
+        }
+    }
+    let root = help::laid_out(Cli::command().term_width(80));
+    let mut all = Vec::new();
+    collect("dta", &root, &mut all);
+    // The hidden twins of `dta login ...` have the help of those commands.
+    let login = root.find_subcommand("login").unwrap();
+    let is_twin = |name: &str| {
+        name.strip_prefix("dta user ")
+            .is_some_and(|verb| login.find_subcommand(verb).is_some())
+    };
+    all.retain(|(name, _)| !name.contains(" help") && !is_twin(name));
+    all
+}
+
+#[test]
+fn every_command_has_help_with_an_example_that_fits_eighty_columns() {
+    let all = commands();
+    assert!(all.len() > 30, "{} commands", all.len());
+    let mut faults = Vec::new();
+    for (name, mut command) in all {
+        let help = command.render_long_help().to_string();
+        let example = format!(" {name} ");
+        if !(help.contains("Example") && help.replace('\n', " ").contains(&example)) {
+            faults.push(format!("{name} --help has no example"));
+        }
+        let wide = |line: &&str| line.chars().count() > 80 && line.trim().contains(' ');
+        let not_plain = |line: &&str| wide(line) || !line.is_ascii();
+        let lines = help.lines().filter(not_plain);
+        faults.extend(lines.map(|line| format!("{name} --help: {line}")));
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+/// The example commands in a help text, verbatim, each with its continuation lines.
+fn examples(help: &str) -> Vec<String> {
+    let mut examples: Vec<String> = Vec::new();
+    let mut goes_on = false;
+    for line in help.lines() {
+        match examples.last_mut() {
+            Some(example) if goes_on => {
+                example.push('\n');
+                example.push_str(line);
+            }
+            // The second line of a usage.
+            _ if line.ends_with("<COMMAND>") => continue,
+            _ if line.trim_start().starts_with("dta ") => examples.push(line.to_owned()),
+            _ => continue,
+        }
+        goes_on = line.ends_with('\\');
+    }
+    examples
+}
+
+/// Splits a command line into words as a shell does.
+fn words_of(example: &str) -> Result<Vec<String>, String> {
+    let directory = tempfile::tempdir().unwrap();
+    let words = directory.path().join("words");
+    let script = format!("dta() {{ printf '%s\\n' dta \"$@\" > words; }}\n{example}\n");
+    let ran = std::process::Command::new("sh")
+        .args(["-euc", &script])
+        .current_dir(directory.path())
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    if !ran.status.success() {
+        return Err(String::from_utf8_lossy(&ran.stderr).into_owned());
+    }
+    let words = std::fs::read_to_string(words).unwrap();
+    // The parser wants some files to exist.
+    let is_a_file = |word: &str| word.ends_with(".pem") || word.ends_with(".recovery-key");
+    let words = words
+        .lines()
+        .map(|word| if is_a_file(word) { "Cargo.toml" } else { word });
+    Ok(words.map(str::to_owned).collect())
+}
+
+fn has_an_ignored_argument(words: &[String]) -> bool {
+    let mut program = Cli::command();
+    let parsed = program.try_get_matches_from_mut(words);
+    parsed.is_ok_and(|matches| !ignored_arguments::find(&program, &matches).is_empty())
+}
+
+#[test]
+fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
+    let mut faults = Vec::new();
+    let mut count = 0;
+    for (name, mut command) in commands() {
+        let examples = examples(&command.render_long_help().to_string());
+        let of_this_command = |example: &String| example.trim_start().starts_with(&name);
+        if !examples.iter().any(of_this_command) {
+            faults.push(format!("{name} --help shows no example of it"));
+        }
+        for example in examples {
+            count += 1;
+            let said = match words_of(&example) {
+                Err(said) => said,
+                Ok(words) if has_an_ignored_argument(&words) => "an argument is ignored".to_owned(),
+                Ok(words) => match Cli::try_parse_from(words) {
+                    // Placeholder hashes are abbreviated.
+                    Err(error)
+                        if error.kind() != ErrorKind::ValueValidation
+                            || !example.contains("...") =>
+                    {
+                        error.to_string()
+                    }
+                    _ => continue,
+                },
+            };
+            faults.push(format!("{name} --help:\n{example}\n{said}"));
+        }
+    }
+    assert!(count > 60, "{count} examples");
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn every_command_that_reports_something_can_do_so_in_json_and_none_must_ask() {
+    let mut faults = Vec::new();
+    for (name, command) in commands() {
+        let has = |flag: &str| {
+            let mut arguments = command.get_arguments();
+            arguments.any(|argument| argument.get_long() == Some(flag) && !argument.is_hide_set())
+        };
+        if has("json") != help::has_json(&name) {
+            faults.push(format!("the help of {name} is wrong about --json"));
+        }
+        if !has("non-interactive") {
+            faults.push(format!("{name} has no --non-interactive"));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn a_key_id_that_begins_with_a_hyphen_is_a_key_id_wherever_it_stands() {
+    let ids = [
+        "-yI1kC2mJ3nV4bX5zL6pQw",
+        "--1kC2mJ3nV4bX5zL6pQwA",
+        // These begin like `-h` and `--json`.
+        "-hI1kC2mJ3nV4bX5zL6pQw",
+        "--jsonmJ3nV4bX5zL6pQwA",
+    ];
+    let start = ["dta", "customer", "key", "revoke"];
+    for id in ids {
+        for rest in [
+            &["acme", id][..],
+            &["acme", id, "--json"],
+            &["acme", "--json", id],
+            &["--json", "acme", id],
+            &["--socket", "x", "acme", id],
+        ] {
+            let read = Cli::try_parse_from(start.iter().chain(rest));
+            assert!(read.is_ok(), "{rest:?}: {}", read.unwrap_err());
+        }
+    }
+}
+
+#[test]
+fn a_flag_that_is_mistyped_is_not_taken_for_a_key_id() {
+    let line = ["dta", "customer", "key", "revoke", "acme", "--jsn"];
+    let said = Cli::try_parse_from(line).unwrap_err();
+    assert_eq!(said.exit_code(), i32::from(Exit::Usage as u8));
+    let said = said.to_string();
+    assert!(
+        said.contains("a key id has 22 base64url characters"),
+        "{said}"
+    );
+}
+
+#[test]
+fn the_first_help_has_one_line_for_each_visible_command_and_the_servers_last() {
+    let help = help::laid_out(Cli::command().term_width(80))
+        .render_long_help()
+        .to_string();
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+
+    let (groups, _) = help.split_once("Options:").unwrap();
+    let mut listed = Vec::from_iter(
+        groups
+            .lines()
+            .filter_map(|line| line.strip_prefix("  ")?.split(' ').next()),
+    );
+    assert!(
+        listed.ends_with(&[
+            "authority",
+            "proxy",
+            "verifier",
+            "portal",
+            "console",
+            "tunnel"
+        ]),
+        "{help}"
+    );
+
+    let program = Cli::command();
+    let visible = program.get_subcommands().filter(|one| !one.is_hide_set());
+    let mut visible = Vec::from_iter(visible.map(Command::get_name));
+    visible.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(listed, visible);
+}
+
+#[test]
+fn every_command_that_takes_a_path_of_a_site_takes_its_name_instead() {
+    // The first two make a site, and a witness reads another party's log.
+    let exempt = ["dta found", "dta setup", "dta audit witness cosign"];
+    let paths = [
+        "socket",
+        "state-dir",
+        "hsm-config",
+        "config-dir",
+        "log",
+        "root",
+    ];
+
+    let mut count = 0;
+    for (name, command) in commands() {
+        let flag = |long: &str| {
+            command
+                .get_arguments()
+                .find(|it| it.get_long() == Some(long))
+        };
+        let own = Vec::from_iter(paths.into_iter().filter_map(flag));
+        if own.is_empty() || command.is_hide_set() || exempt.contains(&name.as_str()) {
+            continue;
+        }
+        assert!(flag("site").is_some(), "{name} has no --site");
+        assert!(
+            !own.iter().any(|it| it.is_required_set()),
+            "{name} demands a path"
+        );
+        count += 1;
+    }
+    assert!(count > 70, "{count} commands");
+}
+
+/// The full names of the commands that the help does not show.
+fn hidden(name: &str, command: &Command) -> Vec<String> {
+    let inner = |one: &Command| hidden(&format!("{name} {}", one.get_name()), one);
+    let own = command.is_hide_set().then(|| name.to_owned());
+    command
+        .get_subcommands()
+        .flat_map(inner)
+        .chain(own)
+        .collect()
+}
+
+#[test]
+fn no_help_hint_or_page_names_a_hidden_command() {
+    let hidden = hidden("dta", &Cli::command());
+    assert!(
+        hidden.contains(&"dta user acknowledge".to_owned()),
+        "{hidden:?}"
+    );
+    // These define the hidden commands, or lead through them for a site that is laid out by hand.
+    let may_name = [
+        "src/commands/instance_args.rs",
+        "src/tests/command_line.rs",
+        "src/commands/user.rs",
+        "src/commands/manual.rs",
+        "src/help.rs",
+        "src/ignored_arguments.rs",
+        "ceremony/src/recover/command.rs",
+        "ceremony/src/restore/command.rs",
+        "ceremony/src/change/hsms/command.rs",
+        "install/src/restore/",
+        "systemd/dta-catch-up@.service",
+        "docs/reference/by-hand/",
+        // A release says which spellings it has replaced.
+        "docs/releases/",
+    ];
+
+    let found = std::process::Command::new("grep")
+        .args(["-rnIF", "--exclude-dir=node_modules", &hidden.join("\n")])
+        .args(
+            "README.md authority ceremony clients crates docs hsm install login packaging proxy src systemd"
+                .split(' '),
+        )
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .unwrap();
+    assert!(found.status.success(), "{found:?}");
+    let found = String::from_utf8_lossy(&found.stdout);
+    let faults = found
+        .lines()
+        .filter(|line| !may_name.iter().any(|path| line.starts_with(path)));
+    assert_eq!(Vec::from_iter(faults), [""; 0]);
+}

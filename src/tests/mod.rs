@@ -1,0 +1,6 @@
+//! Tests of this crate as a whole.
+
+mod command_line;
+mod reference;
+mod reload;
+mod sample;

@@ -1,0 +1,179 @@
+//! Generates the reference of commands from the program, and that of configuration keys from the samples.
+//!
+//! The tests compare both with the committed pages. With `DTA_UPDATE_GOLDEN` they write the pages instead.
+
+use std::fs;
+use std::path::Path;
+
+use clap::{Arg, Command, CommandFactory};
+
+use crate::{Cli, help};
+
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
+
+const COMMANDS: &str = "# Commands
+
+This page is generated from the program, and says what `dta COMMAND --help` says. [The command line](command-line.md) \
+explains what all commands have in common, such as `--json` and `--non-interactive`.
+";
+
+const CONFIGURATION: &str = "# Configuration keys
+
+This page is generated from the samples, which the package installs in `/usr/share/doc/dta/samples`. The guided \
+commands write these files for you. The specification describes [`customer.toml`](../specification/customers.md).
+";
+
+#[test]
+fn the_reference_has_every_command_as_its_help_describes_it() {
+    let program = help::laid_out(Cli::command());
+
+    let mut page = format!("{COMMANDS}\n| command | what it does |\n|---|---|\n");
+    for command in visible(&program) {
+        let name = command.get_name();
+        let about = cell(&command.get_about().unwrap().to_string());
+        page += &format!("| [`dta {name}`](#dta-{name}) | {about} |\n");
+    }
+    page.extend(visible(&program).map(|command| section(command, "##")));
+
+    assert_is_current("reference/commands.md", &page);
+}
+
+#[test]
+fn the_reference_has_every_key_as_its_sample_describes_it() {
+    let samples = fs::read_dir(Path::new(DOCS).join("samples")).unwrap();
+    let mut samples = Vec::from_iter(samples.map(|entry| entry.unwrap().path()));
+    samples.sort();
+
+    let mut page = CONFIGURATION.to_owned();
+    for path in samples {
+        let name = path.file_name().unwrap().display();
+        let sample = fs::read_to_string(&path).unwrap();
+        let (head, keys) = sample.split_once("\n\n").unwrap();
+        let head = cell(&head.replace("# ", ""));
+        page += &format!("\n## {name}\n\n[The sample](../samples/{name}): {head}\n\n");
+        page += &table_of_keys(keys);
+    }
+
+    assert_is_current("reference/configuration.md", &page);
+}
+
+fn visible(parent: &Command) -> impl Iterator<Item = &Command> {
+    let is_listed = |command: &&Command| !command.is_hide_set() && command.get_name() != "help";
+    parent.get_subcommands().filter(is_listed)
+}
+
+/// The text on one command and its subcommands.
+fn section(command: &Command, level: &str) -> String {
+    let mut text = format!("\n{level} {}\n", command.get_bin_name().unwrap());
+    let about = command.get_long_about().or(command.get_about()).unwrap();
+    text += &paragraphs(&about.to_string());
+
+    let is_own = |flag: &&Arg| {
+        let is_common = ["help", "json", "non-interactive"]
+            .map(Some)
+            .contains(&flag.get_long());
+        !flag.is_hide_set() && !is_common
+    };
+    let rows = String::from_iter(command.get_arguments().filter(is_own).map(row));
+    if !rows.is_empty() && !command.is_subcommand_required_set() {
+        text += &format!("\n| argument | meaning |\n|---|---|\n{rows}");
+    }
+
+    text.extend(
+        command
+            .get_after_help()
+            .map(|more| paragraphs(&more.to_string())),
+    );
+    text.extend(visible(command).map(|inner| section(inner, "###")));
+    text
+}
+
+fn row(flag: &Arg) -> String {
+    let help = flag.get_long_help().or(flag.get_help());
+    let mut meaning = help.map(ToString::to_string).unwrap_or_default();
+
+    if flag.get_action().takes_values() {
+        let choices = flag.get_possible_values();
+        let shown = choices.iter().filter(|choice| !choice.is_hide_set());
+        let names = Vec::from_iter(shown.map(|choice| choice.get_name()));
+        if !names.is_empty() {
+            meaning += &format!(" [one of: {}]", names.join(", "));
+        }
+
+        let defaults = flag.get_default_values().iter();
+        let defaults = Vec::from_iter(defaults.map(|value| value.to_string_lossy()));
+        if !defaults.is_empty() && !flag.is_hide_default_value_set() {
+            meaning += &format!(" [default: {}]", defaults.join(", "));
+        }
+    }
+    if flag.is_required_set() {
+        meaning += " [required]";
+    }
+    format!("| {} | {} |\n", cell(&format!("`{flag}`")), cell(&meaning))
+}
+
+/// A help text as Markdown. Its indented lines, such as examples, become blocks of code.
+fn paragraphs(help: &str) -> String {
+    let lines = Vec::from_iter(help.lines());
+    let is_code = |line: &str| line.starts_with("  ");
+
+    let runs = lines.chunk_by(|one, next| is_code(one) == is_code(next));
+    runs.map(|run| {
+        let text = run.join("\n");
+        if is_code(&text) {
+            format!("\n```text\n{text}\n```\n")
+        } else {
+            format!("\n{}\n", escaped(text.trim()))
+        }
+    })
+    .collect()
+}
+
+/// One row for each comment of a sample, with the keys that stand below that comment.
+fn table_of_keys(sample: &str) -> String {
+    let is_key = |line: &str| {
+        let table = line.trim_start_matches("# ").parse::<toml::Table>();
+        table.is_ok_and(|table| !table.is_empty())
+    };
+
+    let mut table = String::from("| key, with its default or an example | meaning |\n|---|---|\n");
+    for paragraph in sample.split("\n\n") {
+        let lines = Vec::from_iter(paragraph.lines());
+        for group in lines.chunk_by(|one, next| !is_key(one) || is_key(next)) {
+            let (keys, comment): (Vec<&str>, Vec<&str>) =
+                group.iter().partition(|line| is_key(line));
+            assert!(!comment.is_empty(), "the sample does not explain {keys:?}");
+
+            let keys = Vec::from_iter(keys.iter().map(|key| cell(&format!("`{key}`"))));
+            let meaning = cell(&comment.join(" ").replace("# ", ""));
+            table += &format!("| {} | {meaning} |\n", keys.join("<br>"));
+        }
+    }
+    table
+}
+
+fn cell(text: &str) -> String {
+    let line = Vec::from_iter(text.split_whitespace()).join(" ");
+    escaped(&line).replace('|', "\\|")
+}
+
+/// Keeps Markdown from reading tags and emphasis into the text outside backticks.
+fn escaped(text: &str) -> String {
+    let mut parts = Vec::from_iter(text.split('`').map(str::to_owned));
+    for prose in parts.iter_mut().step_by(2) {
+        *prose = prose.replace('<', "&lt;").replace('*', "\\*");
+    }
+    parts.join("`")
+}
+
+#[track_caller]
+fn assert_is_current(page: &str, generated: &str) {
+    let path = Path::new(DOCS).join(page);
+    if std::env::var_os("DTA_UPDATE_GOLDEN").is_some() {
+        fs::write(&path, generated).unwrap();
+    }
+    assert!(
+        fs::read_to_string(&path).unwrap() == generated,
+        "docs/{page} is out of date; run `DTA_UPDATE_GOLDEN=1 packaging/scripts/test.sh tests::reference`"
+    );
+}

@@ -1,0 +1,78 @@
+//! The sample configurations and a policy, against the types that read them.
+
+use std::path::Path;
+
+use base::config::field_names;
+use serde::de::DeserializeOwned;
+use server_support::config::parse;
+
+/// Checks that the sample has every key of `T`, and is valid with and without its commented-out defaults.
+#[track_caller]
+fn documents<T: DeserializeOwned>(sample: &str) {
+    parse::<T>(sample, Path::new("sample.toml")).unwrap();
+    for name in field_names::<T>() {
+        let stands = |line: &str| {
+            line.trim_start_matches("# ")
+                .starts_with(&format!("{name} = "))
+        };
+        assert!(sample.lines().any(stands), "{name}");
+    }
+    let is_default = |line: &&str| line.starts_with("# ") && line.contains(" = ");
+    let defaults = sample.lines().filter(is_default).map(|line| &line[2..]);
+    let all = defaults.fold(sample.to_owned(), |text, line| format!("{text}\n{line}"));
+    parse::<T>(&all, Path::new("sample.toml")).unwrap();
+}
+
+#[test]
+fn the_samples_document_every_key_and_can_be_used() {
+    documents::<authority::Config>(include_str!("../../docs/samples/authority.toml"));
+    documents::<login_console::Config>(include_str!("../../docs/samples/console.toml"));
+    documents::<tunnel::Config>(include_str!("../../docs/samples/tunnel.toml"));
+    documents::<proxy::Config>(include_str!("../../docs/samples/proxy.toml"));
+}
+
+#[test]
+fn a_mistyped_key_or_name_further_down_is_refused_and_the_nearest_is_offered() {
+    for (text, key, meant) in [
+        (
+            "[rates.client-shar]\nper_minute = 1\nburst = 1",
+            "client-shar",
+            "client-share",
+        ),
+        (
+            "[rates.client-share]\nper_minut = 1\nburst = 1",
+            "per_minut",
+            "per_minute",
+        ),
+        ("max_bach = 7", "max_bach", "max_batch"),
+    ] {
+        let error = parse::<state::Policy>(text, Path::new("policy.toml")).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            format!("unknown key `{key}` in policy.toml")
+        );
+        assert_eq!(error.remedy(), format!("did you mean `{meant}`?"));
+    }
+}
+
+#[test]
+fn a_wrong_value_is_refused_with_its_line_and_is_not_called_a_key() {
+    let (path, sample) = (
+        Path::new("a.toml"),
+        include_str!("../../docs/samples/tunnel.toml"),
+    );
+    let policy = parse::<state::Policy>("\noperations = ['time-permits']", path).err();
+    let [unknown, a_keys_name] = ["server", "allow"].map(|value| {
+        let text = sample.replace("tls = \"to\"", &format!("tls = '{value}'"));
+        parse::<tunnel::Config>(&text, path).err()
+    });
+    for (error, parts) in [
+        (policy, ["line 2", "; did you mean `time-permit`?"]),
+        (unknown, ["tls = 'server'", "expected `listen` or `to`"]),
+        (a_keys_name, ["line 8", "unknown value `allow`"]),
+    ] {
+        let said = error.unwrap().to_string();
+        assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+        assert!(!said.contains("unknown key"), "{said}");
+    }
+}
